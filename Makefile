@@ -54,7 +54,7 @@ check: $(VENV)/.development ## Check formatting, lint, types and the import cont
 
 .PHONY: e2e
 e2e: $(VENV)/.development e2e-tools ## Run the tests against the real control plane (builds it first; needs Go)
-	$(BIN)/python -m pytest $(or $(TESTS),tests/e2e --ignore=tests/e2e/image --ignore=tests/e2e/keda)
+	$(BIN)/python -m pytest $(or $(TESTS),tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda)
 
 .PHONY: image-check
 image-check: $(VENV)/.development e2e-tools ## Do the Dockerfile's steps without a container engine (two minutes; needs root or subordinate ids)
@@ -62,35 +62,35 @@ image-check: $(VENV)/.development e2e-tools ## Do the Dockerfile's steps without
 
 .PHONY: e2e-long
 e2e-long: $(VENV)/.development e2e-tools ## Kill and break things on the real control plane, soak it, run beside KEDA (two hours; needs Go)
-	$(BIN)/python -m tests.e2e.faults $(E2E_LONG)
-	$(BIN)/python -m tests.e2e.soak $(SOAK)
-	$(BIN)/python -m tests.e2e.build keda-operator keda-metrics-apiserver
+	$(BIN)/python -m tests.e2e.chaos.faults $(E2E_LONG)
+	$(BIN)/python -m tests.e2e.chaos.soak $(SOAK)
+	$(BIN)/python -m tests.support.cluster.build keda-operator keda-metrics-apiserver
 	$(BIN)/python -m pytest tests/e2e/keda
 
 .PHONY: side-by-side
 side-by-side: $(VENV)/.development e2e-tools ## Play all scenarios beside the built-in controller; writes docs/side-by-side.md
-	$(BIN)/python -m pytest tests/e2e/side_by_side --side-by-side-report=docs/side-by-side.md
+	$(BIN)/python -m pytest tests/conformance/side_by_side --side-by-side-report=docs/side-by-side.md
 
 .PHONY: reference
 reference: $(VENV)/.development ## Decide beside Kubernetes' own code in random worlds, judge manifests, read rules: 10,000 each (needs Go)
-	$(PYTHON) -m tests.e2e.build hpa-reference
-	$(BIN)/python -m tests.e2e.reference $(REFERENCE)
+	$(PYTHON) -m tests.support.cluster.build hpa-reference
+	$(BIN)/python -m tests.conformance.reference $(REFERENCE)
 
 .PHONY: e2e-tools
 e2e-tools: ## Build what e2e runs, if the cache lacks it (needs Go)
-	$(PYTHON) -m tests.e2e.build
+	$(PYTHON) -m tests.support.cluster.build
 
 .PHONY: bench
 bench: $(VENV)/.development ## Measure what things cost, as ratios to a yardstick of the same run
-	$(BIN)/python -m tests.bench $(BENCH)
+	$(BIN)/python -m tests.benchmarks.micro $(BENCH)
 
 .PHONY: bench-cluster
 bench-cluster: $(VENV)/.development e2e-tools ## Measure beside the built-in controller on the real control plane, an hour (needs Go)
-	$(BIN)/python -m tests.bench_cluster $(BENCH_CLUSTER)
+	$(BIN)/python -m tests.benchmarks.cluster $(BENCH_CLUSTER)
 
 .PHONY: sweep
 sweep: $(VENV)/.development ## Pour bad input by the million over everything that reads (about ten minutes)
-	$(BIN)/python -m tests.sweep $(SWEEP)
+	$(BIN)/python -m tests.fuzz $(SWEEP)
 
 .PHONY: format
 format: $(VENV)/.development ## Format the code and apply safe lint fixes

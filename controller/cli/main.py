@@ -11,7 +11,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final, NoReturn
 
-from controller.cli.outcome import (
+from controller.cli.output import (
     BAD_INPUT,
     DONE,
     INTERRUPTED,
@@ -23,25 +23,34 @@ from controller.cli.outcome import (
     open_what_is_closed,
     program,
 )
-from controller.os_errors import why
-from controller.version import __version__
+from controller.util.files import why
+from controller.util.version import __version__
 
 COMMANDS: Final = {
-    "run": ("controller.cli.run", "run the controller against a cluster"),
-    "lab": ("controller.cli.lab", "a cluster on this machine that moves, with the controller at work"),
-    "lint": ("controller.cli.lint", "check HPA manifests as the API server would, and for what will not work"),
-    "record": ("controller.cli.record", "record what a running controller decides for an HPA"),
-    "replay": ("controller.cli.replay", "decide again what recordings saw"),
-    "simulate": ("controller.cli.simulate", "what an HPA would do under a load, in virtual time"),
-    "explain": ("controller.cli.explain", "why a running controller decided what it did, and what would change it"),
-    "top": ("controller.cli.top", "every HPA in a line: its metric, its replicas, what limits it"),
-    "doctor": ("controller.cli.doctor", "what will go wrong with the HPAs of a cluster, and what to do"),
-    "shadow": ("controller.cli.shadow", "how another controller's decisions compare with those of this one"),
-    "modes": ("controller.cli.modes", "show what a running controller may write"),
-    "promote": ("controller.cli.modes", "let the controller write, everywhere or in some namespaces"),
-    "demote": ("controller.cli.modes", "let the controller only look on and compare itself with another one"),
-    "freeze": ("controller.cli.modes", "stop every write of the controller at once"),
-    "version": ("controller.cli.version", "print the version"),
+    "run": ("controller.cli.commands.run", "run the controller against a cluster"),
+    "lab": ("controller.cli.commands.lab.command", "a cluster on this machine that moves, with the controller at work"),
+    "lint": ("controller.cli.commands.lint", "check HPA manifests as the API server would, and for what will not work"),
+    "record": ("controller.cli.commands.record", "record what a running controller decides for an HPA"),
+    "replay": ("controller.cli.commands.replay.command", "decide again what recordings saw"),
+    "simulate": ("controller.cli.commands.simulate.command", "what an HPA would do under a load, in virtual time"),
+    "explain": (
+        "controller.cli.commands.explain.command",
+        "why a running controller decided what it did, and what would change it",
+    ),
+    "top": ("controller.cli.commands.top.command", "every HPA in a line: its metric, its replicas, what limits it"),
+    "doctor": (
+        "controller.cli.commands.doctor.command",
+        "what will go wrong with the HPAs of a cluster, and what to do",
+    ),
+    "shadow": ("controller.cli.commands.shadow", "how another controller's decisions compare with those of this one"),
+    "modes": ("controller.cli.commands.modes.command", "show what a running controller may write"),
+    "promote": ("controller.cli.commands.modes.command", "let the controller write, everywhere or in some namespaces"),
+    "demote": (
+        "controller.cli.commands.modes.command",
+        "let the controller only look on and compare itself with another one",
+    ),
+    "freeze": ("controller.cli.commands.modes.command", "stop every write of the controller at once"),
+    "version": ("controller.cli.commands.version", "print the version"),
 }
 """Modules and what they do, in the order of the help text."""
 

@@ -7,11 +7,11 @@ from typing import Final
 
 import tenacity
 
-from controller.backoff import AskedWait, Random, asked_s, retried
-from controller.kube.budget import Lane
-from controller.kube.exchange import Request
+from controller.kube.errors_base import ServerFailure, Throttled, Unreachable
+from controller.kube.flowcontrol import Lane
+from controller.kube.rest.transport import Request
+from controller.kube.retry import AskedWait, Random, asked_s, retried
 from controller.kube.traffic import METRICS, PATIENT_READS, Traffic
-from controller.ports import ServerFailure, Throttled, Unreachable
 
 ATTEMPTS_MAX: Final = 5
 _RETRY_JITTER: Final = 0.1

@@ -10,9 +10,9 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
-from controller.decide.instants import NANOSECONDS
-from controller.os_errors import why
-from controller.ports import Clock
+from controller.util.clock import Clock
+from controller.util.files import why
+from controller.util.timestamps import NANOSECONDS
 
 REREAD_S: Final = 60.0
 """How long a token file's content is used before the file is read again; kubelet rotates it well before it expires."""

@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from controller.kube.client import Client
 from controller.kube.discovery_documents import (
     ResourceEntry,
     core_versions,
@@ -16,7 +15,8 @@ from controller.kube.discovery_documents import (
     resources,
 )
 from controller.kube.errors import untraced
-from controller.ports import ApiError, NotFound
+from controller.kube.errors_base import ApiError, NotFound
+from controller.kube.rest.client import Client
 
 VALID_S: Final = 30.0
 """How long an answer is used before it is asked for again."""

@@ -4,10 +4,10 @@ from typing import TypeVar
 
 import msgspec
 
-from controller.kube.client import Client
 from controller.kube.errors import decoded
+from controller.kube.rest.client import Client
+from controller.kube.rest.urls import path_of
 from controller.kube.traffic import Traffic
-from controller.kube.urls import path_of
 
 
 class _Shape(msgspec.Struct, rename="camel"):

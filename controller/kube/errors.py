@@ -9,9 +9,9 @@ import aiohttp
 import msgspec
 from aiohttp.http import HttpProcessingError
 
-from controller.kube.permissions import no_advice
-from controller.os_errors import why
-from controller.ports import (
+from controller.api.codec.errors import WireError, printable, wire_errors
+from controller.api.codec.objects import Status, decode_status
+from controller.kube.errors_base import (
     ApiError,
     Conflict,
     Expired,
@@ -23,8 +23,8 @@ from controller.ports import (
     Throttled,
     Unreachable,
 )
-from controller.wire.errors import WireError, printable, wire_errors
-from controller.wire.objects import Status, decode_status
+from controller.kube.permissions import no_advice
+from controller.util.files import why
 
 T = TypeVar("T")
 

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.decide.instants import parse_rfc3339
 from controller.kube.credentials import Credentials, CredentialsError, bearer
-from controller.os_errors import why
+from controller.util.files import why
+from controller.util.timestamps import parse_rfc3339
 
 OUTPUT_BYTES_MAX: Final = 1024 * 1024
 API_VERSIONS: Final = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")

@@ -10,12 +10,12 @@ from typing import Any, Final
 import msgspec
 import structlog
 
-from controller.decide.instants import NANOSECONDS, Now
 from controller.kube.credentials import Credentials, CredentialsError
 from controller.kube.errors import untraced
 from controller.kube.exec_credential import API_VERSIONS, OUTPUT_BYTES_MAX, Printed, cluster_info, decode_credential
-from controller.os_errors import why
-from controller.ports import Clock
+from controller.util.clock import Clock
+from controller.util.files import why
+from controller.util.timestamps import NANOSECONDS, Now
 
 EXPIRY_MARGIN_S: Final = 60.0
 """How long before they expire credentials are renewed; short-lived ones, in the last fifth of their life."""

@@ -12,7 +12,7 @@ import msgspec
 from multidict import CIMultiDict
 
 from controller.kube.errors import reason_of
-from controller.ports import Rejected, Unreachable
+from controller.kube.errors_base import Rejected, Unreachable
 
 BESIDE_BODY_BYTES_MAX: Final = 256 * 1024
 """How much may come beside an answer's body: before it, between its chunks and behind it."""

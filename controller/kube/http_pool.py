@@ -10,8 +10,8 @@ from aiohappyeyeballs import start_connection
 from yarl import URL
 
 from controller.kube.errors import Untrusted, connect_failure
+from controller.kube.errors_base import Unreachable
 from controller.kube.http_connection import Answer, HttpConnection, Limits, Unanswered
-from controller.ports import Unreachable
 
 CONNECT_TIMEOUT_S: Final = 10.0
 KEEP_ALIVE_S: Final = 60.0

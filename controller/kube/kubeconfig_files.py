@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 import yaml
 
-from controller.os_errors import why
+from controller.util.files import why
 
 _LISTS: Final = {"clusters": "cluster", "contexts": "context", "users": "user"}
 _FILE_KEYS: Final = ("certificate-authority", "client-certificate", "client-key", "tokenFile")

@@ -6,30 +6,10 @@ from typing import Final, Generic, TypeVar
 
 import structlog
 
-from controller import modes
-from controller.decide.spec import Reference, Spec
-from controller.decide.status import Status
-from controller.kube.client import Client
-from controller.kube.errors import error_of_event
-from controller.kube.traffic import Traffic
-from controller.kube.urls import path_of
-from controller.modes import Modes
-from controller.pod_cache import WatchedPod
-from controller.ports import (
-    Bookmark,
-    Page,
-    Put,
-    Removed,
-    ServerFailure,
-    StatusWrite,
-    WatchedAutoscaler,
-    WatchEvent,
-)
-from controller.version import PROGRAM
-from controller.wire.autoscalers import decode_autoscaler
-from controller.wire.echoes import Echoes
-from controller.wire.errors import WireError, printable
-from controller.wire.objects import (
+from controller.api.codec.autoscalers import decode_autoscaler
+from controller.api.codec.echoes import Echoes
+from controller.api.codec.errors import WireError, printable
+from controller.api.codec.objects import (
     Identity,
     decode_bookmark,
     decode_config_map,
@@ -37,7 +17,20 @@ from controller.wire.objects import (
     decode_list,
     decode_watch_line,
 )
-from controller.wire.pods import decode_pod
+from controller.api.codec.pods import decode_pod
+from controller.api.objects import StatusWrite, WatchedAutoscaler
+from controller.api.spec import Reference, Spec
+from controller.api.status import Status
+from controller.informer.pods import WatchedPod
+from controller.kube.errors import error_of_event
+from controller.kube.errors_base import ServerFailure
+from controller.kube.rest.client import Client
+from controller.kube.rest.urls import path_of
+from controller.kube.traffic import Traffic
+from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
+from controller.reconciler import modes
+from controller.reconciler.modes import Modes
+from controller.util.version import PROGRAM
 
 T = TypeVar("T")
 

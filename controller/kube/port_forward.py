@@ -13,12 +13,12 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from controller.kube.connection import Connection
 from controller.kube.credentials import CredentialsError
 from controller.kube.errors import TRANSPORT_ERRORS, error_of, unreachable
-from controller.kube.sessions import CertificatesError
-from controller.kube.urls import path_of
-from controller.ports import ServerFailure, Unreachable
+from controller.kube.errors_base import ServerFailure, Unreachable
+from controller.kube.rest.connection import Connection
+from controller.kube.rest.sessions import CertificatesError
+from controller.kube.rest.urls import path_of
 
 PROTOCOL: Final = "v4.channel.k8s.io"
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024

@@ -5,17 +5,17 @@ from typing import Final
 import structlog
 import tenacity
 
-from controller.kube.client import Client
+from controller.api.codec.objects import git_version
+from controller.kube.config import Access
 from controller.kube.credentials import CredentialsError
 from controller.kube.discovery_documents import served_group_versions
 from controller.kube.errors import Untrusted
-from controller.kube.kubeconfig import Access
+from controller.kube.errors_base import ApiError, Refused, ServerFailure, Throttled, Unreachable
 from controller.kube.kubeconfig_files import ConfigurationError
-from controller.kube.sessions import CertificatesError
+from controller.kube.rest.client import Client
+from controller.kube.rest.sessions import CertificatesError
 from controller.kube.traffic import Traffic
-from controller.ports import ApiError, Refused, ServerFailure, Throttled, Unreachable
-from controller.surroundings import Cluster
-from controller.wire.objects import git_version
+from controller.server.preflight import Cluster
 
 REACHED_WITHIN_S: Final = 10.0
 _FORBIDDEN: Final = 403

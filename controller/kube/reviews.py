@@ -6,8 +6,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from controller.kube.client import Client
 from controller.kube.errors import decoded
+from controller.kube.rest.client import Client
 
 Admission = Literal["allowed", "unknown", "forbidden"]
 """`unknown`: the token is nobody's; `forbidden`: its user may not."""

@@ -6,19 +6,20 @@ from typing import Any, Final, Literal
 import msgspec
 import structlog
 
-from controller.cache import Cache
-from controller.decide.observed import Scale, ScaleFailure
-from controller.decide.spec import Reference
-from controller.kube.client import Client
+from controller.api.codec.errors import WireError
+from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, scale_to
+from controller.api.objects import ScaleReading
+from controller.api.observed import Scale, ScaleFailure
+from controller.api.spec import Reference
+from controller.informer.freshness import Liveness
+from controller.informer.reflector import Watch
+from controller.informer.store import Cache
 from controller.kube.discovery import Discovery, Resource
+from controller.kube.errors_base import ApiError, NotFound
 from controller.kube.list_watch import KubeListWatch, list_path, watch_name
+from controller.kube.rest.client import Client
+from controller.kube.rest.urls import path_of
 from controller.kube.traffic import Traffic
-from controller.kube.urls import path_of
-from controller.liveness import Liveness
-from controller.ports import ApiError, NotFound, ScaleReading
-from controller.watch import Watch
-from controller.wire.errors import WireError
-from controller.wire.scales import NamedScale, decode_scale, decode_workload, scale_to
 
 _log = structlog.get_logger(__name__)
 

@@ -8,13 +8,13 @@ from typing import Final
 
 import msgspec
 
-from controller.decide.status import Status
-from controller.kube.client import Client
+from controller.api.codec.echoes import Echoes
+from controller.api.codec.status import status_to
+from controller.api.objects import WatchedAutoscaler
+from controller.api.status import Status
+from controller.kube.rest.client import Client
+from controller.kube.rest.urls import path_of
 from controller.kube.traffic import Traffic
-from controller.kube.urls import path_of
-from controller.ports import WatchedAutoscaler
-from controller.wire.echoes import Echoes
-from controller.wire.status import status_to
 
 _NAMESPACES: Final = path_of("apis", "autoscaling", "v2", "namespaces")
 

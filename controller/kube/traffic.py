@@ -4,7 +4,7 @@ import enum
 from collections.abc import Callable
 from typing import Final
 
-from controller.kube.budget import Budget, Lane
+from controller.kube.flowcontrol import Budget, Lane
 
 
 class Traffic(enum.StrEnum):

@@ -5,20 +5,20 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from controller.lab.apiserver.objects import scale
+from controller.lab.apiserver.operations import bodies, deletion, reading, writing
+from controller.lab.apiserver.operations.deletion import DeleteOptions
+from controller.lab.apiserver.operations.world import World
+from controller.lab.apiserver.operations.writing import WriteOptions
 from controller.lab.clock import LabClock
 from controller.lab.metrics_feed import MetricsFeed
-from controller.lab.objects import scale
-from controller.lab.operations import bodies, deletion, reading, writing
-from controller.lab.operations.deletion import DeleteOptions
-from controller.lab.operations.world import World
-from controller.lab.operations.writing import WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from controller.lab.objects.resources import Endpoint, Object, ValidationSettings
-    from controller.lab.storage.history import Change, ChangeType
-    from controller.lab.storage.stored import Stored
+    from controller.lab.apiserver.objects.resources import Endpoint, Object, ValidationSettings
+    from controller.lab.apiserver.storage.history import Change, ChangeType
+    from controller.lab.apiserver.storage.stored import Stored
 
 _NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 

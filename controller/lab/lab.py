@@ -10,32 +10,33 @@ from typing import TYPE_CHECKING, Final, Self
 
 import msgspec
 
-from controller.lab import named_faults, snapshot
-from controller.lab.behaviour.kubelet import Kubelet
-from controller.lab.behaviour.recorder import Recorder
-from controller.lab.behaviour.scheduler import make_node
-from controller.lab.behaviour.workloads import Workloads
+from controller.lab import snapshot
+from controller.lab.apiserver.objects.errors import ApiError
+from controller.lab.apiserver.objects.resources import ValidationSettings
+from controller.lab.apiserver.server import LabServer
 from controller.lab.clock import DEFAULT_START, LabClock
 from controller.lab.cluster import Cluster
+from controller.lab.controllers.kubelet import Kubelet
+from controller.lab.controllers.recorder import Recorder
+from controller.lab.controllers.scheduler import make_node
+from controller.lab.controllers.workloads import Workloads
 from controller.lab.durations import parse_duration
 from controller.lab.load.equivalent import default_for
 from controller.lab.load.models import Outcome
 from controller.lab.load.traffic import HPAS, Traffic
-from controller.lab.objects.errors import ApiError
-from controller.lab.objects.resources import ValidationSettings
 from controller.lab.prometheus.collector import Collector
 from controller.lab.prometheus.series import SeriesStore
 from controller.lab.prometheus.server import LabPrometheus
-from controller.lab.scenario import Load, LoadSpec, Placed, Scenario, ScenarioError, Target
-from controller.lab.server import LabServer
+from controller.lab.scenario import faults as named_faults
+from controller.lab.scenario.model import Load, LoadSpec, Placed, Scenario, ScenarioError, Target
+from controller.lab.scenario.timeline import Steps
 from controller.lab.snapshot import HpaView, Summary, Tally
-from controller.lab.timeline import Steps
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from types import TracebackType
 
-    from controller.lab.objects.resources import Object
+    from controller.lab.apiserver.objects.resources import Object
 
 BUILT_IN: Final = Path(__file__).with_name("scenarios") / "shop.yaml"
 """The scenario for when nobody brings one."""

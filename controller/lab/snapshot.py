@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.behaviour.pod_status import is_ready
-from controller.lab.objects.errors import ApiError
-from controller.lab.scenario import Target
-from controller.lab.serving.hpa_targets import targets
+from controller.lab.apiserver.objects.errors import ApiError
+from controller.lab.apiserver.serving.hpa_targets import targets
+from controller.lab.controllers.pod_status import is_ready
+from controller.lab.scenario.model import Target
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from controller.lab.apiserver.objects.resources import Object
     from controller.lab.cluster import Cluster
     from controller.lab.load.models import Outcome
     from controller.lab.load.traffic import Traffic
-    from controller.lab.objects.resources import Object
 
 HPAS = "horizontalpodautoscalers.autoscaling"
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Histogram
 
-from controller.beats import BEAT_S, beat_after
-from controller.telemetry.instruments import OURS
+from controller.telemetry.monitor import OURS
+from controller.util.beats import BEAT_S, beat_after
 
 LOOK_S: Final = BEAT_S
 """How often it is looked at, on beats: a standstill is seen unless it is shorter than this, and then in part."""

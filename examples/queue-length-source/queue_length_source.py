@@ -9,9 +9,8 @@ import asyncio
 from collections.abc import Mapping
 from pathlib import Path
 
-from controller.decide.observed import ExternalReading, ReadFailure
-from controller.ports import ExternalQuestion, Question
-from controller.sources.answering import Answer, Unknown
+from controller.api.observed import ExternalReading, ReadFailure
+from controller.metrics.client import Answer, ExternalQuestion, Question, Unknown
 
 
 class QueueLengths:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from tests.e2e.aggregation import register_metrics_apis, wait_available
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_server import MetricsServer
-from tests.e2e.namespaces import create_namespace, delete_namespace
-from tests.e2e.roles import define_controllers
-from tests.e2e.workload_kinds import FLEET, SWARM, create_custom_kind
+from tests.support.cluster.aggregation import register_metrics_apis, wait_available
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_server import MetricsServer
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.workload_kinds import FLEET, SWARM, create_custom_kind
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

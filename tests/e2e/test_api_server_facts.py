@@ -8,26 +8,26 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from controller.decide.conditions import ABLE_TO_SCALE, SCALING_ACTIVE
-from controller.decide.instants import NANOSECONDS
-from controller.decide.quantity import Format, of_milli, parse, stored_form
-from controller.decide.selectors import LabelSelector
-from controller.decide.spec import MetricIdentifier, Reference
-from controller.decide.status import Condition, MetricStatus, Status
+from controller.api.codec.autoscalers import decode_autoscaler
+from controller.api.codec.echoes import Echoes
+from controller.api.codec.status import status_to
+from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE
+from controller.api.quantity import Format, of_milli, parse, stored_form
+from controller.api.selectors import LabelSelector
+from controller.api.spec import MetricIdentifier, Reference
+from controller.api.status import Condition, MetricStatus, Status
 from controller.kube.errors import error_of
-from controller.ports import Terminating
-from controller.wire.autoscalers import decode_autoscaler
-from controller.wire.echoes import Echoes
-from controller.wire.status import status_to
-from tests.e2e import autoscalers
-from tests.e2e.api_client import ApiError
-from tests.e2e.workload_kinds import DEPLOYMENT
+from controller.kube.errors_base import Terminating
+from controller.util.timestamps import NANOSECONDS
+from tests.support.cluster import autoscalers
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from tests.e2e.api_client import ApiClient
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.api_client import ApiClient
+    from tests.support.cluster.control_plane import ControlPlane
 
 TARGET = autoscalers.reference(DEPLOYMENT, "web")
 STATUS: dict[str, Any] = {"currentReplicas": 2, "desiredReplicas": 3, "currentMetrics": None, "conditions": []}

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.audited import Audited, RuleBrokenError, check_rules
+from tests.support.cluster.audited import Audited, RuleBrokenError, check_rules
 
 SCALE = {"metadata": {"name": "web", "uid": "u", "resourceVersion": "7"}, "spec": {"replicas": 3}}
 STATUS = {"metadata": {"name": "web", "resourceVersion": "7"}}

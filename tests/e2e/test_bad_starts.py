@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from tests.e2e.bad_starts import UNREACHED, BadStart, wrong_clusters, wrong_flags
-from tests.e2e.controller_process import PROGRAM
-from tests.e2e.server_process import Ended, run_to_end
+from tests.support.cluster.bad_starts import UNREACHED, BadStart, wrong_clusters, wrong_flags
+from tests.support.cluster.controller_process import PROGRAM
+from tests.support.cluster.server_process import Ended, run_to_end
 
 if TYPE_CHECKING:
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 _AT_ONCE = 3
 CLUSTERS = [

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.programs import DEBIAN_PACKAGES, pinned_tools
+from tests.support.cluster.programs import DEBIAN_PACKAGES, pinned_tools
 
 PROJECT = Path(__file__).parents[2]
 
@@ -43,7 +43,7 @@ def write_program(path: Path, content: str) -> None:
 def run(folder: Path, *arguments: str, path: str = "/nowhere") -> subprocess.CompletedProcess[str]:
     """Runs the builder with LAB_BIN=folder, finding go in path only."""
     return subprocess.run(  # noqa: S603  # the builder itself
-        [sys.executable, "-m", "tests.e2e.build", *arguments],
+        [sys.executable, "-m", "tests.support.cluster.build", *arguments],
         cwd=PROJECT,
         env={**os.environ, "LAB_BIN": str(folder), "PATH": path},
         capture_output=True,

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import pytest
 
-from controller.wire.scales import decode_scale, decode_workload
-from tests.e2e.api_client import ApiError
-from tests.e2e.workload_kinds import (
+from controller.api.codec.scales import decode_scale, decode_workload
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.workload_kinds import (
     DEPLOYMENT,
     REPLICA_SET,
     REPLICATION_CONTROLLER,
@@ -20,8 +20,8 @@ from tests.e2e.workload_kinds import (
 )
 
 if TYPE_CHECKING:
-    from tests.e2e.api_client import ApiClient
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.api_client import ApiClient
+    from tests.support.cluster.control_plane import ControlPlane
 
 KINDS = (DEPLOYMENT, REPLICA_SET, STATEFUL_SET, REPLICATION_CONTROLLER)
 PER_KIND = 20

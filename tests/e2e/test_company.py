@@ -7,24 +7,24 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e import autoscalers
-from tests.e2e.audited import Audited
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_values import Series
-from tests.e2e.namespaces import create_namespace, delete_namespace
-from tests.e2e.roles import define_controllers
-from tests.e2e.side_by_side.runner import builtin_plane
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.conformance.side_by_side.runner import builtin_plane
+from tests.support.cluster import autoscalers
+from tests.support.cluster.audited import Audited
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     import pytest
 
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 BUILTIN = "kube-controller-manager"
 WORKER = "worker"

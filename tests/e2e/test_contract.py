@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest_asyncio
 
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.server_process import run_to_end
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.server_process import run_to_end
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -35,7 +35,16 @@ async def test_kube_apiserver_keeps_the_contract(own_plane: ControlPlane) -> Non
         "CONTRACT_CERT": str(own_plane.files.admin.certificate),
         "CONTRACT_KEY": str(own_plane.files.admin.key),
     }
-    command = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--tb=short", "tests/contract")
+    command = (
+        sys.executable,
+        "-m",
+        "pytest",
+        "-q",
+        "-p",
+        "no:cacheprovider",
+        "--tb=short",
+        "tests/integration/contract",
+    )
     ended = await run_to_end(*command, environment=environment, timeout_s=_TIMEOUT_S)
     last = ended.good_output().strip().splitlines()[-1]
     counted = re.fullmatch(r"(\d+) passed in .*", last)

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.e2e.api_client import ApiError
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.kubectl import KubectlError
-from tests.e2e.namespaces import create_namespace, create_service_account, delete_namespace
-from tests.e2e.programs import DEBIAN_PACKAGES, cache_folder, pinned_tools, why_unusable
-from tests.e2e.server_process import ServerError
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.kubectl import KubectlError
+from tests.support.cluster.namespaces import create_namespace, create_service_account, delete_namespace
+from tests.support.cluster.programs import DEBIAN_PACKAGES, cache_folder, pinned_tools, why_unusable
+from tests.support.cluster.server_process import ServerError
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -8,21 +8,21 @@ import json
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 
-from tests.e2e import autoscalers
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_values import Series
-from tests.e2e.renewals import certificate_files, certificate_plugin, token_file, token_plugin
-from tests.e2e.waiting import alongside, wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.renewals import certificate_files, certificate_plugin, token_file, token_plugin
+from tests.support.cluster.waiting import alongside, wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
-    from tests.e2e.renewals import Renewal
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
+    from tests.support.cluster.renewals import Renewal
 
 # One Lease for all: they stand by for each other, and do not get into each other's way.
 FLAGS = (

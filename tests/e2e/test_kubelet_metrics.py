@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e import autoscalers
-from tests.e2e.api_client import CONNECTION_ERRORS, ApiError
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.kwok import Kwok, on_node
-from tests.e2e.kwok_metrics_server import RESOLUTION_S, real_metrics_server
-from tests.e2e.kwok_stages import READY_AFTER, USES_CPU
-from tests.e2e.namespaces import create_namespace
-from tests.e2e.roles import define_controllers
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.kwok import Kwok, on_node
+from tests.support.cluster.kwok_metrics_server import RESOLUTION_S, real_metrics_server
+from tests.support.cluster.kwok_stages import READY_AFTER, USES_CPU
+from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest_asyncio
 
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.kwok import Kwok, on_node, roll_out
-from tests.e2e.kwok_stages import READY, READY_AFTER, STARTS_AFTER
-from tests.e2e.namespaces import create_namespace
-from tests.e2e.pods import is_ready
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.kwok import Kwok, on_node, roll_out
+from tests.support.cluster.kwok_stages import READY, READY_AFTER, STARTS_AFTER
+from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.pods import is_ready
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping

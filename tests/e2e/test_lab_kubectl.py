@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest_asyncio
 
-from tests.e2e.controller_process import PROGRAM
-from tests.e2e.kubectl import Kubectl
-from tests.e2e.programs import find_program
-from tests.e2e.server_process import run_to_end, tethered
-from tests.e2e.waiting import wait_until
+from tests.support.cluster.controller_process import PROGRAM
+from tests.support.cluster.kubectl import Kubectl
+from tests.support.cluster.programs import find_program
+from tests.support.cluster.server_process import run_to_end, tethered
+from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.e2e.label_selector import LabelSelector, SelectorError
+from tests.support.cluster.label_selector import LabelSelector, SelectorError
 
 LABELS = {"app": "web", "tier": "front", "example.com/size": "12"}
 

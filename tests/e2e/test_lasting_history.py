@@ -9,24 +9,24 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e import autoscalers, roles
-from tests.e2e.aggregation import register_metrics_apis
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.controller_process import ControllerProcess, recordings_of
-from tests.e2e.metrics_server import MetricsServer
-from tests.e2e.metrics_values import Series
-from tests.e2e.namespaces import create_namespace, delete_namespace
-from tests.e2e.permissions import rules
-from tests.e2e.roles import LEASE_NAMESPACE
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
-from tests.recording.replaying import check_unchanged
+from tests.support.cluster import autoscalers, roles
+from tests.support.cluster.aggregation import register_metrics_apis
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess, recordings_of
+from tests.support.cluster.metrics_server import MetricsServer
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.permissions import rules
+from tests.support.cluster.roles import LEASE_NAMESPACE
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
+from tests.unit.analysis.recording.replaying import check_unchanged
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.e2e.api_client import ApiClient
+    from tests.support.cluster.api_client import ApiClient
 
 LEASE = "keeping"
 FLAGS = (

@@ -7,21 +7,21 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from tests.e2e import autoscalers
-from tests.e2e.accounts import controller_account
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.holding_proxy import HoldingProxy
-from tests.e2e.metrics_values import Series
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.accounts import controller_account
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.holding_proxy import HoldingProxy
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.e2e.audited import Audited
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 NAME = "held-controller"
 SCALE_END = "/deployments/web/scale"

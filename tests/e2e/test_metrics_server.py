@@ -10,16 +10,16 @@ from urllib.parse import quote
 import aiohttp
 import pytest
 
-from tests.e2e.aggregation import register_metrics_apis, unregister_metrics_apis
-from tests.e2e.api_client import ApiError
-from tests.e2e.kubectl import KubectlError
-from tests.e2e.metrics_server import Fault, MetricsApi, MetricsServer
-from tests.e2e.metrics_values import DescribedObject, PodUsage, Series, namespace_object, pod_object
-from tests.e2e.waiting import wait_until
-from tests.trust import trusting
+from tests.support.cluster.aggregation import register_metrics_apis, unregister_metrics_apis
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.kubectl import KubectlError
+from tests.support.cluster.metrics_server import Fault, MetricsApi, MetricsServer
+from tests.support.cluster.metrics_values import DescribedObject, PodUsage, Series, namespace_object, pod_object
+from tests.support.cluster.waiting import wait_until
+from tests.support.trust import trusting
 
 if TYPE_CHECKING:
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 MOMENT = dt.datetime(2026, 3, 4, 5, 6, 7, tzinfo=dt.UTC)
 RESOURCE, CUSTOM, EXTERNAL = MetricsApi

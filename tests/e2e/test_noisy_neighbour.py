@@ -5,17 +5,17 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from tests.e2e import autoscalers, roles
-from tests.e2e.accounts import controller_account
-from tests.e2e.aggregation import register_metrics_apis
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_server import MetricsServer
-from tests.e2e.metrics_values import Series
-from tests.e2e.namespaces import create_namespace
-from tests.e2e.server_process import ServerProcess
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers, roles
+from tests.support.cluster.accounts import controller_account
+from tests.support.cluster.aggregation import register_metrics_apis
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_server import MetricsServer
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.server_process import ServerProcess
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 WORKER, QUEUE = "worker", "queue"
 # A small API server. Its priority and fairness queue some 300 requests of one user, and refuse what is beyond that.
@@ -58,7 +58,7 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
         await roles.wait_allowed(admin, roles.user("noisy-neighbour"), "list", "configmaps")
         authority, log = plane.files.authority.certificate, plane.files.logs / "noise.log"
         files: list[str | Path] = [authority, noisy.certificate, noisy.key]
-        command = [sys.executable, "-m", "tests.e2e.noise", plane.url, *files]
+        command = [sys.executable, "-m", "tests.support.cluster.noise", plane.url, *files]
         noise = ServerProcess("noise", command, log, {"PYTHONPATH": str(_ROOT)})
         start = ControllerProcess.start(
             plane, "beside-noise", *SHORT_LEASE, kubeconfig=account.kubeconfig, user=account.user

@@ -10,21 +10,30 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from tests.e2e import autoscalers
-from tests.e2e.described import Described
-from tests.e2e.metrics_server import Fault, MetricsServer
-from tests.e2e.metrics_values import Series
-from tests.e2e.operator_scene import FAULTY, QUEUE, Scene
-from tests.e2e.operator_views import API_ERRORS, FAULT_EVENTS, LABELS, NO_METRIC, READ, UPSTREAM, VIEWS, View
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.described import Described
+from tests.support.cluster.metrics_server import Fault, MetricsServer
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.operator_scene import FAULTY, QUEUE, Scene
+from tests.support.cluster.operator_views import (
+    API_ERRORS,
+    FAULT_EVENTS,
+    LABELS,
+    NO_METRIC,
+    READ,
+    UPSTREAM,
+    VIEWS,
+    View,
+)
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Mapping
 
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.controller_process import ControllerProcess
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.controller_process import ControllerProcess
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")

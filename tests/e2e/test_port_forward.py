@@ -11,22 +11,22 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
+from controller.analysis.explain.answer import PATH
 from controller.cli.main import main
-from controller.clock import SystemClock
-from controller.explain.answer import PATH
-from controller.kube.connection import Connection
-from controller.kube.kubeconfig import load
+from controller.kube.config import load
+from controller.kube.errors_base import ApiError
 from controller.kube.port_forward import Door, get
-from controller.ports import ApiError
-from controller.telemetry.server import Listener
-from tests.cli.explain_cluster import page
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.kwok import Kwok, on_node
-from tests.e2e.namespaces import create_namespace
-from tests.e2e.pods import is_ready
-from tests.e2e.roles import bind_cluster_role, define_cluster_role, user
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from controller.kube.rest.connection import Connection
+from controller.server.listener import Listener
+from controller.util.clock import SystemClock
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.kwok import Kwok, on_node
+from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.pods import is_ready
+from tests.support.cluster.roles import bind_cluster_role, define_cluster_role, user
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
+from tests.unit.cli.explain_cluster import page
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

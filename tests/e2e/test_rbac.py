@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e import autoscalers, roles
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_values import Series
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER, WorkloadKind
+from tests.support.cluster import autoscalers, roles
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER, WorkloadKind
 
 if TYPE_CHECKING:
-    from tests.e2e.api_client import ApiClient
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.api_client import ApiClient
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")
 

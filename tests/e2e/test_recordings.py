@@ -10,22 +10,22 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from controller.recording.check import check_file
-from controller.recording.lines import find
-from tests.e2e import autoscalers
-from tests.e2e.controller_process import PROGRAM, ControllerProcess, recordings_of
-from tests.e2e.load import Load
-from tests.e2e.roles import CONTROLLERS
-from tests.e2e.scaling_cases import resource_cases
-from tests.e2e.server_process import run_to_end
-from tests.e2e.workload import WorkloadPlayer
-from tests.recording.replaying import check_recordings
+from controller.analysis.recording.check import check_file
+from controller.analysis.recording.lines import find
+from tests.support.cluster import autoscalers
+from tests.support.cluster.controller_process import PROGRAM, ControllerProcess, recordings_of
+from tests.support.cluster.load import Load
+from tests.support.cluster.roles import CONTROLLERS
+from tests.support.cluster.scaling_cases import resource_cases
+from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.unit.analysis.recording.replaying import check_recordings
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")
 RECORD = "/record/{namespace}/{name}"

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e import autoscalers
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.server_process import run_to_end
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 PAGE = (Path(__file__).parents[2] / "docs" / "replace-the-built-in-controller.md").read_text()
 OFF = "-horizontal-pod-autoscaler-controller"

@@ -14,23 +14,18 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.e2e import autoscalers
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_values import PodUsage, Series
-from tests.e2e.waiting import alongside, wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import (
-    DEPLOYMENT,
-    REPLICA_SET,
-    REPLICATION_CONTROLLER,
-    STATEFUL_SET,
-)
+from tests.support.cluster import autoscalers
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_values import PodUsage, Series
+from tests.support.cluster.waiting import alongside, wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT, REPLICA_SET, REPLICATION_CONTROLLER, STATEFUL_SET
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")
 

@@ -11,20 +11,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e import autoscalers, load
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.load import Load
-from tests.e2e.roles import LEASE_NAMESPACE
-from tests.e2e.waiting import alongside, wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers, load
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.load import Load
+from tests.support.cluster.roles import LEASE_NAMESPACE
+from tests.support.cluster.waiting import alongside, wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from tests.e2e.audited import Audited
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")
 

@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.e2e import autoscalers
-from tests.e2e.aggregation import register_metrics_apis, unregister_metrics_apis
-from tests.e2e.load import Load
-from tests.e2e.metrics_server import MetricsApi, MetricsServer
-from tests.e2e.scaling_cases import Case, custom_cases, external_cases, resource_cases
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
+from tests.support.cluster import autoscalers
+from tests.support.cluster.aggregation import register_metrics_apis, unregister_metrics_apis
+from tests.support.cluster.load import Load
+from tests.support.cluster.metrics_server import MetricsApi, MetricsServer
+from tests.support.cluster.scaling_cases import Case, custom_cases, external_cases, resource_cases
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from tests.e2e.api_client import ApiClient
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.controller_process import ControllerProcess
+    from tests.support.cluster.api_client import ApiClient
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.controller_process import ControllerProcess
 
 pytestmark = pytest.mark.usefixtures("controller")
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING, Final
 
-from controller.decide import selectors
-from tests.e2e.api_client import ApiClient, ApiError
+from controller.api import selectors
+from tests.support.cluster.api_client import ApiClient, ApiError
 
 if TYPE_CHECKING:
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 COUNT: Final = 3_000
 PIECES: Final = (

@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e import autoscalers, roles
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_values import Series
-from tests.e2e.roles import define_controllers
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT, STATEFUL_SET, WorkloadKind
+from tests.support.cluster import autoscalers, roles
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT, STATEFUL_SET, WorkloadKind
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.e2e.api_client import ApiClient
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.api_client import ApiClient
+    from tests.support.cluster.metrics_server import MetricsServer
 
 QUEUE = "queue"
 

@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING, Any
 
 import pytest_asyncio
 
-from controller.lab.server import LabServer
-from tests.e2e import traffic
-from tests.e2e.aggregation import wait_available
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.kubeconfig import write_kubeconfig
-from tests.e2e.namespaces import create_namespace, delete_namespace
-from tests.e2e.recording_proxy import Exchange, RecordingProxy
-from tests.e2e.roles import CONTROLLERS
-from tests.e2e.traffic_scene import FAILING, HIGH, LOW, FeedingValues, Story
-from tests.e2e.workload_kinds import FLEET, create_custom_kind
-from tests.trust import trusting
+from controller.lab.apiserver.server import LabServer
+from tests.support.cluster import traffic
+from tests.support.cluster.aggregation import wait_available
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.kubeconfig import write_kubeconfig
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.recording_proxy import Exchange, RecordingProxy
+from tests.support.cluster.roles import CONTROLLERS
+from tests.support.cluster.traffic_scene import FAILING, HIGH, LOW, FeedingValues, Story
+from tests.support.cluster.workload_kinds import FLEET, create_custom_kind
+from tests.support.trust import trusting
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 
 @dataclasses.dataclass(frozen=True)

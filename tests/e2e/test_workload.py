@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.e2e.api_client import ApiError
-from tests.e2e.pods import is_ready, running_status
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import (
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.pods import is_ready, running_status
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import (
     DEPLOYMENT,
     FLEET,
     REPLICA_SET,
@@ -24,7 +24,7 @@ from tests.e2e.workload_kinds import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 
 def pod_names(pods: list[dict[str, Any]]) -> set[str]:

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.behaviour.pod_status import amount
+from controller.lab.apiserver.objects.quantity import parse as parse_quantity
+from controller.lab.controllers.pod_status import amount
 from controller.lab.load.curves import Curve, Wave
-from controller.lab.objects.quantity import parse as parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from controller.lab.objects.resources import Object
+    from controller.lab.apiserver.objects.resources import Object
 
 _LOW, _HIGH = 0.6, 0.8
 _PERIOD = "10m"

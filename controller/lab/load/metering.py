@@ -12,8 +12,8 @@ from controller.lab.metrics_feed import ObjectKey, Sample, Usage
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from controller.lab.apiserver.objects.resources import Object
     from controller.lab.cluster import Cluster
-    from controller.lab.objects.resources import Object
 
 _NANO = 1_000_000_000
 _MILLI = 1000

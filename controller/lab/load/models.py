@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.behaviour.pod_status import amount
+from controller.lab.apiserver.objects.quantity import parse as parse_quantity
+from controller.lab.controllers.pod_status import amount
 from controller.lab.load.curves import Curve
-from controller.lab.objects.quantity import parse as parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from controller.lab.objects.resources import Object
+    from controller.lab.apiserver.objects.resources import Object
 
 IDLE_CPU = 0.005
 IDLE_MEMORY_BYTES = 32 * 2**20

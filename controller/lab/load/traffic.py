@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from controller.lab.behaviour.pod_status import is_ready
+from controller.lab.apiserver.objects.errors import ApiError
+from controller.lab.apiserver.objects.resources import Object
+from controller.lab.apiserver.objects.selectors import parse_label_selector
+from controller.lab.controllers.pod_status import is_ready
 from controller.lab.load import equivalent
 from controller.lab.load.metering import Meter, milli, quantities, set_pods_metric
 from controller.lab.load.models import Outcome, Work, drain, serve
 from controller.lab.metrics_feed import ObjectKey, Sample, Usage
-from controller.lab.objects.errors import ApiError
-from controller.lab.objects.resources import Object
-from controller.lab.objects.selectors import parse_label_selector
 
 if TYPE_CHECKING:
     from controller.lab.cluster import Cluster
-    from controller.lab.scenario import Load, Target
+    from controller.lab.scenario.model import Load, Target
 
 Scraped = Callable[[Sequence[Object], Mapping[str, tuple[str, float]]], None]
 

@@ -14,15 +14,15 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from controller.lab.objects.quantity import parse as parse_quantity
+from controller.lab.apiserver.objects.quantity import parse as parse_quantity
 from controller.lab.prometheus.promql import NAME_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+    from controller.lab.apiserver.objects.resources import Object
     from controller.lab.cluster import Cluster
     from controller.lab.metrics_feed import ObjectKey
-    from controller.lab.objects.resources import Object
     from controller.lab.prometheus.series import SeriesStore
 
 CPU: Final = "container_cpu_usage_seconds_total"

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e.api_client import APPLY_PATCH, ApiError
 from tests.e2e.chart.releases import Helm
-from tests.e2e.waiting import wait_until
+from tests.support.cluster.api_client import APPLY_PATCH, ApiError
+from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 _MONITORING = {"servicemonitors": "ServiceMonitor", "podmonitors": "PodMonitor", "prometheusrules": "PrometheusRule"}
 _GROUP = "monitoring.coreos.com"

@@ -9,19 +9,19 @@ import re
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e import roles
 from tests.e2e.chart.releases import flags_of
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.namespaces import create_namespace, delete_namespace
-from tests.e2e.waiting import wait_until
+from tests.support.cluster import roles
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
     from pathlib import Path
 
-    from tests.e2e.audited import Audited
     from tests.e2e.chart.releases import Helm
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.control_plane import ControlPlane
 
 RELEASE = "hpa-controller"
 # Given up again by the flags of a test, so that several controllers can be at work one after the other.

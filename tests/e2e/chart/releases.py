@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from tests.e2e.programs import find_program
-from tests.e2e.server_process import run_to_end
+from tests.support.cluster.programs import find_program
+from tests.support.cluster.server_process import run_to_end
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tests.e2e.api_client import ApiClient
+    from tests.support.cluster.api_client import ApiClient
 
 CHART = Path(__file__).parents[3] / "charts" / "hpa-controller"
 

@@ -12,8 +12,6 @@ import pytest
 import pytest_asyncio
 from yarl import URL
 
-from tests.e2e import autoscalers, roles
-from tests.e2e.api_client import ApiError
 from tests.e2e.chart.identities import (
     RELEASE,
     Installed,
@@ -26,22 +24,24 @@ from tests.e2e.chart.identities import (
     without,
 )
 from tests.e2e.chart.releases import HelmError, objects_of
-from tests.e2e.metrics_values import PodUsage, Series, pod_object
-from tests.e2e.namespaces import create_service_account
-from tests.e2e.permissions import PERMISSIONS
-from tests.e2e.server_process import run_to_end
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER
-from tests.trust import trusting
+from tests.support.cluster import autoscalers, roles
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.metrics_values import PodUsage, Series, pod_object
+from tests.support.cluster.namespaces import create_service_account
+from tests.support.cluster.permissions import PERMISSIONS
+from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER
+from tests.support.trust import trusting
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
     from pathlib import Path
 
     from tests.e2e.chart.releases import Helm
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.metrics_server import MetricsServer
 
 pytestmark = pytest.mark.usefixtures("operator_kinds")
 

@@ -13,19 +13,19 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from tests.e2e import autoscalers
 from tests.e2e.chart.releases import CHART
-from tests.e2e.metrics_values import Series
-from tests.e2e.programs import find_program
 from tests.e2e.prometheus.programs import Prometheus
-from tests.e2e.waiting import alongside, wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.metrics_values import Series
+from tests.support.cluster.programs import find_program
+from tests.support.cluster.waiting import alongside, wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from tests.e2e.chart.releases import Helm
-    from tests.e2e.control_plane import ControlPlane
-    from tests.e2e.controller_process import ControllerProcess
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.control_plane import ControlPlane
+    from tests.support.cluster.controller_process import ControllerProcess
+    from tests.support.cluster.metrics_server import MetricsServer
 
 CASES = Path(__file__).with_name("alert_cases.yaml")
 ALERTS_FILE = CHART / "files" / "alerts.yaml"

@@ -11,14 +11,14 @@ import pytest_asyncio
 import yaml
 
 from tests.e2e.chart.releases import CHART, HelmError, flags_of, objects_of
-from tests.e2e.namespaces import create_service_account
+from tests.support.cluster.namespaces import create_service_account
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
     from tests.e2e.chart.releases import Helm
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 pytestmark = pytest.mark.usefixtures("operator_kinds")
 

@@ -15,7 +15,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.e2e.programs import find_program
+from tests.support.cluster.programs import find_program
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from controller.version import __version__
-from tests.e2e import roles
-from tests.e2e.controller_process import ControllerProcess
+from controller.util.version import __version__
 from tests.e2e.image import steps
-from tests.e2e.namespaces import create_service_account
-from tests.e2e.server_process import run_to_end
+from tests.support.cluster import roles
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.namespaces import create_service_account
+from tests.support.cluster.server_process import run_to_end
 
 if TYPE_CHECKING:
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 ACCOUNT = "in-the-image"
 # /var/run is a link to it, which would lead out of the image.

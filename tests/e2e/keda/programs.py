@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING
 
 import aiohttp
 
-from tests.e2e.aggregation import register_metrics_apis
-from tests.e2e.api_client import CONNECTION_ERRORS
-from tests.e2e.build import module_folder
-from tests.e2e.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
-from tests.e2e.programs import find_program, pinned_tools
-from tests.e2e.server_process import ServerError, ServerProcess, reserve_port
-from tests.e2e.waiting import wait_until
+from tests.support.cluster.aggregation import register_metrics_apis
+from tests.support.cluster.api_client import CONNECTION_ERRORS
+from tests.support.cluster.build import module_folder
+from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
+from tests.support.cluster.programs import find_program, pinned_tools
+from tests.support.cluster.server_process import ServerError, ServerProcess, reserve_port
+from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
     from pathlib import Path
 
-    from tests.e2e.certificates import Credential
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.certificates import Credential
+    from tests.support.cluster.control_plane import ControlPlane
 
 NAMESPACE = "keda"
 USER = f"system:serviceaccount:{NAMESPACE}:keda-operator"

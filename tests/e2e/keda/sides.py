@@ -6,24 +6,24 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from tests.e2e.control_plane import ControlPlane
+from tests.conformance.side_by_side.compare import Observed
 from tests.e2e.keda.programs import USER, keda
 from tests.e2e.keda.stage import Side, Stage, reached
 from tests.e2e.keda.stories import DOWNSCALE_STABILIZATION_S, Schedule, Writer
 from tests.e2e.keda.writes import accepted, sizes, turns
-from tests.e2e.kwok import Kwok
-from tests.e2e.kwok_metrics_server import real_metrics_server
 from tests.e2e.prometheus.page import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus
-from tests.e2e.roles import define_controllers
-from tests.e2e.side_by_side.compare import Observed
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.kwok import Kwok
+from tests.support.cluster.kwok_metrics_server import real_metrics_server
+from tests.support.cluster.roles import define_controllers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
     from pathlib import Path
 
+    from tests.conformance.side_by_side.compare import Recording
     from tests.e2e.keda.stories import Story
-    from tests.e2e.side_by_side.compare import Recording
 
 FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=1s",

@@ -7,8 +7,7 @@ import dataclasses
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e import autoscalers
-from tests.e2e.api_client import ApiError
+from tests.conformance.side_by_side.compare import Observed
 from tests.e2e.keda.stories import (
     DOWNSCALE_STABILIZATION_S,
     HPA,
@@ -19,19 +18,20 @@ from tests.e2e.keda.stories import (
     prometheus_trigger,
     requests,
 )
-from tests.e2e.kwok import Kwok, on_node
-from tests.e2e.kwok_stages import READY_AFTER, USES_CPU
-from tests.e2e.namespaces import create_namespace
-from tests.e2e.side_by_side.compare import Observed
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.api_client import ApiError
+from tests.support.cluster.kwok import Kwok, on_node
+from tests.support.cluster.kwok_stages import READY_AFTER, USES_CPU
+from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from tests.e2e.control_plane import ControlPlane
     from tests.e2e.keda.stories import Step, Story
     from tests.e2e.prometheus.page import MetricsPage
+    from tests.support.cluster.control_plane import ControlPlane
 
 KEPT_FINALIZER = "e2e.example.com/kept"
 """What the test adds to HPAs: KEDA gives them labels, annotations and an owner, but no finalizer."""

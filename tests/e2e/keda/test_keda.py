@@ -10,24 +10,24 @@ from typing import TYPE_CHECKING, Any
 
 import pytest_asyncio
 
-from tests.e2e import autoscalers
-from tests.e2e.controller_process import ControllerProcess
+from tests.conformance.side_by_side.compare import compare, report
+from tests.conformance.side_by_side.runner import ATTEMPTS, BROKEN
 from tests.e2e.keda.programs import FINALIZER, USER
 from tests.e2e.keda.sides import FLAGS, builtin_side, our_side, play, written_sizes
 from tests.e2e.keda.stage import KEPT_FINALIZER, Side
 from tests.e2e.keda.stories import ANNOTATIONS, HPA, LABELS, STORIES, TARGET, Writer
 from tests.e2e.keda.writes import accepted, changed_metadata, status_writes
-from tests.e2e.side_by_side.compare import compare, report
-from tests.e2e.side_by_side.runner import ATTEMPTS, BROKEN
-from tests.e2e.waiting import wait_until
+from tests.support.cluster import autoscalers
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
     import pytest
 
-    from tests.e2e.audited import Audited
-    from tests.e2e.side_by_side.compare import Observed
+    from tests.conformance.side_by_side.compare import Observed
+    from tests.support.cluster.audited import Audited
 
 NAME = "with-keda"
 # The builds find themselves, as the tests do, at the root of the project.

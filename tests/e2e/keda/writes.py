@@ -5,13 +5,13 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e.audited import Audited
 from tests.e2e.keda.stories import TARGET, Writer
+from tests.support.cluster.audited import Audited
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 _HPAS = "horizontalpodautoscalers"
 _STATUS = f"{_HPAS}/status"

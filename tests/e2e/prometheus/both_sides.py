@@ -6,17 +6,16 @@ import decimal
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from controller.decide.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
-from controller.decide.selectors import LabelSelector, LabelSelectorRequirement, parse
-from controller.decide.spec import MetricIdentifier, Reference
-from controller.ports import ExternalQuestion, ObjectQuestion, PodsQuestion, ResourceQuestion
-from controller.sources.answering import Unknown
-from tests.e2e.api_client import ApiError
+from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
+from controller.api.selectors import LabelSelector, LabelSelectorRequirement, parse
+from controller.api.spec import MetricIdentifier, Reference
+from controller.metrics.client import ExternalQuestion, ObjectQuestion, PodsQuestion, ResourceQuestion, Unknown
+from tests.support.cluster.api_client import ApiError
 
 if TYPE_CHECKING:
-    from controller.ports import Question
-    from controller.sources.prometheus.source import PrometheusMetrics
-    from tests.e2e.api_client import ApiClient
+    from controller.metrics.client import Question
+    from controller.metrics.prometheus.source import PrometheusMetrics
+    from tests.support.cluster.api_client import ApiClient
 
 KINDS = {
     "deployments.apps": ("apps/v1", "Deployment"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 from yarl import URL
 
-from tests.e2e.forwarding import serving
+from tests.support.cluster.forwarding import serving
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Self
 import aiohttp
 from aiohttp import web
 
-from tests.e2e.forwarding import serving
+from tests.support.cluster.forwarding import serving
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

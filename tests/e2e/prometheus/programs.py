@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
-from tests.e2e.api_client import CONNECTION_ERRORS
-from tests.e2e.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
-from tests.e2e.programs import find_program
-from tests.e2e.server_process import ServerProcess, reserve_port
-from tests.e2e.waiting import wait_until
+from tests.support.cluster.api_client import CONNECTION_ERRORS
+from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE
+from tests.support.cluster.programs import find_program
+from tests.support.cluster.server_process import ServerProcess, reserve_port
+from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
     from pathlib import Path
 
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 _PROMTOOL_TIMEOUT_S = 60.0
 

@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from controller.clock import SystemClock
-from controller.manifest.query_annotation import ANNOTATION
-from tests.e2e import autoscalers
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.namespaces import create_namespace, delete_namespace
+from controller.api.annotations import ANNOTATION
+from controller.util.clock import SystemClock
 from tests.e2e.prometheus.page import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 from hypothesis import HealthCheck, given, settings
 
-from controller.promql.queries import confined, understood
+from controller.api.promql.queries import confined, understood
 from tests.e2e.prometheus.programs import Prometheus, make_blocks
-from tests.promql.written import queries
+from tests.unit.api.promql.written import queries
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -7,24 +7,24 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e import autoscalers
-from tests.e2e.aggregation import register_metrics_apis
-from tests.e2e.api_client import CONNECTION_ERRORS
-from tests.e2e.control_plane import ControlPlane
-from tests.e2e.controller_process import ControllerProcess
-from tests.e2e.metrics_server import Fault, MetricsApi
-from tests.e2e.namespaces import create_namespace
 from tests.e2e.prometheus.page import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus, adapter
-from tests.e2e.roles import define_controllers
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.aggregation import register_metrics_apis
+from tests.support.cluster.api_client import CONNECTION_ERRORS
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.metrics_server import Fault, MetricsApi
+from tests.support.cluster.namespaces import create_namespace
+from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.e2e.metrics_server import MetricsServer
+    from tests.support.cluster.metrics_server import MetricsServer
 
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")

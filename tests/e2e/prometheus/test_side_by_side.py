@@ -12,17 +12,13 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from controller.clock import SystemClock
-from controller.decide.observed import Pod, PodRequests
+from controller.api.observed import Pod, PodRequests
+from controller.kube.config import load
 from controller.kube.discovery import Discovery
-from controller.kube.kubeconfig import load
-from controller.sources.assembly import Dependencies, OnePrometheus
-from controller.sources.flags import SourceSettings
-from controller.sources.prometheus.server_settings import ServerSettings
-from tests.adapters.parts import connected
-from tests.e2e.api_client import CONNECTION_ERRORS, ApiError
-from tests.e2e.namespaces import create_namespace, delete_namespace
-from tests.e2e.pods import NODE, running_status
+from controller.metrics.options import SourceSettings
+from controller.metrics.prometheus.server_settings import ServerSettings
+from controller.metrics.registry import Dependencies, OnePrometheus
+from controller.util.clock import SystemClock
 from tests.e2e.prometheus.both_sides import (
     SELECTORS,
     adapter_custom,
@@ -35,16 +31,20 @@ from tests.e2e.prometheus.both_sides import (
 from tests.e2e.prometheus.pinning_proxy import PinningProxy
 from tests.e2e.prometheus.programs import Prometheus, adapter, make_blocks
 from tests.e2e.prometheus.stored_series import PODS, open_metrics, stored_series
-from tests.e2e.waiting import wait_until
-from tests.sources.asking import CountedAges
+from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
+from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.pods import NODE, running_status
+from tests.support.cluster.waiting import wait_until
+from tests.support.kube_clients import connected
+from tests.unit.metrics.asking import CountedAges
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from controller.decide.selectors import Selector
-    from controller.sources.prometheus.source import PrometheusMetrics
-    from tests.e2e.api_client import ApiClient
-    from tests.e2e.control_plane import ControlPlane
+    from controller.api.selectors import Selector
+    from controller.metrics.prometheus.source import PrometheusMetrics
+    from tests.support.cluster.api_client import ApiClient
+    from tests.support.cluster.control_plane import ControlPlane
 
 RULES = sorted((Path(__file__).parent / "rules").glob("*.yaml"))
 SELECTOR = "app=web"

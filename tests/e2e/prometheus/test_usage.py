@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e import autoscalers
-from tests.e2e.controller_process import ControllerProcess
 from tests.e2e.prometheus.page import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus
-from tests.e2e.waiting import wait_until
-from tests.e2e.workload import WorkloadPlayer
-from tests.e2e.workload_kinds import DEPLOYMENT
+from tests.support.cluster import autoscalers
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from tests.e2e.control_plane import ControlPlane
+    from tests.support.cluster.control_plane import ControlPlane
 
 pytestmark = pytest.mark.usefixtures("controllers_may_control")
 
