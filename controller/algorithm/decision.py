@@ -10,8 +10,8 @@ from controller.algorithm import behavior as limits
 from controller.algorithm.behavior import normalize
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator.combine import evaluate, selector_problem, statuses
-from controller.algorithm.replica_calculator.context import Situation
-from controller.algorithm.result import Conclusion, Decision, MetricFailure, Path, Write, WriteFailed, direction
+from controller.algorithm.replica_calculator.context import MetricContext
+from controller.algorithm.result import Decision, MetricFailure, Path, SyncResult, Write, WriteFailed, direction
 from controller.api import conditions, events
 from controller.api.conditions import Change, applied
 from controller.api.observed import Observation, Scale, ScaleFailure
@@ -50,7 +50,7 @@ def decide(autoscaler: Autoscaler, observation: Observation, history: History, n
     return _without_metrics(path, autoscaler, scale, status, history, now)
 
 
-def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write: Write | None, now: Now) -> Conclusion:
+def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write: Write | None, now: Now) -> SyncResult:
     """What is left to do and to remember after a decision: status, events, history and labels (§13, §14).
 
     `write` is what became of the scale write, None when none was sent: the decision asks for none, or this HPA is not
@@ -69,7 +69,7 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
         last_scale_ns, scaled_to = now.wall_ns, desired
     status = _status(previous, decision, applied(decision.conditions, changes, now.wall_ns), last_scale_ns)
     reached_end = desired is not None
-    return Conclusion(
+    return SyncResult(
         status=status,
         status_changed=status is not previous,
         history=history,
@@ -156,7 +156,7 @@ def _by_metrics(autoscaler: Autoscaler, scale: Scale, observation: Observation, 
             error=problem.error,
             cause="internal",
         )
-    situation = Situation(scale, observation.pods, autoscaler.settings, tolerance_of(autoscaler), now)
+    situation = MetricContext(scale, observation.pods, autoscaler.settings, tolerance_of(autoscaler), now)
     evaluation = evaluate(autoscaler, observation, situation)
     failures = tuple(
         events.metric_failed(result.reason, result.error)
@@ -219,7 +219,7 @@ def _decided(autoscaler: Autoscaler, replicas: int, status: Status, evaluated: D
     )
 
 
-def _write_failed(previous: Status, decision: Decision, write: WriteFailed, now: Now) -> Conclusion:
+def _write_failed(previous: Status, decision: Decision, write: WriteFailed, now: Now) -> SyncResult:
     """§13.2: nothing is remembered as scaled, and the desired count of the status stays."""
     assert decision.desired is not None  # noqa: S101 - only a decided count is written
     changes = (conditions.rescale_failed(write.message),)
@@ -230,7 +230,7 @@ def _write_failed(previous: Status, decision: Decision, write: WriteFailed, now:
         previous.last_scale_ns,
     )
     failed = events.rescale_failed(decision.desired, decision.rescale_reason, write.message)
-    return Conclusion(
+    return SyncResult(
         status=status,
         status_changed=status is not previous,
         history=decision.history,

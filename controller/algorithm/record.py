@@ -6,13 +6,14 @@ from typing import Final, Literal, Protocol
 import msgspec
 
 from controller.algorithm.history import History
-from controller.algorithm.result import Conclusion, Decision, Write
-from controller.api.objects import WatchedAutoscaler
+from controller.algorithm.result import Decision, SyncResult, Write
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Observation
+from controller.api.status import Status
 from controller.util.timestamps import Now
 
 
-class Withheld(msgspec.Struct, frozen=True, tag="Withheld", gc=False):
+class BlockReason(msgspec.Struct, frozen=True, tag="Withheld", gc=False):
     """Why nothing may be written for an HPA: a label, and a sentence for people with what to do."""
 
     reason: Literal["shadow", "foreign-writer", "frozen"]
@@ -26,14 +27,14 @@ class Rescale(msgspec.Struct, frozen=True, gc=False):
     at_ns: int
 
 
-class Mandate(Protocol):
+class WriteGate(Protocol):
     """Whether an HPA is ours to write, and what others did to it while it was not."""
 
-    def withheld(self, autoscaler: WatchedAutoscaler) -> Withheld | None:
+    def withheld(self, autoscaler: HorizontalPodAutoscaler) -> BlockReason | None:
         """None when it may be written at this moment. Asked before every write."""
         ...
 
-    def sending(self, autoscaler: WatchedAutoscaler) -> None:
+    def sending(self, autoscaler: HorizontalPodAutoscaler) -> None:
         """A status of ours is sent now, over this version of it."""
         ...
 
@@ -61,7 +62,7 @@ class Turn(Protocol):
         ...
 
 
-class Sync(msgspec.Struct, frozen=True):
+class SyncRecord(msgspec.Struct, frozen=True):
     """One sync that decided: what went in, what was decided, and what came of it.
 
     `history` is the one it started from; `write` is None when the scale was left alone. `withheld` says why nothing was
@@ -69,21 +70,36 @@ class Sync(msgspec.Struct, frozen=True):
     `concluded`: between the two the scale was written. `taken_up`: the history is what an earlier term had left.
     """
 
-    autoscaler: WatchedAutoscaler
+    autoscaler: HorizontalPodAutoscaler
     observation: Observation
     history: History
     now: Now
     decision: Decision
     write: Write | None
-    conclusion: Conclusion
+    conclusion: SyncResult
     concluded: Now
-    withheld: Withheld | None = None
+    withheld: BlockReason | None = None
     taken_up: bool = False
 
 
 class SyncObserver(Protocol):
     """Wants to know of every sync; must not block, and what it raises is logged."""
 
-    def __call__(self, sync: Sync, /) -> None:
+    def __call__(self, sync: SyncRecord, /) -> None:
         """Called when a sync has been concluded, before its status is written."""
         ...
+
+
+class ForeignWrite(msgspec.Struct, frozen=True):
+    """A write of an HPA's status by another controller: what it replaced, and when it was seen (monotonic)."""
+
+    manager: str
+    before: Status
+    after: Status
+    seen_ns: int
+
+    @property
+    def change(self) -> int:
+        """By how many replicas the writer has rescaled the target; 0 if it has not."""
+        rescaled = self.after.last_scale_ns != self.before.last_scale_ns
+        return self.after.replicas_desired - self.after.replicas_current if rescaled else 0

@@ -4,7 +4,6 @@
 """
 
 import enum
-from typing import Literal
 
 import msgspec
 
@@ -12,11 +11,9 @@ from controller.algorithm.details import Grouping, Limit, PodsWorking, Stabiliza
 from controller.algorithm.history import History
 from controller.api.conditions import Change
 from controller.api.events import Event
+from controller.api.outcome import Action, Cause
 from controller.api.spec import Tolerance
 from controller.api.status import Condition, MetricStatus, Status
-
-Action = Literal["scale_up", "scale_down", "none"]
-Cause = Literal["spec", "internal", "none"]
 
 
 class Proposal(msgspec.Struct, frozen=True, gc=False):
@@ -132,7 +129,7 @@ class WriteFailed(msgspec.Struct, frozen=True, tag="WriteFailed", gc=False):
 Write = Written | WriteFailed
 
 
-class Conclusion(msgspec.Struct, frozen=True, gc=False):
+class SyncResult(msgspec.Struct, frozen=True, gc=False):
     """What a sync leaves behind once its write is known (§13, §14).
 
     Attributes:

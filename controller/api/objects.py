@@ -19,7 +19,7 @@ class StatusWrite(msgspec.Struct, frozen=True, gc=False):
     time: str
 
 
-class WatchedAutoscaler(msgspec.Struct, frozen=True, gc=False):
+class HorizontalPodAutoscaler(msgspec.Struct, frozen=True, gc=False):
     """An HPA as cached.
 
     `problem` says why the object could not be understood; spec and status are then empty ones. `metadata` is the JSON
@@ -45,11 +45,11 @@ class WatchedAutoscaler(msgspec.Struct, frozen=True, gc=False):
         # Once, since a sync asks for it two dozen times.
         msgspec.structs.force_setattr(self, "key", sys.intern(f"{self.namespace}/{self.name}"))
 
-    def lives_on_in(self, other: "WatchedAutoscaler | None") -> bool:
+    def same_uid(self, other: "HorizontalPodAutoscaler | None") -> bool:
         """Whether that is the same HPA as it is now: it is not gone, nor was it made anew under its name."""
         return other is not None and other.uid == self.uid
 
-    def changed_in(self, other: "WatchedAutoscaler | None") -> bool:
+    def spec_changed(self, other: "HorizontalPodAutoscaler | None") -> bool:
         """Whether that is the same HPA, with another spec."""
         return other is not None and other is not self and other.uid == self.uid and other.spec != self.spec
 
@@ -86,7 +86,7 @@ class Scales(Protocol):
 class StatusWriter(Protocol):
     """Status writes of HPAs (§14.5)."""
 
-    async def write(self, autoscaler: WatchedAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
+    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
         """Store the status; sent with the cached version. `may_send`: see Scales. Raises ApiError or NotSent."""
         ...
 
@@ -94,6 +94,6 @@ class StatusWriter(Protocol):
 class EventSink(Protocol):
     """Where events go (§16). Never blocks, never raises."""
 
-    def emit(self, autoscaler: WatchedAutoscaler, event: Event) -> None:
+    def emit(self, autoscaler: HorizontalPodAutoscaler, event: Event) -> None:
         """Queue an event about an HPA."""
         ...

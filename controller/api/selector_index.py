@@ -54,7 +54,7 @@ class _Namespace:
                 del self.by_label[label]
 
 
-class Rivals:
+class SelectorIndex:
     """The selector that each HPA last used, by namespace.
 
     An HPA is registered when it is first seen and stays until it is deleted; it counts as a rival only once its own

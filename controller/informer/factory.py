@@ -8,9 +8,9 @@ from typing import Any, Final, TypeVar
 from prometheus_client.core import Metric
 
 from controller.api.codec.echoes import Echoes
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.pods import PodCache
-from controller.informer.reflector import Patience, Watch
+from controller.informer.reflector import Reflector, ReflectorTimeouts
 from controller.informer.store import Cache, NamespaceStore, Store
 from controller.kube.list_watch import (
     KubeListWatch,
@@ -20,14 +20,14 @@ from controller.kube.list_watch import (
     list_path,
     watch_name,
 )
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.retry import WATCH_MAX_S, Random
-from controller.reconciler.modes import Orders
+from controller.reconciler.modes import ModeStore
 from controller.telemetry.families import gauge
-from controller.telemetry.interface import Instruments
+from controller.telemetry.interface import Monitor
 from controller.telemetry.monitor import OURS
 
-SOCKET_SILENCE_S: Final = Patience().silence_max_s * 2
+SOCKET_SILENCE_S: Final = ReflectorTimeouts().silence_max_s * 2
 """The watchdog of the watch speaks first; this only frees sockets that nobody reads any more."""
 
 _AUTOSCALERS: Final = "horizontalpodautoscalers"
@@ -35,7 +35,7 @@ _AUTOSCALERS: Final = "horizontalpodautoscalers"
 T = TypeVar("T")
 
 
-class Watches:
+class InformerFactory:
     """Makes watches of one API server; they run when whoever starts the controller runs `all`.
 
     Attributes:
@@ -43,17 +43,17 @@ class Watches:
         echoes: to be told of statuses that are sent, so that they need not be decoded when a watch tells of them.
     """
 
-    def __init__(self, client: Client, instruments: Instruments, random: Random, sync_period_s: float) -> None:
+    def __init__(self, client: RestClient, instruments: Monitor, random: Random, sync_period_s: float) -> None:
         self._client = client
         self._instruments = instruments
         self._random = random
         # Two periods after an outage of any length every HPA is synced again.
-        self._patience = Patience(wait_max_s=min(WATCH_MAX_S, sync_period_s / 2))
-        self.all: list[Watch[Any]] = []
+        self._patience = ReflectorTimeouts(wait_max_s=min(WATCH_MAX_S, sync_period_s / 2))
+        self.all: list[Reflector[Any]] = []
         self.echoes = Echoes()
-        self._grounds: dict[str, tuple[Watch[Any], ...]] = {}
+        self._grounds: dict[str, tuple[Reflector[Any], ...]] = {}
 
-    def follow(self, namespaces: Iterable[str], autoscalers: Cache[WatchedAutoscaler], pods: PodCache) -> None:
+    def follow(self, namespaces: Iterable[str], autoscalers: Cache[HorizontalPodAutoscaler], pods: PodCache) -> None:
         """Watch what decisions rest on, HPAs and pods, in these namespaces; an empty name stands for all.
 
         One that may not be read, or is gone, keeps no other from being decided on.
@@ -73,7 +73,7 @@ class Watches:
                 self.add(watch_name("pods", namespace), all_pods, pod_store),
             )
 
-    def follow_orders(self, namespace: str, name: str, orders: Orders) -> None:
+    def follow_orders(self, namespace: str, name: str, orders: ModeStore) -> None:
         """Watch the ConfigMap that says what is written."""
         path = list_path("/api/v1", "configmaps", namespace)
         source = KubeListWatch(
@@ -90,9 +90,9 @@ class Watches:
         otherwise: str = "",
         *,
         relists: bool = False,
-    ) -> Watch[T]:
+    ) -> Reflector[T]:
         """A watch that has yet to be run. `otherwise`: what happens while it cannot be; `relists`: see Watch."""
-        watch = Watch(
+        watch = Reflector(
             resource,
             source,
             store,
@@ -158,7 +158,7 @@ class Watches:
         ]
         return [*lines, *([f"[i]not watched now: {', '.join(others)}"] if others else ())]
 
-    def _all_grounds(self) -> list[Watch[Any]]:
+    def _all_grounds(self) -> list[Reflector[Any]]:
         return [watch for grounds in self._grounds.values() for watch in grounds]
 
     def families(self) -> Iterable[Metric]:
@@ -167,6 +167,6 @@ class Watches:
         yield gauge(f"{OURS}_watch_alive", "1 while the resource is listed and watched.", alive, ("resource",))
 
 
-async def _filled(grounds: Iterable[Watch[Any]]) -> None:
+async def _filled(grounds: Iterable[Reflector[Any]]) -> None:
     for watch in grounds:
         await watch.liveness.wait_synced()

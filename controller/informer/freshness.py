@@ -13,7 +13,7 @@ REOPENED_MAX_S: Final = 3.0
 """How long a watch that a server has ended may take to be open again before changes may be missing."""
 
 
-class Liveness:
+class Freshness:
     """Whether a cache reflects the API server: listed once, and its watch has not been lost since.
 
     A cache keeps its content when the connection is lost; it is only no longer a ground for decisions.

@@ -8,18 +8,18 @@ import msgspec
 import structlog
 import tenacity
 
-from controller.informer.freshness import Liveness
+from controller.informer.freshness import Freshness
 from controller.informer.store import Listing, Store
-from controller.kube.errors_base import ApiError, Expired, Refused, Rejected, ServerFailure, Throttled, Unreachable
+from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
 from controller.kube.retry import WATCH_MAX_S, GrowingWait, Random
 from controller.kube.watch_events import Bookmark, ListWatch, Put, Removed, WatchEvent
-from controller.telemetry.interface import Instruments
+from controller.telemetry.interface import Monitor
 
 SILENCE_SHARE: Final = 100
 """By such a part of it at most a silence may be noticed too early: a timer for each event would cost as much as it."""
 
 
-class Patience(msgspec.Struct, frozen=True):
+class ReflectorTimeouts(msgspec.Struct, frozen=True):
     """How long a watch may take for what.
 
     Attributes:
@@ -56,10 +56,10 @@ _AWAY: Final = (502, 503)
 _log = structlog.get_logger(__name__)
 
 
-_PATIENT: Final = Patience()
+_PATIENT: Final = ReflectorTimeouts()
 
 
-class Watch(Generic[T]):
+class Reflector(Generic[T]):
     """One resource's list and watch loop, the only writer of its store."""
 
     def __init__(
@@ -69,8 +69,8 @@ class Watch(Generic[T]):
         store: Store[T],
         *,
         random: Random,
-        instruments: Instruments,
-        patience: Patience = _PATIENT,
+        instruments: Monitor,
+        patience: ReflectorTimeouts = _PATIENT,
         otherwise: str = "",
         relists: bool = False,
     ) -> None:
@@ -79,7 +79,7 @@ class Watch(Generic[T]):
         `relists`: whether it is listed again and again where it may be listed, but not watched.
         """
         self.resource = resource
-        self.liveness = Liveness()
+        self.liveness = Freshness()
         self._source = source
         self._store = store
         self._random = random
@@ -111,9 +111,9 @@ class Watch(Generic[T]):
                     await self._list()
                 else:
                     await self._consume(self._version, initial=False)
-            except (Unreachable, Throttled):
+            except (TransportError, Throttled):
                 raise  # that says nothing about the version: go on from it
-            except Refused:
+            except AuthError:
                 if self._relists:
                     self._forget()
                 raise
@@ -145,7 +145,7 @@ class Watch(Generic[T]):
                     raise  # the list was complete, the watch that followed has failed
                 if isinstance(error, Throttled) or _is_away(error):
                     raise  # who is asked to come back later does not ask for more at once
-                self._streaming_list = not isinstance(error, Rejected)
+                self._streaming_list = not isinstance(error, ClientError)
                 failure = error
             else:
                 return
@@ -215,22 +215,24 @@ class Watch(Generic[T]):
         self.liveness.ended()
         if listing is not None:
             if loop.time() - began_s < server_timeout_s / 2:
-                raise Unreachable("cut off before the streaming list was complete")
-            raise Rejected("the watch has ended, but its streaming list has not: the server does not know such lists")
+                raise TransportError("cut off before the streaming list was complete")
+            raise ClientError(
+                "the watch has ended, but its streaming list has not: the server does not know such lists"
+            )
         if not events and loop.time() - began_s < patience.short_s:
-            raise Unreachable("the watch ended at once without an event")
+            raise TransportError("the watch ended at once without an event")
 
     def _silent(self, version: str, heard: int) -> ApiError:
         """What a watch has died of by which nothing came for too long; `heard` counts that it was opened as well."""
         if not heard:
-            return Unreachable(f"the watch was not answered within {self._patience.open_max_s:g} s")
+            return TransportError(f"the watch was not answered within {self._patience.open_max_s:g} s")
         if heard == 1 and version:
             # A server whose versions are behind this one, as after etcd was restored, is silent until they are not.
             text = (
                 f"nothing for {self._patience.silence_max_s:g} s since it was opened: is version {version} yet to come?"
             )
             return ServerFailure(text, HTTPStatus.OK)
-        return Unreachable(f"no event or bookmark for {self._patience.silence_max_s:g} s: taken for half-open")
+        return TransportError(f"no event or bookmark for {self._patience.silence_max_s:g} s: taken for half-open")
 
     def _opened(self) -> None:
         """The server has accepted the watch."""
@@ -285,15 +287,15 @@ class Watch(Generic[T]):
     def _failed(self, state: tenacity.RetryCallState) -> None:
         self.liveness.lost()
         error = state.outcome.exception() if state.outcome is not None else None
-        if isinstance(error, Refused):
+        if isinstance(error, AuthError):
             self.liveness.refused()
-        if self._otherwise and isinstance(error, Refused):
+        if self._otherwise and isinstance(error, AuthError):
             # Not everybody grants what is not needed; that is no reason to complain for ever.
             if not self._told_refused:
                 _log.warning("may not be watched", resource=self.resource, otherwise=self._otherwise, error=str(error))
             self._told_refused = True
             return
-        reason = "expired" if isinstance(error, Expired) else "lost" if isinstance(error, Unreachable) else "error"
+        reason = "expired" if isinstance(error, Expired) else "lost" if isinstance(error, TransportError) else "error"
         self._instruments.watch_restarted(self.resource, reason)
         _log.warning(
             "watch failed, will retry",

@@ -7,7 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import Final, Generic, Protocol, TypeVar
 
-from controller.util.aio import tell
+from controller.util.aio import notify
 
 TOLD_PER_ITERATION: Final = 500
 """Of how many changes by a list observers hear in one iteration of the loop: a few milliseconds of work."""
@@ -51,7 +51,7 @@ class Store(Protocol[T_contra]):
         ...
 
 
-class Observer(Protocol[T_contra]):
+class EventHandler(Protocol[T_contra]):
     """Hears of every change, after it is visible to readers. Must not await or write to the cache; see `peek`."""
 
     def changed(self, old: T_contra | None, new: T_contra | None) -> None:
@@ -133,7 +133,7 @@ class Cache(Generic[T]):
         """
         return self._items.get(key)
 
-    def observe(self, observer: Observer[T]) -> None:
+    def observe(self, observer: EventHandler[T]) -> None:
         """Have the observer hear of all further changes."""
         self._observers.append(observer.changed)
 
@@ -202,7 +202,7 @@ class Cache(Generic[T]):
     def _announce(self, old: T | None, new: T | None) -> None:
         item = new if new is not None else old
         assert item is not None  # noqa: S101 - a change has at least one side
-        tell(self._observers, self._key_of(item), old, new)
+        notify(self._observers, self._key_of(item), old, new)
 
 
 async def resync_forever(cache: Cache[T], period_s: float) -> None:

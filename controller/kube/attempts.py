@@ -7,11 +7,11 @@ from typing import Final
 
 import tenacity
 
-from controller.kube.errors_base import ServerFailure, Throttled, Unreachable
-from controller.kube.flowcontrol import Lane
+from controller.kube.errors import ServerFailure, Throttled, TransportError
+from controller.kube.flowcontrol import Bulkhead
 from controller.kube.rest.transport import Request
 from controller.kube.retry import AskedWait, Random, asked_s, retried
-from controller.kube.traffic import METRICS, PATIENT_READS, Traffic
+from controller.kube.traffic import METRICS, PATIENT_READS, RequestClass
 
 ATTEMPTS_MAX: Final = 5
 _RETRY_JITTER: Final = 0.1
@@ -38,10 +38,10 @@ class Attempts:
     def __init__(
         self,
         request: Request,
-        traffic: Traffic,
+        traffic: RequestClass,
         timeout_s: float,
         *,
-        lane: Lane,
+        lane: Bulkhead,
         once: Callable[[], Awaitable[bytes]],
         random: Random,
     ) -> None:
@@ -72,8 +72,8 @@ class Attempts:
         except TimeoutError as error:
             if self._waiting:
                 others = f"too many {self._traffic.value} requests wait for their turn"
-                raise Unreachable(f"not sent within {self._timeout_s:g} s: {others}") from error
-            raise Unreachable(f"no answer within {self._timeout_s:g} s") from error
+                raise TransportError(f"not sent within {self._timeout_s:g} s: {others}") from error
+            raise TransportError(f"no answer within {self._timeout_s:g} s") from error
 
     async def _attempt(self) -> bytes:
         if self._patient and not self._waiting:
@@ -93,7 +93,7 @@ class Attempts:
             if self._limit.expired() and self._traffic in METRICS:
                 traffic, time_s = self._traffic.value, self._timeout_s
                 silence = f"not asked: other {traffic} requests had no answer within {time_s:g} s"
-                self._lane.unanswered(answers, functools.partial(Unreachable, silence))
+                self._lane.unanswered(answers, functools.partial(TransportError, silence))
 
     def _retrying(self) -> tenacity.AsyncRetrying:
         """Attempts for as long as the server asks for them before the deadline."""

@@ -28,7 +28,7 @@ DEFAULT_PATH: Final = "~/.kube/config"
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
-class Access(msgspec.Struct, frozen=True):
+class RestConfig(msgspec.Struct, frozen=True):
     """How to reach an API server.
 
     `namespace` is the context's or the pod's. `source` names where all this came from. Files are None where not used,
@@ -57,7 +57,7 @@ def load(
     environment: Mapping[str, str],
     context: str | None = None,
     master: str | None = None,
-) -> Access:
+) -> RestConfig:
     """The access that flags and environment name.
 
     In this order: `kubeconfig`, $KUBECONFIG, the service account of the pod we run in, ~/.kube/config. `master`
@@ -74,7 +74,7 @@ def load(
     elif _at_home():
         access = _from_files(DEFAULT_PATH, context)
     elif master:
-        access = Access(server=master, source="--master", tokens=NoCredentials())
+        access = RestConfig(server=master, source="--master", tokens=NoCredentials())
     else:
         raise ConfigurationError(
             f"no cluster to talk to: give --kubeconfig, set KUBECONFIG, create {DEFAULT_PATH}, or run in a pod"
@@ -99,7 +99,7 @@ def _at_home() -> bool:
         return False  # a user without a home
 
 
-def of_pod(environment: Mapping[str, str], folder: Path) -> Access:
+def of_pod(environment: Mapping[str, str], folder: Path) -> RestConfig:
     """The access of a pod's service account in a folder, whose token file is read anew all along.
 
     Raises:
@@ -117,7 +117,7 @@ def of_pod(environment: Mapping[str, str], folder: Path) -> Access:
         namespace = (folder / "namespace").read_text().strip() or "default"
     except (OSError, ValueError):
         namespace = "default"
-    return Access(
+    return RestConfig(
         server=f"https://{f'[{host}]' if ':' in host else host}:{port}",
         source="the pod's service account",
         tokens=FileToken(str(folder / "token")),
@@ -131,7 +131,7 @@ def _filled(path: Path) -> bool:
     return path.is_file() and path.stat().st_size > 0
 
 
-def _from_files(paths: str, context_name: str | None) -> Access:
+def _from_files(paths: str, context_name: str | None) -> RestConfig:
     """The chosen or current context of kubeconfig files, merged as kubectl does: the first file wins."""
     config = merged(paths)
     name = context_name or config.current
@@ -151,7 +151,7 @@ def _from_files(paths: str, context_name: str | None) -> Access:
     tokens = tokens_of(user, cluster, of_user)
     authority = material_of(cluster, "certificate-authority", f"{paths}: the cluster's") or Material()
     client = client_certificate_of(user, paths)
-    return Access(
+    return RestConfig(
         server=server,
         source=f"{paths}, context {name}",
         tokens=tokens,

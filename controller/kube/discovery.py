@@ -14,9 +14,9 @@ from controller.kube.discovery_documents import (
     group_version_path,
     resources,
 )
-from controller.kube.errors import untraced
-from controller.kube.errors_base import ApiError, NotFound
-from controller.kube.rest.client import Client
+from controller.kube.errors import ApiError, NotFound
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import untraced
 
 VALID_S: Final = 30.0
 """How long an answer is used before it is asked for again."""
@@ -70,7 +70,7 @@ class _Asked(msgspec.Struct):
 class Discovery:
     """Answers from the API server's discovery documents, kept for half a minute."""
 
-    def __init__(self, client: Client, time_s: Callable[[], float]) -> None:
+    def __init__(self, client: RestClient, time_s: Callable[[], float]) -> None:
         self._client = client
         self._time_s = time_s
         self._groups: dict[str, _Asked] = {}
@@ -172,3 +172,10 @@ def _parents(group: str, version: str, listed: list[ResourceEntry]) -> Iterator[
         scale_group, scale_version = scale.group or group, scale.version or version
         api_version = f"{scale_group}/{scale_version}" if scale_group else scale_version
         yield entry.kind, Resource(group, version, entry.name, api_version, scale.kind or "Scale")
+
+
+class ServerInfo(msgspec.Struct, frozen=True):
+    """An API server's version as it says it, and the group/versions it serves."""
+
+    version: str
+    served: frozenset[str]

@@ -4,10 +4,10 @@ from typing import TypeVar
 
 import msgspec
 
-from controller.kube.errors import decoded
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 
 
 class _Shape(msgspec.Struct, rename="camel"):
@@ -68,30 +68,30 @@ def group_version_path(group: str, version: str) -> str:
     return path_of("apis", group, version) if group else path_of("api", version)
 
 
-async def core_versions(client: Client) -> list[str]:
+async def core_versions(client: RestClient) -> list[str]:
     """The versions of the core group. Raises ApiError."""
     return (await _document(client, "/api", _CoreVersions)).versions
 
 
-async def groups(client: Client) -> list[Group]:
+async def groups(client: RestClient) -> list[Group]:
     """All other groups, in the server's order. Raises ApiError."""
     return (await _document(client, "/apis", _Groups)).groups or []
 
 
-async def group_named(client: Client, name: str) -> Group:
+async def group_named(client: RestClient, name: str) -> Group:
     """One of them. Raises ApiError; NotFound if there is no such group."""
     return await _document(client, path_of("apis", name), Group)
 
 
-async def resources(client: Client, path: str) -> list[ResourceEntry]:
+async def resources(client: RestClient, path: str) -> list[ResourceEntry]:
     """What is served in a version, by its path. Raises ApiError; NotFound if there is no such version."""
     return (await _document(client, path, _Resources)).resources or []
 
 
-async def served_group_versions(client: Client) -> frozenset[str]:
+async def served_group_versions(client: RestClient) -> frozenset[str]:
     """`group/version` of everything but the core. Raises ApiError."""
     return frozenset(entry.group_version for group in await groups(client) for entry in group.versions)
 
 
-async def _document(client: Client, path: str, shape: type[T]) -> T:
-    return decoded(await client.get(path, Traffic.DISCOVERY), shape, f"the discovery document {path}")
+async def _document(client: RestClient, path: str, shape: type[T]) -> T:
+    return decoded(await client.get(path, RequestClass.DISCOVERY), shape, f"the discovery document {path}")

@@ -11,8 +11,8 @@ import msgspec
 import structlog
 
 from controller.kube.credentials import Credentials, CredentialsError
-from controller.kube.errors import untraced
 from controller.kube.exec_credential import API_VERSIONS, OUTPUT_BYTES_MAX, Printed, cluster_info, decode_credential
+from controller.kube.rest.error_mapping import untraced
 from controller.util.clock import Clock
 from controller.util.files import why
 from controller.util.timestamps import NANOSECONDS, Now

@@ -14,7 +14,7 @@ GRAIN_S: Final = 0.001
 """How much too early a timer may ring: uvloop counts in milliseconds, and arming it again would only spin."""
 
 
-class Budget:
+class TokenBucket:
     """A token bucket. Who holds a turn is served first, then whose HPA has been due longest; `qps` 0 means no limit.
 
     Who stops waiting has spent nothing: under more requests than the limit allows, those that time out must not use up
@@ -68,14 +68,14 @@ class Budget:
             self._arm()
 
 
-class Lane:
+class Bulkhead:
     """How many requests of one kind may be under way, and how many may start per second; both by precedence.
 
     While a server is silent its lane is narrow: the requests that hang count as ours at the API server in front of it,
     which would have everything else of ours wait for them.
     """
 
-    def __init__(self, concurrent_max: int, budget: Budget) -> None:
+    def __init__(self, concurrent_max: int, budget: TokenBucket) -> None:
         self._concurrent_max = concurrent_max
         self._places = Turns(concurrent_max)
         self._answers = 0

@@ -11,8 +11,8 @@ import httptools
 import msgspec
 from multidict import CIMultiDict
 
-from controller.kube.errors import reason_of
-from controller.kube.errors_base import Rejected, Unreachable
+from controller.kube.errors import ClientError, TransportError
+from controller.kube.rest.error_mapping import reason_of
 
 BESIDE_BODY_BYTES_MAX: Final = 256 * 1024
 """How much may come beside an answer's body: before it, between its chunks and behind it."""
@@ -26,7 +26,7 @@ _ERRORS: Final = 300
 _FRAMING: Final = (b"content-length", b"transfer-encoding")
 
 
-class Unanswered(Unreachable):
+class Unanswered(TransportError):
     """The connection ended before a byte of the answer had come: perhaps the server never saw what was asked."""
 
 
@@ -100,7 +100,7 @@ class HttpConnection(asyncio.Protocol):
 
     def abort(self) -> None:
         """Close it without a farewell, which a server that is gone would keep us waiting for."""
-        self._fail(Unreachable("the connection was closed"))
+        self._fail(TransportError("the connection was closed"))
         if self._transport is not None:
             self._transport.abort()
 
@@ -122,11 +122,11 @@ class HttpConnection(asyncio.Protocol):
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
-            self._fail(Unreachable("the answer is no valid HTTP: it begins another protocol"))
+            self._fail(TransportError("the answer is no valid HTTP: it begins another protocol"))
         except httptools.HttpParserError as error:
-            self._fail(Unreachable(f"the answer is no valid HTTP: {' '.join(str(error).split())}"))
+            self._fail(TransportError(f"the answer is no valid HTTP: {' '.join(str(error).split())}"))
         if self._came_bytes - _CHUNK_BYTES_MAX * self._body_bytes > BESIDE_BODY_BYTES_MAX:
-            self._fail(Rejected(f"the answer has more than {BESIDE_BODY_BYTES_MAX} bytes beside its body"))
+            self._fail(ClientError(f"the answer has more than {BESIDE_BODY_BYTES_MAX} bytes beside its body"))
 
     def eof_received(self) -> None:
         """See asyncio.Protocol; the transport closes itself."""
@@ -141,9 +141,9 @@ class HttpConnection(asyncio.Protocol):
         if self._status and not self._is_framed and exc is None:
             self._finish()  # a body without a length ends with the connection
         elif self._status:
-            self._fail(Unreachable(f"the answer was cut off or damaged: after {self._body_bytes} bytes of its body"))
+            self._fail(TransportError(f"the answer was cut off or damaged: after {self._body_bytes} bytes of its body"))
         else:
-            kind = Unreachable if self._came_bytes else Unanswered
+            kind = TransportError if self._came_bytes else Unanswered
             why = "" if exc is None else f": {reason_of(exc)}"
             self._fail(kind(f"the connection was closed before the answer was complete{why}"))
         self._ended(self)
@@ -164,7 +164,7 @@ class HttpConnection(asyncio.Protocol):
         if name in _FRAMING:
             self._is_framed = True
         elif name == b"content-encoding" and value.lower() not in (b"", b"identity"):
-            self._fail(Unreachable("the answer is encoded in a way that was not asked for, which cannot be read"))
+            self._fail(TransportError("the answer is encoded in a way that was not asked for, which cannot be read"))
 
     def on_headers_complete(self) -> None:
         """The head is complete."""
@@ -174,7 +174,7 @@ class HttpConnection(asyncio.Protocol):
         elif status >= _INTERIM:
             self._headers, self._is_framed = [], False  # any number of these may come before the final answer
         else:
-            self._fail(Unreachable(f"the answer is no valid HTTP: its status is {status}"))
+            self._fail(TransportError(f"the answer is no valid HTTP: its status is {status}"))
 
     def on_body(self, body: bytes) -> None:
         """A part of the body."""
@@ -187,7 +187,7 @@ class HttpConnection(asyncio.Protocol):
         if is_error:
             self._finish()
         else:
-            self._fail(Rejected(f"the answer is larger than {self._limits.success_bytes} bytes"))
+            self._fail(ClientError(f"the answer is larger than {self._limits.success_bytes} bytes"))
 
     def on_message_complete(self) -> None:
         """The answer is complete."""

@@ -9,9 +9,9 @@ from typing import Final
 from aiohappyeyeballs import start_connection
 from yarl import URL
 
-from controller.kube.errors import Untrusted, connect_failure
-from controller.kube.errors_base import Unreachable
+from controller.kube.errors import TransportError
 from controller.kube.http_connection import Answer, HttpConnection, Limits, Unanswered
+from controller.kube.rest.error_mapping import Untrusted, connect_failure
 
 CONNECT_TIMEOUT_S: Final = 10.0
 KEEP_ALIVE_S: Final = 60.0
@@ -142,7 +142,7 @@ class HttpPool:
 
     async def _connected(self) -> HttpConnection:
         if self._closed:
-            raise Unreachable(_CLOSED)
+            raise TransportError(_CLOSED)
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S) as patience:
                 self._connecting.add(patience)
@@ -154,8 +154,10 @@ class HttpPool:
             raise Untrusted(f"its certificate is not trusted: {error.verify_message}") from error
         except TimeoutError as error:
             if self._closed:
-                raise Unreachable(_CLOSED) from error
-            raise Unreachable(f"no connection to {self._host}:{self._port} within {CONNECT_TIMEOUT_S:g} s") from error
+                raise TransportError(_CLOSED) from error
+            raise TransportError(
+                f"no connection to {self._host}:{self._port} within {CONNECT_TIMEOUT_S:g} s"
+            ) from error
         except (OSError, ValueError) as error:  # the latter of names that cannot be looked up
             raise connect_failure(self._host, self._port, error) from error
         self._open.add(connection)

@@ -8,7 +8,7 @@ import structlog
 
 from controller.api.codec.autoscalers import decode_autoscaler
 from controller.api.codec.echoes import Echoes
-from controller.api.codec.errors import WireError, printable
+from controller.api.codec.errors import DecodeError, printable
 from controller.api.codec.objects import (
     Identity,
     decode_bookmark,
@@ -18,15 +18,15 @@ from controller.api.codec.objects import (
     decode_watch_line,
 )
 from controller.api.codec.pods import decode_pod
-from controller.api.objects import StatusWrite, WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler, StatusWrite
 from controller.api.spec import Reference, Spec
 from controller.api.status import Status
 from controller.informer.pods import WatchedPod
-from controller.kube.errors import error_of_event
-from controller.kube.errors_base import ServerFailure
-from controller.kube.rest.client import Client
+from controller.kube.errors import ServerFailure
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import error_of_event
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 from controller.reconciler import modes
 from controller.reconciler.modes import Modes
@@ -35,7 +35,7 @@ from controller.util.version import PROGRAM
 T = TypeVar("T")
 
 Decode = Callable[[bytes], tuple[T, str]]
-"""Object and resourceVersion from an encoded object; raises WireError."""
+"""Object and resourceVersion from an encoded object; raises DecodeError."""
 
 LIST_TIMEOUT_S: Final = 60.0
 _EMPTY_SPEC: Final = Spec(Reference("", ""), 0)
@@ -47,7 +47,7 @@ class KubeListWatch(Generic[T]):
     """A ListWatch over HTTP. An object that cannot be decoded is logged and passed over."""
 
     def __init__(
-        self, client: Client, path: str, decode: Decode[T], *, silence_max_s: float, field_selector: str = ""
+        self, client: RestClient, path: str, decode: Decode[T], *, silence_max_s: float, field_selector: str = ""
     ) -> None:
         """`path` is the resource's, of all namespaces or of one. `silence_max_s` bounds reads from a watch's socket."""
         self._selection = {"fieldSelector": field_selector} if field_selector else {}
@@ -59,10 +59,10 @@ class KubeListWatch(Generic[T]):
     async def list(self, limit: int, token: str) -> Page[T]:
         """See ports.ListWatch."""
         query = {name: str(value) for name, value in (("limit", limit), ("continue", token)) if value} | self._selection
-        body = await self._client.get(self._path, Traffic.LIST, query=query, timeout_s=LIST_TIMEOUT_S)
+        body = await self._client.get(self._path, RequestClass.LIST, query=query, timeout_s=LIST_TIMEOUT_S)
         try:
             decoded = decode_list(body)
-        except WireError as error:
+        except DecodeError as error:
             raise ServerFailure(f"{self._path}: the list cannot be decoded: {error}", 200) from error
         items = [item for raw in decoded.items or () if (item := self._decoded(bytes(raw))) is not None]
         return Page([item for item, _ in items], decoded.metadata.resource_version, decoded.metadata.continue_ or "")
@@ -114,13 +114,13 @@ class KubeListWatch(Generic[T]):
                     raise error_of_event(body)
                 case unknown:
                     raise ServerFailure(f"{self._path}: a watch event of the unknown type {unknown[:40]!r}", 200)
-        except WireError as error:
+        except DecodeError as error:
             raise ServerFailure(f"{self._path}: a watch line cannot be decoded: {error}", 200) from error
 
     def _decoded(self, body: bytes) -> tuple[T, str] | None:
         try:
             return self._decode(body)
-        except WireError as error:
+        except DecodeError as error:
             _log.warning(
                 "an object cannot be decoded and is not kept",
                 path=self._path,
@@ -134,7 +134,7 @@ def _identity_in(body: bytes) -> Identity | None:
     """Whose body it is, if it says at least that."""
     try:
         return decode_identity(body)
-    except WireError:
+    except DecodeError:
         return None
 
 
@@ -158,11 +158,11 @@ def decode_modes(body: bytes) -> tuple[Modes, str]:
     """The modes that a ConfigMap says; one that is malformed freezes everything.
 
     Raises:
-        WireError: it does not even have a name.
+        DecodeError: it does not even have a name.
     """
     try:
         config_map = decode_config_map(body)
-    except WireError as error:
+    except DecodeError as error:
         identity = decode_identity(body)
         return modes.unreadable(str(error)), identity.resource_version
     return modes.parse(config_map.data or {}), config_map.metadata.resource_version
@@ -170,16 +170,16 @@ def decode_modes(body: bytes) -> tuple[Modes, str]:
 
 def decode_watched_autoscaler(
     body: bytes,
-    known: Callable[[str], WatchedAutoscaler | None] = lambda _: None,
+    known: Callable[[str], HorizontalPodAutoscaler | None] = lambda _: None,
     echoes: Echoes | None = None,
-) -> tuple[WatchedAutoscaler, str]:
+) -> tuple[HorizontalPodAutoscaler, str]:
     """An HPA for the cache; one whose spec or status is malformed carries the problem.
 
     What has not changed is not decoded: `known` gives the HPA of a key as it was before, None if it was not, `echoes`
     knows what was sent. Without them everything is.
 
     Raises:
-        WireError: it does not even have a name.
+        DecodeError: it does not even have a name.
     """
     encoded = decode_autoscaler(body)
     identity, spec_text = encoded.identity, bytes(encoded.spec)
@@ -190,9 +190,9 @@ def decode_watched_autoscaler(
     spec, status, problem = _EMPTY_SPEC, Status(), None
     try:
         spec, status = encoded.decoded(same_spec, None if echoes is None else echoes.heard(bytes(encoded.status)))
-    except WireError as error:
+    except DecodeError as error:
         problem, spec_text = str(error), b""
-    watched = WatchedAutoscaler(
+    watched = HorizontalPodAutoscaler(
         sys.intern(identity.namespace),
         sys.intern(identity.name),
         identity.uid,

@@ -14,9 +14,9 @@ import msgspec
 from yarl import URL
 
 from controller.kube.credentials import CredentialsError
-from controller.kube.errors import TRANSPORT_ERRORS, error_of, unreachable
-from controller.kube.errors_base import ServerFailure, Unreachable
+from controller.kube.errors import ServerFailure, TransportError
 from controller.kube.rest.connection import Connection
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_of, unreachable
 from controller.kube.rest.sessions import CertificatesError
 from controller.kube.rest.urls import path_of
 
@@ -32,7 +32,7 @@ _HEADER_END: Final = b"\r\n\r\n"
 _ENDED: Final = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
 
 
-class Door(msgspec.Struct, frozen=True):
+class PodPort(msgspec.Struct, frozen=True):
     """A port of a pod."""
 
     namespace: str
@@ -44,7 +44,7 @@ class Door(msgspec.Struct, frozen=True):
         return f"pod {self.namespace}/{self.pod}, port {self.port}"
 
 
-async def get(connection: Connection, door: Door, path: str, timeout_s: float) -> tuple[int, bytes]:
+async def get(connection: Connection, door: PodPort, path: str, timeout_s: float) -> tuple[int, bytes]:
     """Status and body of what the pod answers to `GET path`; `path` is percent-encoded.
 
     Raises:
@@ -54,12 +54,12 @@ async def get(connection: Connection, door: Door, path: str, timeout_s: float) -
         async with asyncio.timeout(timeout_s):
             return await _forwarded(connection, door, path)
     except TimeoutError as error:
-        raise Unreachable(f"{door} did not answer within {timeout_s:g} s") from error
+        raise TransportError(f"{door} did not answer within {timeout_s:g} s") from error
 
 
 @asynccontextmanager
 async def stream(
-    connection: Connection, door: Door, path: str, silence_s: float
+    connection: Connection, door: PodPort, path: str, silence_s: float
 ) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
     """Status of what the pod answers to `GET path`, and its body piece by piece as it comes, until the pod closes it.
 
@@ -85,13 +85,13 @@ async def _joined(begun: bytes, pieces: AsyncIterator[bytes]) -> AsyncIterator[b
         yield piece
 
 
-async def _forwarded(connection: Connection, door: Door, path: str) -> tuple[int, bytes]:
+async def _forwarded(connection: Connection, door: PodPort, path: str) -> tuple[int, bytes]:
     async with _opened(connection, door) as socket:
         return await _exchange(await _asked(socket, door, path), door)
 
 
 @asynccontextmanager
-async def _opened(connection: Connection, door: Door) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+async def _opened(connection: Connection, door: PodPort) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
     """The forwarded port."""
     access = connection.access
     try:
@@ -116,12 +116,12 @@ async def _opened(connection: Connection, door: Door) -> AsyncIterator[aiohttp.C
             async with socket:
                 yield socket
     except (CredentialsError, CertificatesError) as error:
-        raise Unreachable(str(error)) from error
+        raise TransportError(str(error)) from error
     except TRANSPORT_ERRORS as error:
         raise unreachable(error) from error
 
 
-async def _asked(socket: aiohttp.ClientWebSocketResponse, door: Door, path: str) -> aiohttp.ClientWebSocketResponse:
+async def _asked(socket: aiohttp.ClientWebSocketResponse, door: PodPort, path: str) -> aiohttp.ClientWebSocketResponse:
     """The socket after one request; HTTP/1.0, so that the answer is neither chunked nor followed by another one."""
     request = f"GET {path} HTTP/1.0\r\nHost: {door.pod}\r\nAccept: application/json\r\n\r\n"
     # Where the kubelet has given up already, what it said about that is still to be read.
@@ -130,7 +130,7 @@ async def _asked(socket: aiohttp.ClientWebSocketResponse, door: Door, path: str)
     return socket
 
 
-async def _exchange(socket: aiohttp.ClientWebSocketResponse, door: Door) -> tuple[int, bytes]:
+async def _exchange(socket: aiohttp.ClientWebSocketResponse, door: PodPort) -> tuple[int, bytes]:
     """The whole answer."""
     received, whole_bytes = bytearray(), None
     async for piece in _pieces(socket, door, None):
@@ -145,7 +145,7 @@ async def _exchange(socket: aiohttp.ClientWebSocketResponse, door: Door) -> tupl
 
 
 async def _pieces(
-    socket: aiohttp.ClientWebSocketResponse, door: Door, silence_s: float | None
+    socket: aiohttp.ClientWebSocketResponse, door: PodPort, silence_s: float | None
 ) -> AsyncGenerator[bytes, None]:
     """What comes on the data channel, without the port before it, until the other side closes.
 
@@ -158,7 +158,7 @@ async def _pieces(
         try:
             message = await socket.receive(silence_s)
         except TimeoutError as error:
-            raise Unreachable(f"{door} has been silent for {silence_s:g} s") from error
+            raise TransportError(f"{door} has been silent for {silence_s:g} s") from error
         if message.type in _ENDED:
             return
         if message.type is not aiohttp.WSMsgType.BINARY:
@@ -189,12 +189,12 @@ def _length(head: bytes) -> int | None:
     return None
 
 
-def _parsed(answer: bytes, door: Door, *, whole: bool = True) -> tuple[int, bytes]:
+def _parsed(answer: bytes, door: PodPort, *, whole: bool = True) -> tuple[int, bytes]:
     head, end, body = answer.partition(_HEADER_END)
     words = head.split(b"\r\n", 1)[0].split(b" ", 2)
     if not end or len(words) < 2 or not words[0].startswith(b"HTTP/") or not words[1].isdigit():  # noqa: PLR2004 - protocol and status
         raise ServerFailure(f"{door}: what answers there does not speak HTTP", 0)
     length = _length(head)
     if whole and length is not None and len(body) < length:
-        raise Unreachable(f"{door}: the connection was closed before the answer was complete")
+        raise TransportError(f"{door}: the connection was closed before the answer was complete")
     return int(words[1]), body if length is None else body[:length]

@@ -6,16 +6,16 @@ import structlog
 import tenacity
 
 from controller.api.codec.objects import git_version
-from controller.kube.config import Access
+from controller.kube.config import RestConfig
 from controller.kube.credentials import CredentialsError
+from controller.kube.discovery import ServerInfo
 from controller.kube.discovery_documents import served_group_versions
-from controller.kube.errors import Untrusted
-from controller.kube.errors_base import ApiError, Refused, ServerFailure, Throttled, Unreachable
+from controller.kube.errors import ApiError, AuthError, ServerFailure, Throttled, TransportError
 from controller.kube.kubeconfig_files import ConfigurationError
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import Untrusted
 from controller.kube.rest.sessions import CertificatesError
-from controller.kube.traffic import Traffic
-from controller.server.preflight import Cluster
+from controller.kube.traffic import RequestClass
 
 REACHED_WITHIN_S: Final = 10.0
 _FORBIDDEN: Final = 403
@@ -27,7 +27,7 @@ class Unreached(Exception):
     """The API server could not be reached at the start; the message names it and says why."""
 
 
-async def reach(client: Client, access: Access) -> dict[str, str]:
+async def reach(client: RestClient, access: RestConfig) -> dict[str, str]:
     """Ask the API server for its version, a few times if need be; gives what is worth a log line.
 
     Raises:
@@ -44,7 +44,7 @@ async def reach(client: Client, access: Access) -> dict[str, str]:
     where = f"the API server {access.server} ({access.source})"
     try:
         version: str = await retrying(Look(client).version)
-    except Refused as error:
+    except AuthError as error:
         raise Unreached(f"{where} does not accept our credentials: {error}") from error
     except ApiError as error:
         if _unusable(error):
@@ -56,13 +56,13 @@ async def reach(client: Client, access: Access) -> dict[str, str]:
 class Look:
     """Asks the API server what it is and what it serves."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: RestClient) -> None:
         self._client = client
         self._tells = True
 
-    async def __call__(self) -> Cluster:
+    async def __call__(self) -> ServerInfo:
         """Both. Raises ApiError."""
-        return Cluster(await self.version(), await served_group_versions(self._client))
+        return ServerInfo(await self.version(), await served_group_versions(self._client))
 
     async def version(self) -> str:
         """What it calls itself, `unknown` where it does not tell, as hardened ones do not; those are not asked again.
@@ -73,8 +73,8 @@ class Look:
         said = b""
         if self._tells:
             try:
-                said = await self._client.get("/version", Traffic.DISCOVERY, timeout_s=REACHED_WITHIN_S)
-            except Refused as error:
+                said = await self._client.get("/version", RequestClass.DISCOVERY, timeout_s=REACHED_WITHIN_S)
+            except AuthError as error:
                 if error.status != _FORBIDDEN:
                     raise
                 self._tells = False
@@ -83,7 +83,7 @@ class Look:
 
 def _may_pass(error: BaseException) -> bool:
     """Whether it may be another failure, or none, in a second."""
-    passing = isinstance(error, Unreachable | ServerFailure | Throttled)
+    passing = isinstance(error, TransportError | ServerFailure | Throttled)
     return passing and not isinstance(error, Untrusted) and not _unusable(error)
 
 

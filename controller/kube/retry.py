@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 from tenacity import AsyncRetrying, RetryCallState
 from tenacity.wait import wait_base
 
-from controller.kube.errors_base import ServerFailure, Throttled
+from controller.kube.errors import ServerFailure, Throttled
 
 LEASE_JITTER: Final = 0.2
 """By how much of the retry period an attempt to renew a Lease may come later."""

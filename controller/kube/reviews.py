@@ -6,8 +6,8 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from controller.kube.errors import decoded
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 
 Admission = Literal["allowed", "unknown", "forbidden"]
 """`unknown`: the token is nobody's; `forbidden`: its user may not."""
@@ -48,7 +48,7 @@ class _AccessReview(msgspec.Struct):
 class Reviews:
     """Asks the API server about bearer tokens, and remembers its answers by the tokens' digests."""
 
-    def __init__(self, client: Client, time_s: Callable[[], float]) -> None:
+    def __init__(self, client: RestClient, time_s: Callable[[], float]) -> None:
         """`time_s` is a clock that never goes back."""
         self._client = client
         self._time_s = time_s

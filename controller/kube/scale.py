@@ -6,20 +6,20 @@ from typing import Any, Final, Literal
 import msgspec
 import structlog
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, scale_to
 from controller.api.objects import ScaleReading
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.spec import Reference
-from controller.informer.freshness import Liveness
-from controller.informer.reflector import Watch
+from controller.informer.freshness import Freshness
+from controller.informer.reflector import Reflector
 from controller.informer.store import Cache
 from controller.kube.discovery import Discovery, Resource
-from controller.kube.errors_base import ApiError, NotFound
+from controller.kube.errors import ApiError, NotFound
 from controller.kube.list_watch import KubeListWatch, list_path, watch_name
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 
 _log = structlog.get_logger(__name__)
 
@@ -34,7 +34,7 @@ WATCHED: Final[dict[tuple[str, str], Resource]] = {
 WRITTEN_MIN: Final = 1_000
 """How many versions of our own writes are kept before those are looked for that nobody needs any more."""
 
-NewWatch = Callable[[str, KubeListWatch[NamedScale], Cache[NamedScale]], Watch[NamedScale]]
+NewWatch = Callable[[str, KubeListWatch[NamedScale], Cache[NamedScale]], Reflector[NamedScale]]
 Spawn = Callable[[Coroutine[Any, Any, None]], object]
 
 
@@ -45,7 +45,7 @@ class ScaleCaches:
     """
 
     def __init__(
-        self, client: Client, new_watch: NewWatch, spawn: Spawn, *, silence_max_s: float, by_namespace: bool = False
+        self, client: RestClient, new_watch: NewWatch, spawn: Spawn, *, silence_max_s: float, by_namespace: bool = False
     ) -> None:
         """`by_namespace`: a watch for each namespace instead of one for the cluster."""
         self._client = client
@@ -53,7 +53,7 @@ class ScaleCaches:
         self._new_watch = new_watch
         self._spawn = spawn
         self._silence_max_s = silence_max_s
-        self._kinds: dict[tuple[str, str, str], tuple[Cache[NamedScale], Liveness]] = {}
+        self._kinds: dict[tuple[str, str, str], tuple[Cache[NamedScale], Freshness]] = {}
 
     def get(self, group: str, kind: str, namespace: str, name: str) -> Scale | None:
         """The cached scale, or None if it has to be asked for."""
@@ -76,7 +76,7 @@ class ScaleCaches:
         watched = self._kinds.get((group, kind, namespace if self._by_namespace else ""))
         return watched is not None and not watched[1].alive
 
-    def _begin(self, resource: Resource, kind: str, namespace: str) -> tuple[Cache[NamedScale], Liveness]:
+    def _begin(self, resource: Resource, kind: str, namespace: str) -> tuple[Cache[NamedScale], Freshness]:
         shape: Literal["ReplicationController", "Deployment"] = (
             "ReplicationController" if kind == "ReplicationController" else "Deployment"
         )
@@ -96,7 +96,7 @@ class ScaleCaches:
 class KubeScales:
     """The port `Scales` over HTTP."""
 
-    def __init__(self, client: Client, discovery: Discovery, caches: ScaleCaches | None) -> None:
+    def __init__(self, client: RestClient, discovery: Discovery, caches: ScaleCaches | None) -> None:
         """`caches` None: every read goes to the API server, as upstream's do (`--scale-reads=api`)."""
         self._client = client
         self._discovery = discovery
@@ -140,7 +140,7 @@ class KubeScales:
                 answer = await self._client.write(
                     "PUT",
                     _path(namespace, target.name, resource),
-                    Traffic.SCALE,
+                    RequestClass.SCALE,
                     body,
                     may_send=may_send,
                 )
@@ -159,7 +159,7 @@ class KubeScales:
         return [watched] if watched is not None else await self._discovery.resources(group, kind)
 
     async def _get(self, namespace: str, name: str, resource: Resource) -> Scale:
-        traffic = Traffic.SCALE if resource in WATCHED.values() else Traffic.CUSTOM_SCALE
+        traffic = RequestClass.SCALE if resource in WATCHED.values() else RequestClass.CUSTOM_SCALE
         try:
             body = await self._client.get(_path(namespace, name, resource), traffic)
         except NotFound as error:
@@ -170,14 +170,14 @@ class KubeScales:
             raise NotFound(text, error.status, error.reason) from error
         try:
             return decode_scale(body)
-        except WireError as error:
+        except DecodeError as error:
             raise ApiError(f"the scale of {resource.qualified} {name!r} cannot be decoded: {error}") from error
 
     def _remember(self, key: tuple[str, str, str, str], answer: bytes) -> None:
         """Keep the version we wrote: the cache has to catch up with it before it is believed again."""
         try:
             version = decode_scale(answer).version
-        except WireError:
+        except DecodeError:
             version = ""
         if self._caches is not None and version.isdecimal():
             self._written[key] = int(version)

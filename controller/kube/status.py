@@ -10,11 +10,11 @@ import msgspec
 
 from controller.api.codec.echoes import Echoes
 from controller.api.codec.status import status_to
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 
 _NAMESPACES: Final = path_of("apis", "autoscaling", "v2", "namespaces")
 
@@ -22,20 +22,20 @@ _NAMESPACES: Final = path_of("apis", "autoscaling", "v2", "namespaces")
 class KubeStatusWriter:
     """The port `StatusWriter` over HTTP."""
 
-    def __init__(self, client: Client, echoes: Echoes) -> None:
+    def __init__(self, client: RestClient, echoes: Echoes) -> None:
         """`echoes` is told of what is sent."""
         self._client = client
         self._echoes = echoes
 
-    async def write(self, autoscaler: WatchedAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
+    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
         """See ports.StatusWriter. The spec is left out: the server keeps its own."""
         path = _NAMESPACES + path_of(autoscaler.namespace, "horizontalpodautoscalers", autoscaler.name, "status")
         encoded = msgspec.json.encode(status_to(status))
         self._echoes.expect(encoded, status)
-        await self._client.write("PUT", path, Traffic.STATUS, _body(autoscaler, encoded), may_send=may_send)
+        await self._client.write("PUT", path, RequestClass.STATUS, _body(autoscaler, encoded), may_send=may_send)
 
 
-def _body(autoscaler: WatchedAutoscaler, status: bytes) -> bytes:
+def _body(autoscaler: HorizontalPodAutoscaler, status: bytes) -> bytes:
     """As a text: a request that waits for its place keeps nothing else."""
     written = {
         "apiVersion": "autoscaling/v2",

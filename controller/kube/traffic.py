@@ -4,10 +4,10 @@ import enum
 from collections.abc import Callable
 from typing import Final
 
-from controller.kube.flowcontrol import Budget, Lane
+from controller.kube.flowcontrol import Bulkhead, TokenBucket
 
 
-class Traffic(enum.StrEnum):
+class RequestClass(enum.StrEnum):
     """Kinds of requests, each with its own lane so that none waits for another."""
 
     LIST = "list"
@@ -25,30 +25,36 @@ class Traffic(enum.StrEnum):
     HISTORY = "history"
 
 
-METRICS: Final = {Traffic.RESOURCE_METRICS, Traffic.CUSTOM_METRICS, Traffic.EXTERNAL_METRICS}
+METRICS: Final = {RequestClass.RESOURCE_METRICS, RequestClass.CUSTOM_METRICS, RequestClass.EXTERNAL_METRICS}
 CONCURRENT_MAX: Final = {
-    Traffic.LIST: 16,
-    Traffic.DISCOVERY: 8,
-    Traffic.SCALE: 64,
-    Traffic.CUSTOM_SCALE: 32,
-    Traffic.STATUS: 64,
-    Traffic.EVENT: 4,
-    Traffic.LEASE: 4,
-    Traffic.RESOURCE_METRICS: 64,
-    Traffic.CUSTOM_METRICS: 32,
-    Traffic.EXTERNAL_METRICS: 32,
-    Traffic.REVIEW: 2,
-    Traffic.HISTORY: 4,
+    RequestClass.LIST: 16,
+    RequestClass.DISCOVERY: 8,
+    RequestClass.SCALE: 64,
+    RequestClass.CUSTOM_SCALE: 32,
+    RequestClass.STATUS: 64,
+    RequestClass.EVENT: 4,
+    RequestClass.LEASE: 4,
+    RequestClass.RESOURCE_METRICS: 64,
+    RequestClass.CUSTOM_METRICS: 32,
+    RequestClass.EXTERNAL_METRICS: 32,
+    RequestClass.REVIEW: 2,
+    RequestClass.HISTORY: 4,
 }
-_NEVER_LIMITED: Final = {Traffic.LEASE, Traffic.LIST, Traffic.DISCOVERY, Traffic.REVIEW, Traffic.HISTORY}
-PATIENT_READS: Final = METRICS | {Traffic.SCALE, Traffic.CUSTOM_SCALE}
+_NEVER_LIMITED: Final = {
+    RequestClass.LEASE,
+    RequestClass.LIST,
+    RequestClass.DISCOVERY,
+    RequestClass.REVIEW,
+    RequestClass.HISTORY,
+}
+PATIENT_READS: Final = METRICS | {RequestClass.SCALE, RequestClass.CUSTOM_SCALE}
 """What syncs ask before they decide. Under overload each waits as long as it takes for the older ones to be asked: one
 that gave up would come back as the youngest, and never be served."""
 
 
-def lanes(qps: float, burst: int, time_s: Callable[[], float]) -> dict[Traffic, Lane]:
+def lanes(qps: float, burst: int, time_s: Callable[[], float]) -> dict[RequestClass, Bulkhead]:
     """A lane for each kind; `qps` 0: no limit, otherwise each kind that is limited has a bucket of its own."""
     return {
-        kind: Lane(places, Budget(0.0 if kind in _NEVER_LIMITED else qps, burst, time_s))
+        kind: Bulkhead(places, TokenBucket(0.0 if kind in _NEVER_LIMITED else qps, burst, time_s))
         for kind, places in CONCURRENT_MAX.items()
     }

@@ -10,10 +10,10 @@ import structlog
 from controller.informer.store import resync_forever
 from controller.kube.config import load
 from controller.kube.reach import reach
-from controller.manager.options import RunSettings
-from controller.manager.wiring import Parts
+from controller.manager.options import Options
+from controller.manager.wiring import Components
 from controller.telemetry.loop_lag import LoopLag
-from controller.util.aio import before
+from controller.util.aio import run_until_stopped
 from controller.util.version import __version__
 
 DRAIN_S: Final = 25.0
@@ -24,14 +24,14 @@ RELEASE_S: Final = 5.0
 _log = structlog.get_logger(__name__)
 
 
-class App:
+class Manager:
     """One controller, run once.
 
     Attributes:
         parts: what it consists of.
     """
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Components) -> None:
         self.parts = parts
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -47,7 +47,7 @@ class App:
         try:
             if recorder is not None:
                 recorder.start()
-            server = await before(stop, reach(parts.client, parts.access))
+            server = await run_until_stopped(stop, reach(parts.client, parts.access))
             if server is not None:
                 _log.info("starting", version=__version__, **server, shadow=parts.settings.shadow)
                 await self._control(stop)
@@ -86,7 +86,7 @@ class App:
     async def _start_workers(self, stop: asyncio.Event) -> asyncio.Task[None] | None:
         """Wait for the caches, then work (§2.2); None if stopped before."""
         parts = self.parts
-        await before(stop, parts.watches.synced())
+        await run_until_stopped(stop, parts.watches.synced())
         if stop.is_set():
             return None
         _log.info("caches are filled", horizontalpodautoscalers=len(parts.autoscalers), pods=len(parts.pods))
@@ -117,7 +117,7 @@ class App:
         parts.background.cancel()
 
 
-async def run(settings: RunSettings, stop: asyncio.Event, environment: Mapping[str, str]) -> None:
+async def run(settings: Options, stop: asyncio.Event, environment: Mapping[str, str]) -> None:
     """`hpa-controller run`: control until `stop` is set.
 
     Raises:
@@ -132,4 +132,4 @@ async def run(settings: RunSettings, stop: asyncio.Event, environment: Mapping[s
         context=settings.context or None,
         master=settings.master or None,
     )
-    await App(Parts(settings, access)).run(stop)
+    await Manager(Components(settings, access)).run(stop)

@@ -5,28 +5,28 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from aiohttp import web
 from prometheus_client.core import Metric
 
-from controller.algorithm.record import Sync, SyncObserver
+from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.analysis.explain import compared
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.store import Cache
-from controller.kube.leaderelection.elector import Lease
-from controller.manager.options import RunSettings
-from controller.reconciler.foreign_writers import Company
-from controller.server.observers.alert_metrics import Troubles
+from controller.kube.leaderelection.elector import LeaderElector
+from controller.manager.options import Options
+from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.server.observers.alert_metrics import AlertMetrics
 from controller.server.observers.recorder import Recorder, Source
 from controller.server.observers.shadow import Shadow
-from controller.server.observers.sync_log import Traces
+from controller.server.observers.sync_log import SyncLog
 from controller.server.routes import explain as explanations
 from controller.server.routes import record as recordings
 from controller.server.routes import shadow as comparisons
 from controller.server.routes import top
 from controller.telemetry.families import gauge
 from controller.telemetry.monitor import OURS
-from controller.util.aio import tell
+from controller.util.aio import notify
 from controller.util.clock import Clock
 
 
-class Witnesses:
+class SyncObservers:
     """None of them changes what is decided; `observers` are to be told of every sync.
 
     Attributes:
@@ -34,13 +34,17 @@ class Witnesses:
     """
 
     def __init__(
-        self, settings: RunSettings, autoscalers: Cache[WatchedAutoscaler], company: Company, clock: Clock
+        self,
+        settings: Options,
+        autoscalers: Cache[HorizontalPodAutoscaler],
+        company: ForeignWriterDetector,
+        clock: Clock,
     ) -> None:
         self._settings = settings
         self._autoscalers = autoscalers
         self._company = company
         self._clock = clock
-        self._traces, self._top, self._troubles = Traces(settings.decide), top.Top(), Troubles()
+        self._traces, self._top, self._troubles = SyncLog(settings.decide), top.Top(), AlertMetrics()
         self._shadow = Shadow(settings.decide, period_s=settings.sync_period_s)
         company.observe(self._shadow.wrote)
         for observer in (self._top, self._troubles, self._shadow):
@@ -55,7 +59,9 @@ class Witnesses:
         recording = () if self.recorder is None else (self.recorder,)
         return (self._traces, self._keep, self._broadcast, *recording)
 
-    def routes(self, lease: Lease | None) -> Mapping[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
+    def routes(
+        self, lease: LeaderElector | None
+    ) -> Mapping[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
         """The pages of the introspection listener."""
         standing = explanations.Standing(self._autoscalers.get, lease, self._settings.identity)
         settings = self._settings
@@ -84,7 +90,7 @@ class Witnesses:
         yield from recordings.families(self.recorder)
         yield from self._troubles.families(syncing=syncing)
 
-    def _keep(self, sync: Sync) -> None:
+    def _keep(self, sync: SyncRecord) -> None:
         """Tell those who keep what they hear, but not of an HPA that has gone meanwhile: it would be kept for good."""
-        if sync.autoscaler.lives_on_in(self._autoscalers.get(sync.autoscaler.key)):
-            tell((self._top, self._shadow, self._troubles), sync.autoscaler.key, sync)
+        if sync.autoscaler.same_uid(self._autoscalers.get(sync.autoscaler.key)):
+            notify((self._top, self._shadow, self._troubles), sync.autoscaler.key, sync)

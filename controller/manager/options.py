@@ -18,11 +18,11 @@ from controller.util.timestamps import NANOSECONDS
 _OTHERS_LEASE: Final = ("kube-system", "kube-controller-manager")
 
 
-class SettingsError(ValueError):
+class OptionsError(ValueError):
     """Settings that contradict each other; the message names the flags."""
 
 
-class RunSettings(msgspec.Struct, frozen=True):
+class Options(msgspec.Struct, frozen=True):
     """What `hpa-controller run` was told. Durations in seconds; empty texts mean not given."""
 
     # the algorithm
@@ -64,7 +64,7 @@ class RunSettings(msgspec.Struct, frozen=True):
     sources: SourceSettings = SourceSettings()
 
 
-def from_arguments(arguments: argparse.Namespace) -> RunSettings:
+def from_arguments(arguments: argparse.Namespace) -> Options:
     """The settings that parsed flags stand for.
 
     Raises:
@@ -74,12 +74,12 @@ def from_arguments(arguments: argparse.Namespace) -> RunSettings:
     try:
         gates = parse_gates(given["feature_gates"])
     except GateError as error:
-        raise SettingsError(f"--feature-gates: {error}") from error
+        raise OptionsError(f"--feature-gates: {error}") from error
     try:
         sources = source_settings(given)
     except ValueError as error:
-        raise SettingsError(str(error)) from error
-    settings = RunSettings(
+        raise OptionsError(str(error)) from error
+    settings = Options(
         decide=Settings(
             tolerance=given["horizontal_pod_autoscaler_tolerance"],
             downscale_stabilization_ns=given["horizontal_pod_autoscaler_downscale_stabilization"],
@@ -121,34 +121,34 @@ def from_arguments(arguments: argparse.Namespace) -> RunSettings:
     return settings
 
 
-def _check(settings: RunSettings) -> None:
+def _check(settings: Options) -> None:
     if settings.metrics_secure != bool(settings.metrics_cert_dir):
         missing = "--metrics-cert-dir" if settings.metrics_secure else "--metrics-secure"
-        raise SettingsError(f"--metrics-secure and --metrics-cert-dir go together: {missing} is missing")
+        raise OptionsError(f"--metrics-secure and --metrics-cert-dir go together: {missing} is missing")
     if settings.shadow and settings.keep_history_interval_s is not None:
-        raise SettingsError("--keep-history saves what is remembered, but --shadow writes nothing: drop one of them")
+        raise OptionsError("--keep-history saves what is remembered, but --shadow writes nothing: drop one of them")
     if settings.leader_elect:
         # The Lease tells the others whole seconds; they take over when those are past.
         if int(settings.lease_duration_s) <= settings.renew_deadline_s:
-            raise SettingsError(
+            raise OptionsError(
                 "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, in whole seconds"
             )
         if settings.renew_deadline_s <= settings.retry_period_s * (1.0 + LEASE_JITTER):
-            raise SettingsError(
+            raise OptionsError(
                 f"--leader-elect-renew-deadline must be longer than {1.0 + LEASE_JITTER:g} × "
                 "--leader-elect-retry-period: so much later an attempt to renew may come"
             )
         if settings.lease_duration_s < 1:
-            raise SettingsError("--leader-elect-lease-duration must be at least 1s")
+            raise OptionsError("--leader-elect-lease-duration must be at least 1s")
         check_lease(settings.lease_namespace, settings.lease_name)
 
 
 def check_lease(namespace: str, name: str) -> None:
     """Raises SettingsError for a Lease that must not be ours; to be called again once its namespace is known."""
     if not name:
-        raise SettingsError("--leader-elect-resource-name is empty: name a Lease, or give --leader-elect=false")
+        raise OptionsError("--leader-elect-resource-name is empty: name a Lease, or give --leader-elect=false")
     if (namespace, name) == _OTHERS_LEASE:
-        raise SettingsError(
+        raise OptionsError(
             "--leader-elect-resource-name: kube-system/kube-controller-manager is the control plane's own Lease; "
             "holding it would stop every built-in controller"
         )

@@ -11,49 +11,49 @@ from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncObserver
 from controller.api.annotations import queries_of
-from controller.api.objects import WatchedAutoscaler
-from controller.api.selector_index import Rivals
-from controller.informer.factory import SOCKET_SILENCE_S, Watches
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.selector_index import SelectorIndex
+from controller.informer.factory import SOCKET_SILENCE_S, InformerFactory
 from controller.informer.pods import PodCache
 from controller.informer.store import Cache
-from controller.kube.config import Access
+from controller.kube.config import RestConfig
 from controller.kube.discovery import Discovery
-from controller.kube.events.recorder import KubeEvents
-from controller.kube.leaderelection.elector import AlwaysLeading, Lease, LeaseSettings, ReadOnly
+from controller.kube.events.recorder import EventRecorder
+from controller.kube.leaderelection.elector import AlwaysLeading, LeaderElector, LeaseSettings, ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.permissions import advice
 from controller.kube.reach import Look
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.kube.retry import Random
 from controller.kube.scale import KubeScales, ScaleCaches
 from controller.kube.status import KubeStatusWriter
 from controller.manager.memory import Collecting
-from controller.manager.observers import Witnesses
-from controller.manager.options import RunSettings, check_lease
+from controller.manager.observers import SyncObservers
+from controller.manager.options import Options, check_lease
 from controller.metrics.registry import Dependencies, combine
-from controller.metrics.router import CombinedMetrics
+from controller.metrics.router import MetricsRouter
 from controller.reconciler.checkpoint import monitor as histories
-from controller.reconciler.checkpoint.checkpointer import Keeper
+from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.reconciler.checkpoint.store import KubeHistories
 from controller.reconciler.controller import Workers
-from controller.reconciler.fetch import Gatherer
-from controller.reconciler.foreign_writers import Company
+from controller.reconciler.fetch import Fetcher
+from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import Arrivals
-from controller.reconciler.modes import MODES, OBEYED, Modes, Orders
+from controller.reconciler.modes import MODES, OBEYED, Modes, ModeStore
 from controller.reconciler.reconcile import Reconciler
 from controller.server.endpoints import Pages
-from controller.server.preflight import Surroundings
+from controller.server.preflight import PreflightChecks
 from controller.telemetry.families import counter, gauge
-from controller.telemetry.monitor import OURS, PrometheusInstruments
-from controller.util.aio import Background
+from controller.telemetry.monitor import OURS, PrometheusMonitor
+from controller.util.aio import BackgroundTasks
 from controller.util.clock import Clock, SystemClock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import DelayQueue
-from controller.workqueue.rate_limiter import Schedule, due_beat_s
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter, due_beat_s
 
 
-class Parts:
+class Components:
     """All that one controller consists of, each made from those before it.
 
     Attributes:
@@ -64,8 +64,8 @@ class Parts:
 
     def __init__(
         self,
-        settings: RunSettings,
-        access: Access,
+        settings: Options,
+        access: RestConfig,
         *,
         clock: Clock | None = None,
         observers: tuple[SyncObserver, ...] = (),
@@ -81,7 +81,7 @@ class Parts:
         self._lease_namespace = settings.lease_namespace or access.namespace
         loop = self._loop = asyncio.get_running_loop()
         clock, dice = clock or SystemClock(), random.SystemRandom().random
-        self.instruments = instruments = PrometheusInstruments(loop.time)
+        self.instruments = instruments = PrometheusMonitor(loop.time)
         # A shadow writes nothing, so it contends for nothing: each replica of it compares by itself.
         elects = settings.leader_elect and not settings.shadow
         self.lease = self._elected(clock, dice) if elects else None
@@ -89,22 +89,22 @@ class Parts:
         self.collecting = Collecting(settings.sync_period_s, loop.time, lambda: leadership.term, gc)
         self.connection = Connection(access, clock)
         self.client = client = self._asking(leadership, dice)
-        self.background = Background()
+        self.background = BackgroundTasks()
         self.queue = DelayQueue(loop.time, beat_s=due_beat_s(settings.sync_period_s))
-        self._rivals = Rivals()
-        self.watches = Watches(client, instruments, dice, settings.sync_period_s)
-        self.autoscalers: Cache[WatchedAutoscaler] = Cache(lambda autoscaler: autoscaler.key)
+        self._rivals = SelectorIndex()
+        self.watches = InformerFactory(client, instruments, dice, settings.sync_period_s)
+        self.autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda autoscaler: autoscaler.key)
         self._schedule = self._scheduled(clock)
-        self.sink = KubeEvents(client, clock, dice, self.autoscalers.peek)
+        self.sink = EventRecorder(client, clock, dice, self.autoscalers.peek)
         self.arrivals = self._arriving(clock)
-        self.orders = Orders(None if settings.modes_configmap else Modes())
+        self.orders = ModeStore(None if settings.modes_configmap else Modes())
         self._company = self._others(leadership, clock)
         self.pods = PodCache()
         self._follow()
-        self.surroundings = Surroundings(
+        self.surroundings = PreflightChecks(
             Look(client), self.autoscalers, settings.decide.gates, settings.sources.from_apis
         )
-        self.witnesses = Witnesses(settings, self.autoscalers, self._company, clock)
+        self.witnesses = SyncObservers(settings, self.autoscalers, self._company, clock)
         self.keeper = self._keeping(clock, dice)
         self.autoscalers.observe(self.sink)
         # The company hears of an HPA after those who listen to it.
@@ -116,8 +116,8 @@ class Parts:
         instruments.publish(self._families)
         self.pages = self._served()
 
-    def _asking(self, leadership: Leadership, dice: Random) -> Client:
-        return Client(
+    def _asking(self, leadership: Leadership, dice: Random) -> RestClient:
+        return RestClient(
             self.connection,
             leadership=ReadOnly() if self.settings.shadow else leadership,
             random=dice,
@@ -134,10 +134,10 @@ class Parts:
         if settings.modes_configmap:
             self.watches.follow_orders(self._lease_namespace, settings.modes_configmap, self.orders)
 
-    def _scheduled(self, clock: Clock) -> Schedule:
+    def _scheduled(self, clock: Clock) -> SyncPeriodRateLimiter:
         """When HPAs are due, by phases that are counted from the wall clock's zero."""
         epoch_s = self._loop.time() - clock.now().wall_ns / NANOSECONDS
-        return Schedule(self.settings.sync_period_s, self.autoscalers.__len__, epoch_s)
+        return SyncPeriodRateLimiter(self.settings.sync_period_s, self.autoscalers.__len__, epoch_s)
 
     def _arriving(self, clock: Clock) -> Arrivals:
         """Who makes HPAs due that come."""
@@ -157,21 +157,23 @@ class Parts:
             introspection=self.witnesses.routes(self.lease),
         )
 
-    def _others(self, leadership: Leadership, clock: Clock) -> Company:
+    def _others(self, leadership: Leadership, clock: Clock) -> ForeignWriterDetector:
         """Who notices other controllers."""
         settings, loop = self.settings, self._loop
         silence_ns = round(settings.foreign_writer_silence_periods * settings.sync_period_s * NANOSECONDS)
-        company = Company(clock, self.sink, self.orders, leadership, shadow=settings.shadow, silence_ns=silence_ns)
+        company = ForeignWriterDetector(
+            clock, self.sink, self.orders, leadership, shadow=settings.shadow, silence_ns=silence_ns
+        )
         # What another one saw is best guessed by looking at once.
         company.observe(lambda autoscaler, _: self.queue.add(autoscaler.key, loop.time()))
         return company
 
-    def _keeping(self, clock: Clock, dice: Random) -> Keeper | None:
+    def _keeping(self, clock: Clock, dice: Random) -> Checkpointer | None:
         """Who keeps histories beside the Lease; None without `--keep-history`."""
         settings = self.settings
         if settings.keep_history_interval_s is None:
             return None
-        keeper = Keeper(
+        keeper = Checkpointer(
             KubeHistories(self.client, self._lease_namespace, settings.lease_name),
             self.autoscalers,
             self.lease or AlwaysLeading(),
@@ -194,7 +196,7 @@ class Parts:
             instruments=self.instruments,
         )
 
-    def _combined(self, discovery: Discovery, clock: Clock) -> CombinedMetrics:
+    def _combined(self, discovery: Discovery, clock: Clock) -> MetricsRouter:
         """Where readings come from."""
         around = Dependencies(
             client=self.client,
@@ -222,7 +224,7 @@ class Parts:
             autoscalers=self.autoscalers,
             alive=self.watches.alive,
             scales=KubeScales(self.client, discovery, self._scale_caches()),
-            gatherer=Gatherer(self.pods, self.sources, self._rivals, *looked_for),
+            gatherer=Fetcher(self.pods, self.sources, self._rivals, *looked_for),
             statuses=KubeStatusWriter(self.client, self.watches.echoes),
             sink=self.sink,
             leadership=leadership,
@@ -236,7 +238,7 @@ class Parts:
             past=self.keeper,
         )
 
-    def _elected(self, clock: Clock, dice: Random) -> Lease:
+    def _elected(self, clock: Clock, dice: Random) -> LeaderElector:
         settings = self.settings
         namespace = self._lease_namespace
         check_lease(namespace, settings.lease_name)
@@ -249,7 +251,7 @@ class Parts:
             settings.retry_period_s,
             {OBEYED: settings.modes_configmap},
         )
-        return Lease(lease, clock, dice)
+        return LeaderElector(lease, clock, dice)
 
     def _scale_caches(self) -> ScaleCaches | None:
         if self.settings.scale_reads == "api":
@@ -263,7 +265,7 @@ class Parts:
             by_namespace=bool(self.settings.namespaces),
         )
 
-    def _mode(self, autoscaler: WatchedAutoscaler) -> str:
+    def _mode(self, autoscaler: HorizontalPodAutoscaler) -> str:
         modes = self.orders.modes
         return "shadow" if self.settings.shadow else "freeze" if modes is None else modes.of(autoscaler.namespace)
 

@@ -34,7 +34,7 @@ class _Answer(msgspec.Struct, Generic[V]):
     fresh_s: float
 
 
-class SharedReads(Generic[K, V]):
+class SingleFlightCache(Generic[K, V]):
     """Answers by question. A failure reaches everybody who waits for it, and nobody who asks later."""
 
     def __init__(
@@ -152,7 +152,7 @@ def _free(pieces: list[object]) -> None:
 T = TypeVar("T")
 
 
-class Renewed(Generic[T]):
+class RefreshingValue(Generic[T]):
     """Reads when first asked, and anew beside whoever asks when that has become too old. Close it when done."""
 
     def __init__(

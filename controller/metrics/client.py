@@ -9,14 +9,14 @@ from controller.api.selectors import Selector
 from controller.api.spec import MetricIdentifier, Reference
 
 
-class ResourceQuestion(msgspec.Struct, frozen=True, gc=False):
+class ResourceQuery(msgspec.Struct, frozen=True, gc=False):
     """Usage of the pods that the selector matches, by container."""
 
     namespace: str
     selector: Selector
 
 
-class PodsQuestion(msgspec.Struct, frozen=True, gc=False):
+class PodsQuery(msgspec.Struct, frozen=True, gc=False):
     """A custom metric of each pod that the selector matches; `metric.selector` selects its series.
 
     `query` is the PromQL that the HPA itself names for the metric; None where it names none.
@@ -28,8 +28,8 @@ class PodsQuestion(msgspec.Struct, frozen=True, gc=False):
     query: str | None = None
 
 
-class ObjectQuestion(msgspec.Struct, frozen=True, gc=False):
-    """A custom metric of one object; `query` as in PodsQuestion."""
+class ObjectQuery(msgspec.Struct, frozen=True, gc=False):
+    """A custom metric of one object; `query` as in PodsQuery."""
 
     namespace: str
     metric: MetricIdentifier
@@ -37,26 +37,26 @@ class ObjectQuestion(msgspec.Struct, frozen=True, gc=False):
     query: str | None = None
 
 
-class ExternalQuestion(msgspec.Struct, frozen=True, gc=False):
-    """An external metric; `query` as in PodsQuestion."""
+class ExternalQuery(msgspec.Struct, frozen=True, gc=False):
+    """An external metric; `query` as in PodsQuery."""
 
     namespace: str
     metric: MetricIdentifier
     query: str | None = None
 
 
-Question = ResourceQuestion | PodsQuestion | ObjectQuestion | ExternalQuestion
+MetricQuery = ResourceQuery | PodsQuery | ObjectQuery | ExternalQuery
 
 
 class Metrics(Protocol):
     """Where samples come from."""
 
-    async def read(self, question: Question) -> Reading:
+    async def read(self, question: MetricQuery) -> Reading:
         """The answer; failing to get one is a ReadFailure, not an exception."""
         ...
 
 
-class Unknown(msgspec.Struct, frozen=True):
+class MetricNotFound(msgspec.Struct, frozen=True):
     """The source has no such metric, for nobody: the next source may be asked. The message is for people.
 
     Not the answer for a metric that has no samples at the moment, nor for one that cannot be read.
@@ -65,13 +65,13 @@ class Unknown(msgspec.Struct, frozen=True):
     message: str
 
 
-Answer = Reading | Unknown
+Answer = Reading | MetricNotFound
 
 
-class MetricsSource(Protocol):
+class MetricsClient(Protocol):
     """Where samples come from. One source may serve several families of metrics."""
 
-    async def read(self, question: Question) -> Answer:
+    async def read(self, question: MetricQuery) -> Answer:
         """The answer; failing to get one is a ReadFailure, not an exception."""
         ...
 

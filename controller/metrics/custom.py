@@ -4,29 +4,29 @@ from collections.abc import Callable
 from typing import Final
 
 from controller.api import selectors
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.samples import decode_metric_values
 from controller.api.observed import ObjectReading, PodsReading, ReadFailure, Reading
 from controller.api.spec import MetricIdentifier
 from controller.kube.discovery import Discovery
-from controller.kube.errors_base import ApiError, NotFound
-from controller.kube.rest.client import Client
+from controller.kube.errors import ApiError, NotFound
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.kube.scale import group_of
-from controller.kube.traffic import Traffic
-from controller.metrics.cache import SharedReads
-from controller.metrics.client import Answer, ObjectQuestion, PodsQuestion, Question, Unknown
+from controller.kube.traffic import RequestClass
+from controller.metrics.cache import SingleFlightCache
+from controller.metrics.client import Answer, MetricNotFound, MetricQuery, ObjectQuery, PodsQuery
 
 GROUP: Final = "custom.metrics.k8s.io"
 KNOWN_VERSIONS: Final = ("v1beta2", "v1beta1")
 
 
-class CustomMetrics:
+class CustomMetricsClient:
     """Answers PodsQuestions and ObjectQuestions."""
 
     def __init__(
         self,
-        client: Client,
+        client: RestClient,
         discovery: Discovery,
         time_s: Callable[[], float],
         fresh_s: float,
@@ -35,43 +35,45 @@ class CustomMetrics:
         """`fresh_s`: how long an answer is shared; `version_valid_s`: how long the API's version is believed (§2.4)."""
         self._client = client
         self._discovery = discovery
-        self._versions: SharedReads[str, str] = SharedReads(self._find_version, time_s, version_valid_s)
-        self._answers: SharedReads[PodsQuestion | ObjectQuestion, Reading] = SharedReads(self._ask, time_s, fresh_s)
+        self._versions: SingleFlightCache[str, str] = SingleFlightCache(self._find_version, time_s, version_valid_s)
+        self._answers: SingleFlightCache[PodsQuery | ObjectQuery, Reading] = SingleFlightCache(
+            self._ask, time_s, fresh_s
+        )
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource."""
-        if not isinstance(question, PodsQuestion | ObjectQuestion):
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient."""
+        if not isinstance(question, PodsQuery | ObjectQuery):
             return ReadFailure(f"{GROUP} has no such metrics")
         try:
             return await self._answers.get(question)
-        except WireError as error:
+        except DecodeError as error:
             return ReadFailure(f"the answer cannot be understood: {error}")
         except NotFound as error:
-            return ReadFailure(str(error)) if _names_object(question, str(error)) else Unknown(str(error))
+            return ReadFailure(str(error)) if _names_object(question, str(error)) else MetricNotFound(str(error))
         except (ApiError, ValueError) as error:
             return ReadFailure(str(error))
 
     async def close(self) -> None:
-        """See MetricsSource; the client is not ours to close."""
+        """See MetricsClient; the client is not ours to close."""
 
-    async def _ask(self, question: PodsQuestion | ObjectQuestion) -> Reading:
+    async def _ask(self, question: PodsQuery | ObjectQuery) -> Reading:
         version = await self._versions.get(GROUP)
         prefix = path_of("apis", GROUP, version, "namespaces", question.namespace)
         query = _metric_query(question.metric)
-        if isinstance(question, PodsQuestion):
+        if isinstance(question, PodsQuery):
             path = prefix + path_of("pods", "*", question.metric.name)
             if question.selector.text:
                 query["labelSelector"] = question.selector.text
-            body = await self._client.get(path, Traffic.CUSTOM_METRICS, query=query)
+            body = await self._client.get(path, RequestClass.CUSTOM_METRICS, query=query)
             return PodsReading(dict(decode_metric_values(body)))
         path = prefix + await self._object_path(question)
-        items = decode_metric_values(await self._client.get(path, Traffic.CUSTOM_METRICS, query=query))
+        items = decode_metric_values(await self._client.get(path, RequestClass.CUSTOM_METRICS, query=query))
         if len(items) != 1:
             raise ValueError(f"the API answered with {len(items)} items where one is needed")
         _, sample = items[0]
         return ObjectReading(sample.value_milli, sample.timestamp_ns)
 
-    async def _object_path(self, question: ObjectQuestion) -> str:
+    async def _object_path(self, question: ObjectQuery) -> str:
         described, metric = question.described, question.metric.name
         group = group_of(described.api_version)
         if described.kind == "Namespace" and not group:
@@ -92,12 +94,12 @@ class CustomMetrics:
         raise ApiError(f"no known version of {group}: it has {', '.join(versions) or 'none'}")
 
 
-def _names_object(question: PodsQuestion | ObjectQuestion, message: str) -> bool:
+def _names_object(question: PodsQuery | ObjectQuery, message: str) -> bool:
     """Whether a 404 is about the object and not about the metric: API servers then name the object last.
 
     Where a metric was asked for with a selector they add that, and leave open which of both there is not.
     """
-    if not isinstance(question, ObjectQuestion):
+    if not isinstance(question, ObjectQuery):
         return False
     name = question.described.name
     return message.endswith(f" {name}") or f" {name} with selector " in message

@@ -14,11 +14,11 @@ from yarl import URL
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.quantity import QuantityError, milli
-from controller.kube.errors import TRANSPORT_ERRORS, unreachable, untraced
 from controller.kube.kubeconfig_files import ConfigurationError
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, unreachable, untraced
 from controller.kube.rest.sessions import CertificatesError
-from controller.metrics.cache import SharedReads
-from controller.metrics.client import Answer, ExternalQuestion, ObjectQuestion, Question, Unknown
+from controller.metrics.cache import SingleFlightCache
+from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery, ObjectQuery
 from controller.metrics.http import SecretError, read_secret, sessions_to
 from controller.util.flags import is_host
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
@@ -51,8 +51,8 @@ class _Nothing(Exception):
     """The server says that there is no such thing."""
 
 
-class HttpJsonMetrics:
-    """A MetricsSource for external metrics and metrics of objects. Close it when done."""
+class HttpJsonMetricsClient:
+    """A MetricsClient for external metrics and metrics of objects. Close it when done."""
 
     def __init__(self, options: Mapping[str, str], time_s: Callable[[], float], fresh_s: float) -> None:
         """`fresh_s`: how long an answer is shared.
@@ -72,36 +72,38 @@ class HttpJsonMetrics:
         self._token_file = options.get("token-file", "")
         self._places = asyncio.Semaphore(CONCURRENT_MAX)
         self._sessions = sessions_to(self._host, tls=self._url.startswith("https:"), ca_file=options.get("ca-file", ""))
-        self._answers: SharedReads[str, ExternalReading | ReadFailure] = SharedReads(self._answer, time_s, fresh_s)
+        self._answers: SingleFlightCache[str, ExternalReading | ReadFailure] = SingleFlightCache(
+            self._answer, time_s, fresh_s
+        )
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource. All numbers found count for an external metric; for an object there has to be one."""
-        if not isinstance(question, ExternalQuestion | ObjectQuestion):
-            return Unknown("http-json has only external metrics and metrics of objects")
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient. All numbers found count for an external metric; for an object there has to be one."""
+        if not isinstance(question, ExternalQuery | ObjectQuery):
+            return MetricNotFound("http-json has only external metrics and metrics of objects")
         try:
             found = await self._answers.get(self._url_of(question))
         except _Nothing as error:
-            return Unknown(str(error))
+            return MetricNotFound(str(error))
         except (_Failed, selectors.SelectorError) as error:
             return ReadFailure(str(error))
-        if isinstance(found, ReadFailure) or isinstance(question, ExternalQuestion):
+        if isinstance(found, ReadFailure) or isinstance(question, ExternalQuery):
             return found
         if len(found.values_milli) != 1:
             return ReadFailure(f"the JSONPath finds {len(found.values_milli)} values where one is needed")
         return ObjectReading(found.values_milli[0], found.timestamp_ns)
 
     async def close(self) -> None:
-        """See MetricsSource."""
+        """See MetricsClient."""
         await self._sessions.close()
 
-    def _url_of(self, question: ExternalQuestion | ObjectQuestion) -> str:
+    def _url_of(self, question: ExternalQuery | ObjectQuery) -> str:
         metric = question.metric
         selector = "" if metric.selector is None else selectors.from_object(metric.selector).text
         if selector and "{selector}" not in self._url:
             # Leaving it out would answer another question.
             raise _Failed("the metric has a selector, and the URL of http-json has no {selector}")
         values = {"namespace": question.namespace, "metric": metric.name, "selector": selector, "kind": "", "name": ""}
-        if isinstance(question, ObjectQuestion):
+        if isinstance(question, ObjectQuery):
             values |= {"kind": question.described.kind, "name": question.described.name}
         return _PLACEHOLDER.sub(lambda matched: quote(values[matched[1]], safe=""), self._url)
 

@@ -14,13 +14,13 @@ from controller.api.codec.errors import printable
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
 from controller.metrics.client import (
     Answer,
-    ExternalQuestion,
-    MetricsSource,
-    ObjectQuestion,
-    PodsQuestion,
-    Question,
-    ResourceQuestion,
-    Unknown,
+    ExternalQuery,
+    MetricNotFound,
+    MetricQuery,
+    MetricsClient,
+    ObjectQuery,
+    PodsQuery,
+    ResourceQuery,
 )
 
 TIMEOUT_S: Final = 10.0
@@ -32,36 +32,36 @@ FINISH_ATTEMPTS_MAX: Final = 4
 """How often what a source has left running may raise while its loop is closed."""
 _TEXT_MAX: Final = 300
 _EXPECTED: Final = {
-    ResourceQuestion: ResourceReading,
-    PodsQuestion: PodsReading,
-    ObjectQuestion: ObjectReading,
-    ExternalQuestion: ExternalReading,
+    ResourceQuery: ResourceReading,
+    PodsQuery: PodsReading,
+    ObjectQuery: ObjectReading,
+    ExternalQuery: ExternalReading,
 }
 
 _log = structlog.get_logger(__name__)
 
 
-class ContainedSource:
-    """A MetricsSource around another one, which is made and asked in its own thread only.
+class ThreadedPlugin:
+    """A MetricsClient around another one, which is made and asked in its own thread only.
 
     What it raises, what it says that is no answer to the question, and what it does not answer in time become failures
     of the metric. A source that blocks its thread blocks itself: once too many questions wait, they fail at once.
     """
 
-    def __init__(self, name: str, make: Callable[[], MetricsSource], timeout_s: float = TIMEOUT_S) -> None:
+    def __init__(self, name: str, make: Callable[[], MetricsClient], timeout_s: float = TIMEOUT_S) -> None:
         """`name` is what messages call it."""
         self._name = name
         self._make = make
         self._timeout_s = timeout_s
-        self._source: MetricsSource | None = None
+        self._source: MetricsClient | None = None
         self._under_way: set[concurrent.futures.Future[Answer]] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         # Whoever holds it may ask in the loop, or say that it has ended.
         self._asking = threading.Lock()
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource."""
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient."""
         with self._asking:
             loop = self._running()
             # What was given up counts until the other thread has got to it, so that a stuck one cannot pile them up.
@@ -91,7 +91,7 @@ class ContainedSource:
         return self._checked(question, answer)
 
     async def close(self) -> None:
-        """See MetricsSource. A source that does not end in time is left behind; its thread ends with the program."""
+        """See MetricsClient. A source that does not end in time is left behind; its thread ends with the program."""
         with self._asking:
             loop, self._loop = self._loop, None
             if loop is None:
@@ -109,7 +109,7 @@ class ContainedSource:
         if self._thread is not None:
             await asyncio.to_thread(self._thread.join, CLOSE_S)
 
-    async def _read(self, question: Question) -> Answer:
+    async def _read(self, question: MetricQuery) -> Answer:
         with _as_failures():
             async with asyncio.timeout(self._timeout_s):
                 if self._source is None:
@@ -142,10 +142,10 @@ class ContainedSource:
                 self._loop = None
         _finish(loop)
 
-    def _checked(self, question: Question, answer: object) -> Answer:
+    def _checked(self, question: MetricQuery, answer: object) -> Answer:
         """The answer, made anew from its fields so that every one of them has its type; a message is cut."""
         expected = _EXPECTED[type(question)]
-        if not isinstance(answer, expected | ReadFailure | Unknown):
+        if not isinstance(answer, expected | ReadFailure | MetricNotFound):
             return ReadFailure(
                 f"the source {self._name} gave a {type(answer).__name__} where a {expected.__name__} is needed"
             )
@@ -154,7 +154,7 @@ class ContainedSource:
             found: Answer = msgspec.json.decode(body, type=type(answer))
         except (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError) as error:
             return ReadFailure(f"the source {self._name} gave an answer that is none: {_shown(error)}")
-        if isinstance(found, ReadFailure | Unknown):
+        if isinstance(found, ReadFailure | MetricNotFound):
             # Conditions, events and the log are to quote it.
             return msgspec.structs.replace(found, message=_one_line(found.message))
         return found

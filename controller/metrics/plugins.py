@@ -5,8 +5,8 @@ from importlib.metadata import EntryPoint, entry_points
 from typing import Final, Protocol
 
 from controller.kube.kubeconfig_files import ConfigurationError
-from controller.metrics.client import MetricsSource
-from controller.metrics.plugin_thread import ContainedSource
+from controller.metrics.client import MetricsClient
+from controller.metrics.plugin_thread import ThreadedPlugin
 
 GROUP: Final = "hpa_controller.metrics_sources"
 
@@ -18,7 +18,7 @@ class PluginError(ConfigurationError):
 class SourceFactory(Protocol):
     """What an entry point names. Called in the thread and the running event loop that the source is then asked in."""
 
-    def __call__(self, options: Mapping[str, str]) -> MetricsSource:
+    def __call__(self, options: Mapping[str, str]) -> MetricsClient:
         """The source for the options `--metrics-source-option NAME.key=value`. Raises ValueError for bad ones."""
         ...
 
@@ -28,7 +28,7 @@ def plugin_names() -> list[str]:
     return sorted({entry.name for entry in entry_points(group=GROUP)})
 
 
-def load_plugin(name: str, options: Mapping[str, str]) -> ContainedSource:
+def load_plugin(name: str, options: Mapping[str, str]) -> ThreadedPlugin:
     """The source of this name, not yet made: that happens when it is first asked.
 
     Raises:
@@ -47,4 +47,4 @@ def load_plugin(name: str, options: Mapping[str, str]) -> ContainedSource:
         ) from error
     if not callable(factory):
         raise PluginError(f"--metrics-source: the source {name!r} ({found[0].value}) is nothing that can be called")
-    return ContainedSource(name, lambda: factory(options))
+    return ThreadedPlugin(name, lambda: factory(options))

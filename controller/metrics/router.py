@@ -7,19 +7,19 @@ import msgspec
 
 from controller.api.observed import ReadFailure, Reading
 from controller.metrics.ages import Ages
-from controller.metrics.client import ExternalQuestion, MetricsSource, Question, ResourceQuestion, Unknown
+from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricsClient, ResourceQuery
 from controller.metrics.options import API, Family
 from controller.metrics.prometheus.annotated import AnnotatedMetrics
-from controller.metrics.throttled_log import UNREADABLE, Complaints
+from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
 
 ANNOTATED: Final = "annotation"
 """What queries of HPAs are called where sources have names."""
 
-Chain = Sequence[tuple[str, MetricsSource]]
+Chain = Sequence[tuple[str, MetricsClient]]
 """Sources by name, in the order in which they are asked."""
 
 
-class CombinedMetrics:
+class MetricsRouter:
     """The port `Metrics`: every question goes to the sources of its family."""
 
     def __init__(
@@ -28,7 +28,7 @@ class CombinedMetrics:
         resource: Chain,
         custom: Chain,
         external: Chain,
-        complaints: Complaints,
+        complaints: ThrottledLogger,
         ages: Ages,
         annotated: AnnotatedMetrics | None = None,
     ) -> None:
@@ -43,17 +43,17 @@ class CombinedMetrics:
         self._external = external
         self._complaints = complaints
 
-    async def read(self, question: Question) -> Reading:
+    async def read(self, question: MetricQuery) -> Reading:
         """See ports.Metrics. The next source is asked only about a metric that is unknown to the one before."""
         family, chain = self._chain(question)
-        if not isinstance(question, ResourceQuestion) and question.query is not None:
+        if not isinstance(question, ResourceQuery) and question.query is not None:
             if self._annotated is None:
                 return ReadFailure("the metric brings a query, and queries are not allowed")
             return self._told(family, ANNOTATED, question.namespace, await self._annotated.read(question))
         unknown: list[str] = []
         for name, source in chain:
             answer = await source.read(question)
-            if not isinstance(answer, Unknown):
+            if not isinstance(answer, MetricNotFound):
                 return self._told(family, name, question.namespace, answer)
             unknown.append(answer.message if len(chain) == 1 else f"{name}: {answer.message}")
         text = "; ".join(unknown)
@@ -80,11 +80,11 @@ class CombinedMetrics:
             self._complaints.say(UNREADABLE, checked.message, cause, place=source, namespace=namespace)
         return checked
 
-    def _chain(self, question: Question) -> tuple[Family, Chain]:
+    def _chain(self, question: MetricQuery) -> tuple[Family, Chain]:
         match question:
-            case ResourceQuestion():
+            case ResourceQuery():
                 return "resource", self._resource
-            case ExternalQuestion():
+            case ExternalQuery():
                 return "external", self._external
             case _:
                 return "custom", self._custom

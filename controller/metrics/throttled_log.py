@@ -6,7 +6,7 @@ from typing import Final
 import structlog
 
 from controller.api.observed import ReadFailure
-from controller.metrics.client import Answer, MetricsSource, Question
+from controller.metrics.client import Answer, MetricQuery, MetricsClient
 
 PERIOD_S: Final = 60.0
 CAUSES_MAX: Final = 1_000
@@ -15,7 +15,7 @@ UNREADABLE: Final = "a metric cannot be read"
 _log = structlog.get_logger(__name__)
 
 
-class Complaints:
+class ThrottledLogger:
     """Warnings about one source; what was said of a cause is not said again for a minute."""
 
     def __init__(self, place: str, time_s: Callable[[], float]) -> None:
@@ -36,19 +36,19 @@ class Complaints:
 
 
 class Complaining:
-    """A MetricsSource whose failures are logged, for one that says nothing itself; a cause is what the failure says."""
+    """A MetricsClient whose failures are logged, for one that says nothing itself; a cause is what the failure says."""
 
-    def __init__(self, source: MetricsSource, complaints: Complaints) -> None:
+    def __init__(self, source: MetricsClient, complaints: ThrottledLogger) -> None:
         self._source = source
         self._complaints = complaints
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource."""
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient."""
         answer = await self._source.read(question)
         if isinstance(answer, ReadFailure):
             self._complaints.say(UNREADABLE, answer.message, answer.message, namespace=question.namespace)
         return answer
 
     async def close(self) -> None:
-        """See MetricsSource."""
+        """See MetricsClient."""
         await self._source.close()

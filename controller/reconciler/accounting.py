@@ -2,18 +2,22 @@
 
 import structlog
 
-from controller.algorithm.result import Conclusion, Decision, MetricFailure, direction
-from controller.api.objects import WatchedAutoscaler
+from controller.algorithm.result import Decision, MetricFailure, SyncResult, direction
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Observation, ReadFailure
 from controller.api.spec import Autoscaler, metric_type
 from controller.reconciler.fetch import Gathered
-from controller.telemetry.interface import Instruments
+from controller.telemetry.interface import Monitor
 
 _log = structlog.get_logger(__name__)
 
 
 def count_metrics(
-    instruments: Instruments, autoscaler: Autoscaler, watched: WatchedAutoscaler, decision: Decision, gathered: Gathered
+    instruments: Monitor,
+    autoscaler: Autoscaler,
+    watched: HorizontalPodAutoscaler,
+    decision: Decision,
+    gathered: Gathered,
 ) -> None:
     """§17.4: every metric's proposal against the replicas that the status last reported."""
     if decision.evaluation is None:
@@ -30,11 +34,11 @@ def count_metrics(
 
 
 def count_sync(
-    instruments: Instruments,
-    watched: WatchedAutoscaler,
+    instruments: Monitor,
+    watched: HorizontalPodAutoscaler,
     observed: Observation,
     decision: Decision,
-    conclusion: Conclusion,
+    conclusion: SyncResult,
     status_error: str | None,
     duration_s: float,
 ) -> None:

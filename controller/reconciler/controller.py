@@ -9,11 +9,11 @@ from typing import Final
 import structlog
 
 from controller.algorithm.record import SCALE_FIRST, Turn
-from controller.telemetry.interface import Instruments
+from controller.telemetry.interface import Monitor
 from controller.util import precedence
 from controller.util.precedence import PER_ITERATION, Pace, Turns
 from controller.workqueue.queue import DelayQueue, Due, QueueClosed
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 
 _log = structlog.get_logger(__name__)
 
@@ -39,8 +39,8 @@ class Workers:
         reconcile: Reconcile,
         concurrency: int,
         *,
-        schedule: Schedule,
-        instruments: Instruments,
+        schedule: SyncPeriodRateLimiter,
+        instruments: Monitor,
     ) -> None:
         """`concurrency`: syncs that decide and write at once; `schedule`: when keys are due whose syncs do not say it.
 

@@ -11,7 +11,7 @@ from controller.algorithm.decision import path_before_metrics
 from controller.api import selectors
 from controller.api.annotations import ANNOTATION, Queries
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
-from controller.api.selector_index import Rivals
+from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
 from controller.api.spec import (
     Autoscaler,
@@ -25,12 +25,12 @@ from controller.api.spec import (
 from controller.api.status import Status
 from controller.informer.pods import PodCache
 from controller.metrics.client import (
-    ExternalQuestion,
+    ExternalQuery,
+    MetricQuery,
     Metrics,
-    ObjectQuestion,
-    PodsQuestion,
-    Question,
-    ResourceQuestion,
+    ObjectQuery,
+    PodsQuery,
+    ResourceQuery,
 )
 
 _log = structlog.get_logger(__name__)
@@ -44,14 +44,14 @@ class Gathered(msgspec.Struct, frozen=True, gc=False):
     durations_s: tuple[float, ...] = ()
 
 
-class Gatherer:
+class Fetcher:
     """Turns a scale into everything `decide` needs to see."""
 
     def __init__(
         self,
         pods: PodCache,
         metrics: Metrics,
-        rivals: Rivals,
+        rivals: SelectorIndex,
         queries_of: Callable[[bytes], Queries] = lambda _: Queries(),
     ) -> None:
         """`queries_of` finds the queries that an HPA's metadata names for its metrics; by default there are none."""
@@ -84,18 +84,18 @@ class Gatherer:
         pods = self._pods.matching(namespace, selector)
         return Gathered(Observation(scale, status, pods, answers, overlapping), began_s, durations_s)
 
-    async def _read(self, asked: list[Question | ReadFailure]) -> tuple[tuple[Reading, ...], tuple[float, ...]]:
+    async def _read(self, asked: list[MetricQuery | ReadFailure]) -> tuple[tuple[Reading, ...], tuple[float, ...]]:
         """One answer and its duration per question; one that several metrics share is asked once."""
         distinct = [question for question in dict.fromkeys(asked) if not isinstance(question, ReadFailure)]
         if len(distinct) == 1:
             answered = [await self._ask(distinct[0])]
         else:
             answered = await asyncio.gather(*map(self._ask, distinct))
-        by_question: dict[Question, tuple[Reading, float]] = dict(zip(distinct, answered, strict=True))
+        by_question: dict[MetricQuery, tuple[Reading, float]] = dict(zip(distinct, answered, strict=True))
         results = [(one, 0.0) if isinstance(one, ReadFailure) else by_question[one] for one in asked]
         return tuple(reading for reading, _ in results), tuple(duration_s for _, duration_s in results)
 
-    async def _ask(self, question: Question) -> tuple[Reading, float]:
+    async def _ask(self, question: MetricQuery) -> tuple[Reading, float]:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         try:
@@ -114,7 +114,7 @@ class Gatherer:
 _NOTHING_TO_ASK: Final = ReadFailure("there is nothing to ask for this metric")
 
 
-def _raised(question: Question, error: BaseException) -> ReadFailure:
+def _raised(question: MetricQuery, error: BaseException) -> ReadFailure:
     _log.error("a metrics source raised", question=repr(question), exc_info=error)
     return ReadFailure(f"the metrics source failed unexpectedly: {error!r}")
 
@@ -131,14 +131,14 @@ def _selector(autoscaler: Autoscaler, status: Status, scale: Scale | ScaleFailur
         return None
 
 
-def _question(namespace: str, metric: MetricSpec, selector: Selector, queries: Queries) -> Question | ReadFailure:
+def _question(namespace: str, metric: MetricSpec, selector: Selector, queries: Queries) -> MetricQuery | ReadFailure:
     """What to ask for a metric, or why nothing is: its own selector is invalid or its type unknown (§6.3).
 
     An annotation that cannot be read might name any metric but those of resources, so none of these is asked for.
     """
     match metric:
         case ResourceMetric() | ContainerResourceMetric():
-            return ResourceQuestion(namespace, selector)
+            return ResourceQuery(namespace, selector)
         case PodsMetric(metric=identifier) | ObjectMetric(metric=identifier) | ExternalMetric(metric=identifier):
             if identifier.selector is not None:
                 try:
@@ -152,8 +152,8 @@ def _question(namespace: str, metric: MetricSpec, selector: Selector, queries: Q
     query = queries.by_metric.get(identifier.name)
     match metric:
         case PodsMetric():
-            return PodsQuestion(namespace, identifier, selector, query)
+            return PodsQuery(namespace, identifier, selector, query)
         case ObjectMetric():
-            return ObjectQuestion(namespace, identifier, metric.described, query)
+            return ObjectQuery(namespace, identifier, metric.described, query)
         case ExternalMetric():
-            return ExternalQuestion(namespace, identifier, query)
+            return ExternalQuery(namespace, identifier, query)

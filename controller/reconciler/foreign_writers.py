@@ -7,56 +7,42 @@ managedFields, within milliseconds.
 from collections.abc import Callable
 from typing import Final
 
-import msgspec
 import structlog
 
-from controller.algorithm.record import Rescale, Withheld
+from controller.algorithm.record import BlockReason, ForeignWrite, Rescale
 from controller.analysis.explain.rows import TWIN_REMEDY
 from controller.api.events import Event
-from controller.api.objects import EventSink, StatusWrite, WatchedAutoscaler
+from controller.api.objects import EventSink, HorizontalPodAutoscaler, StatusWrite
 from controller.api.status import Status
-from controller.kube.errors_base import NotLeading
+from controller.kube.errors import NotLeading
 from controller.kube.leaderelection.leadership import Leadership
 from controller.reconciler.checkpoint.records import PERIOD_LONGEST_NS
-from controller.reconciler.modes import Orders
-from controller.util.aio import tell
+from controller.reconciler.modes import ModeStore
+from controller.util.aio import notify
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS, Now
 
-SHADOW: Final = Withheld("shadow", "running with --shadow: decisions are compared with those of the other controller")
+SHADOW: Final = BlockReason(
+    "shadow", "running with --shadow: decisions are compared with those of the other controller"
+)
 
 CLOCKS_APART_MAX_NS: Final = 30 * NANOSECONDS
 
 _log = structlog.get_logger(__name__)
 
 
-class ForeignWrite(msgspec.Struct, frozen=True):
-    """A write of an HPA's status by another controller: what it replaced, and when it was seen (monotonic)."""
-
-    manager: str
-    before: Status
-    after: Status
-    seen_ns: int
-
-    @property
-    def change(self) -> int:
-        """By how many replicas the writer has rescaled the target; 0 if it has not."""
-        rescaled = self.after.last_scale_ns != self.before.last_scale_ns
-        return self.after.replicas_desired - self.after.replicas_current if rescaled else 0
+WriteListener = Callable[[HorizontalPodAutoscaler, ForeignWrite], None]
 
 
-WriteListener = Callable[[WatchedAutoscaler, ForeignWrite], None]
-
-
-class Company:
-    """Observes the cache of HPAs for foreign writes; the port `Mandate`.
+class ForeignWriterDetector:
+    """Observes the cache of HPAs for foreign writes; the port `WriteGate`.
 
     An HPA that another controller wrote is not ours until the other has been silent for `silence_ns`. What operators
     order stands above that.
     """
 
     def __init__(
-        self, clock: Clock, sink: EventSink, orders: Orders, leadership: Leadership, *, shadow: bool, silence_ns: int
+        self, clock: Clock, sink: EventSink, orders: ModeStore, leadership: Leadership, *, shadow: bool, silence_ns: int
     ) -> None:
         """`shadow`: no HPA is ours, whatever orders there are. `silence_ns` 0: foreign writes do not count."""
         self._clock = clock
@@ -95,9 +81,9 @@ class Company:
 
     # --- see cache.Observer ---
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """See cache.Observer. What an HPA looks like when it is first seen says nothing about who is at work."""
-        if new is None or old is None or not old.lives_on_in(new):
+        if new is None or old is None or not old.same_uid(new):
             gone = old or new
             assert gone is not None  # noqa: S101 - a change has at least one side
             self._latest.pop(gone.key, None)
@@ -124,9 +110,9 @@ class Company:
             since_ns = now.monotonic_ns - PERIOD_LONGEST_NS
             known = [rescale for rescale in self._rescales.get(new.key, ()) if rescale.at_ns > since_ns]
             self._rescales[new.key] = [*known, Rescale(write.change, _rescaled_ns(new.status, now))]
-        tell(self._listeners, new.key, new, write)
+        notify(self._listeners, new.key, new, write)
 
-    def _writer(self, old: WatchedAutoscaler, new: WatchedAutoscaler, *, ours: bool) -> str | None:
+    def _writer(self, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler, *, ours: bool) -> str | None:
         """Who else has written the status between the two, or None; `ours`: we have sent one over the former."""
         fresh = [write for write in new.foreign_writes if write not in old.foreign_writes]
         if not fresh and (ours or new.status == old.status):
@@ -143,7 +129,7 @@ class Company:
             return None
         return max(new.foreign_writes, key=_time).manager if new.foreign_writes else "another hpa-controller"
 
-    def _written_beside_us(self, autoscaler: WatchedAutoscaler) -> None:
+    def _written_beside_us(self, autoscaler: HorizontalPodAutoscaler) -> None:
         """Somebody who goes by our name wrote a status: tell of it, unless it may have been the leader before us.
 
         Nothing is left to it: it would leave the same HPAs to us, and nobody would scale them.
@@ -157,10 +143,10 @@ class Company:
             text = f"another hpa-controller scales this HPA, too, so that both undo each other's work: {TWIN_REMEDY}"
             self._sink.emit(autoscaler, Event("Warning", "ForeignWriter", text))
 
-    # --- see ports.Mandate ---
+    # --- see ports.WriteGate ---
 
-    def withheld(self, autoscaler: WatchedAutoscaler) -> Withheld | None:
-        """See ports.Mandate."""
+    def withheld(self, autoscaler: HorizontalPodAutoscaler) -> BlockReason | None:
+        """See ports.WriteGate."""
         ordered = SHADOW if self._shadow else self._orders.withheld(autoscaler.namespace)
         if ordered is not None:
             self._yielded.pop(autoscaler.key, None)  # it is left alone in any case, and not to anybody
@@ -171,23 +157,23 @@ class Company:
         if self._clock.now().monotonic_ns - write.seen_ns >= self._silence_ns:
             self._resume(autoscaler, write)
             return None
-        withheld = Withheld("foreign-writer", self._advice(write))
+        withheld = BlockReason("foreign-writer", self._advice(write))
         if self._yielded.get(autoscaler.key) != self._leadership.term:
             self._yielded[autoscaler.key] = self._leadership.term
             _log.warning("HPA is left to another controller", hpa=autoscaler.key, writer=write.manager)
             self._sink.emit(autoscaler, Event("Warning", "ForeignWriter", withheld.message))
         return withheld
 
-    def sending(self, autoscaler: WatchedAutoscaler) -> None:
-        """See ports.Mandate."""
+    def sending(self, autoscaler: HorizontalPodAutoscaler) -> None:
+        """See ports.WriteGate."""
         self._sent[autoscaler.key] = autoscaler.version
 
     def rescales(self, key: str) -> tuple[Rescale, ...]:
-        """See ports.Mandate."""
+        """See ports.WriteGate."""
         return tuple(self._rescales.get(key, ()))
 
     def adopted(self, key: str, rescales: tuple[Rescale, ...]) -> None:
-        """See ports.Mandate."""
+        """See ports.WriteGate."""
         remaining = [rescale for rescale in self._rescales.pop(key, ()) if rescale not in rescales]
         if remaining:
             self._rescales[key] = remaining
@@ -203,7 +189,7 @@ class Company:
             return False
         return True
 
-    def _resume(self, autoscaler: WatchedAutoscaler, write: ForeignWrite) -> None:
+    def _resume(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
         del self._latest[autoscaler.key]
         if self._yielded.pop(autoscaler.key, None) is not None:
             text = f"{write.manager} has not written this HPA for {self._silence_text}: hpa-controller scales it again"

@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Callable
 
 from controller.api.codec.objects import created_ns
-from controller.api.objects import WatchedAutoscaler
-from controller.api.selector_index import Rivals
-from controller.telemetry.interface import Instruments
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.selector_index import SelectorIndex
+from controller.telemetry.interface import Monitor
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import DUE_PER_ITERATION, DelayQueue
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 
 
 class Arrivals:
@@ -24,11 +24,11 @@ class Arrivals:
     def __init__(
         self,
         queue: DelayQueue,
-        rivals: Rivals,
-        instruments: Instruments,
+        rivals: SelectorIndex,
+        instruments: Monitor,
         clock: Clock,
         time_s: Callable[[], float],
-        schedule: Schedule,
+        schedule: SyncPeriodRateLimiter,
     ) -> None:
         self._queue = queue
         self._rivals = rivals
@@ -37,7 +37,7 @@ class Arrivals:
         self._time_s = time_s
         self._schedule = schedule
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """See cache.Observer."""
         if new is not None:
             if self._rivals.register(new.namespace, new.name):
@@ -62,7 +62,7 @@ class Arrivals:
             if number % DUE_PER_ITERATION == 0:
                 await asyncio.sleep(0)
 
-    def _first_due_s(self, new: WatchedAutoscaler) -> float:
+    def _first_due_s(self, new: HorizontalPodAutoscaler) -> float:
         """A period from now, or sooner if the HPA has been there for a period: whoever saw it then has synced it."""
         seen_s, created = self._time_s(), created_ns(new.metadata)
         if created is None or self._clock.now().wall_ns - created < self._schedule.period_s * NANOSECONDS:

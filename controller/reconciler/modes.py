@@ -10,7 +10,7 @@ from typing import Final, Literal, cast, get_args
 import msgspec
 import structlog
 
-from controller.algorithm.record import Withheld
+from controller.algorithm.record import BlockReason
 from controller.informer.store import Listing
 from controller.util.flags import is_namespace
 
@@ -25,16 +25,18 @@ OBEYED: Final = "hpa-controller.io/modes-configmap"
 
 REMINDED_EVERY_S: Final = 60.0
 
-_SHADOW: Final = Withheld(
+_SHADOW: Final = BlockReason(
     "shadow",
     "only looked at, as the modes say: `hpa-controller promote NAMESPACE`, or --all, makes the controller write",
 )
 _THAW: Final = "`hpa-controller promote NAMESPACE` makes the controller write again"
 _THAW_ALL: Final = "`hpa-controller promote --all` makes the controller write again"
-_FROZEN: Final = Withheld("frozen", f"frozen by an operator: {_THAW}")
-_ALL_FROZEN: Final = Withheld("frozen", f"frozen by an operator, as all namespaces are: {_THAW_ALL}")
-_UNKNOWN: Final = Withheld("frozen", "nothing is written until the ConfigMap of the modes has been read")
-_UNREADABLE: Final = Withheld("frozen", "the ConfigMap of the modes names no mode, or no namespace: nothing is written")
+_FROZEN: Final = BlockReason("frozen", f"frozen by an operator: {_THAW}")
+_ALL_FROZEN: Final = BlockReason("frozen", f"frozen by an operator, as all namespaces are: {_THAW_ALL}")
+_UNKNOWN: Final = BlockReason("frozen", "nothing is written until the ConfigMap of the modes has been read")
+_UNREADABLE: Final = BlockReason(
+    "frozen", "the ConfigMap of the modes names no mode, or no namespace: nothing is written"
+)
 
 _log = structlog.get_logger(__name__)
 
@@ -88,7 +90,7 @@ def unreadable(why: str) -> Modes:
     return Modes("freeze", problems={"": why})
 
 
-class Orders:
+class ModeStore:
     """The modes in force: the Store of the watch of one ConfigMap, or fixed ones."""
 
     def __init__(self, modes: Modes | None) -> None:
@@ -100,7 +102,7 @@ class Orders:
         """None while they are not known."""
         return self._modes
 
-    def withheld(self, namespace: str) -> Withheld | None:
+    def withheld(self, namespace: str) -> BlockReason | None:
         """Why nothing may be written in a namespace, or None."""
         if self._modes is None:
             return _UNKNOWN
@@ -172,7 +174,7 @@ class Orders:
 class _OrdersListed:
     """A Listing of one ConfigMap or none."""
 
-    def __init__(self, orders: Orders) -> None:
+    def __init__(self, orders: ModeStore) -> None:
         self._orders = orders
         self._modes = Modes()
 

@@ -16,27 +16,27 @@ from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide, rescaled
 from controller.algorithm.history import History
-from controller.algorithm.record import SCALE_FIRST, STATUS_SECOND, Mandate, Sync, SyncObserver, Turn
-from controller.algorithm.result import Conclusion, Decision, Write, WriteFailed
+from controller.algorithm.record import SCALE_FIRST, STATUS_SECOND, SyncObserver, SyncRecord, Turn, WriteGate
+from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed
 from controller.api import events
 from controller.api.events import Event
-from controller.api.objects import EventSink, ScaleReading, Scales, StatusWriter, WatchedAutoscaler
+from controller.api.objects import EventSink, HorizontalPodAutoscaler, ScaleReading, Scales, StatusWriter
 from controller.api.observed import Observation, ReadFailure, Scale
 from controller.api.spec import Autoscaler, Settings
 from controller.informer.store import Cache
-from controller.kube.errors_base import ApiError, NotLeading, NotMandated, NotSent
+from controller.kube.errors import ApiError, NotLeading, NotSent, WriteBlocked
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.retry import Random
 from controller.reconciler.accounting import count_metrics, count_sync
-from controller.reconciler.checkpoint.interfaces import Past
-from controller.reconciler.fetch import Gathered, Gatherer
+from controller.reconciler.checkpoint.interfaces import HistoryRestorer
+from controller.reconciler.fetch import Fetcher, Gathered
 from controller.reconciler.scale import Scaling, TargetChanged
-from controller.telemetry.interface import Instruments
-from controller.util.aio import tell
+from controller.telemetry.interface import Monitor
+from controller.util.aio import notify
 from controller.util.clock import Clock
 from controller.util.timestamps import Now
 from controller.workqueue.queue import Due
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 
 ROUNDS_MAX: Final = 5
 """How often one sync decides at most: each further time the target had changed under it."""
@@ -77,21 +77,21 @@ class Reconciler:
     def __init__(
         self,
         *,
-        autoscalers: Cache[WatchedAutoscaler],
+        autoscalers: Cache[HorizontalPodAutoscaler],
         alive: Callable[[str], bool],
         scales: Scales,
-        gatherer: Gatherer,
+        gatherer: Fetcher,
         statuses: StatusWriter,
         sink: EventSink,
         leadership: Leadership,
-        mandate: Mandate,
+        mandate: WriteGate,
         clock: Clock,
-        instruments: Instruments,
+        instruments: Monitor,
         random: Random,
         settings: Settings,
-        schedule: Schedule,
+        schedule: SyncPeriodRateLimiter,
         observers: tuple[SyncObserver, ...] = (),
-        past: Past | None = None,
+        past: HistoryRestorer | None = None,
     ) -> None:
         """`alive`: whether the caches are alive on which decisions about a namespace's HPAs rest; if not none is made.
 
@@ -143,7 +143,7 @@ class Reconciler:
         self._put_off.add(due.key)
         return min(due_s, soon_s)
 
-    async def _sync(self, watched: WatchedAutoscaler, turn: Turn) -> None:
+    async def _sync(self, watched: HorizontalPodAutoscaler, turn: Turn) -> None:
         began_s = asyncio.get_running_loop().time()
         term = self._leadership.term
         self._check(term, watched)
@@ -173,8 +173,10 @@ class Reconciler:
         self._mandate.adopted(watched.key, rescales)
         withheld = self._mandate.withheld(watched)
         observed = decided.gathered.observation
-        sync = Sync(watched, observed, history, decided.now, decision, write, conclusion, concluded, withheld, taken_up)
-        tell(self._observers, sync.autoscaler.key, sync)
+        sync = SyncRecord(
+            watched, observed, history, decided.now, decision, write, conclusion, concluded, withheld, taken_up
+        )
+        notify(self._observers, sync.autoscaler.key, sync)
         status_error = None
         # What was done is told even if another controller has come in between.
         if withheld is None or write is not None:
@@ -189,7 +191,7 @@ class Reconciler:
         self,
         term: int,
         autoscaler: Autoscaler,
-        watched: WatchedAutoscaler,
+        watched: HorizontalPodAutoscaler,
         history: History,
         reading: ScaleReading,
         turn: Turn,
@@ -233,7 +235,7 @@ class Reconciler:
         return _Decided(decision, failed, gathered, now)
 
     async def _write_status(
-        self, term: int, watched: WatchedAutoscaler, conclusion: Conclusion, turn: Turn, *, yields: bool
+        self, term: int, watched: HorizontalPodAutoscaler, conclusion: SyncResult, turn: Turn, *, yields: bool
     ) -> str | None:
         """Store the status if it changed (§14.4); gives the error of a failed write (§14.5)."""
         if not conclusion.status_changed:
@@ -242,7 +244,7 @@ class Reconciler:
             try:
                 may_send = partial(self._may_send, term, watched, status=True)
                 await self._statuses.write(watched, conclusion.status, may_send)
-            except NotMandated:
+            except WriteBlocked:
                 return None
             except ApiError as error:
                 self._sink.emit(watched, events.status_not_written(str(error)))
@@ -252,7 +254,7 @@ class Reconciler:
                 return f"the status of {watched.name} was not written: {error}"
         return None
 
-    def _may_send(self, term: int, watched: WatchedAutoscaler, *, status: bool = False) -> None:
+    def _may_send(self, term: int, watched: HorizontalPodAutoscaler, *, status: bool = False) -> None:
         """Return if what a sync of this term has decided may go out at this moment; `status`: it is one.
 
         Raises:
@@ -261,27 +263,27 @@ class Reconciler:
         """
         self._check_term(term)
         present = self._autoscalers.get(watched.key)
-        if not watched.lives_on_in(present):
-            raise NotMandated("the HPA has been deleted")
+        if not watched.same_uid(present):
+            raise WriteBlocked("the HPA has been deleted")
         withheld = self._mandate.withheld(watched)
         if withheld is not None:
-            raise NotMandated(withheld.message)
+            raise WriteBlocked(withheld.message)
         if status:
             self._mandate.sending(watched)
         elif self._outdated(watched, present):
             raise _SpecChanged
 
-    def _outdated(self, watched: WatchedAutoscaler, present: WatchedAutoscaler | None) -> bool:
+    def _outdated(self, watched: HorizontalPodAutoscaler, present: HorizontalPodAutoscaler | None) -> bool:
         """Whether a sync should begin anew: the first time for whatever has changed, then only for another target."""
-        if present is None or not watched.changed_in(present):
+        if present is None or not watched.spec_changed(present):
             return False
         return watched.key not in self._put_off or present.spec.target != watched.spec.target
 
-    def _emit(self, watched: WatchedAutoscaler, emitted: tuple[Event, ...]) -> None:
+    def _emit(self, watched: HorizontalPodAutoscaler, emitted: tuple[Event, ...]) -> None:
         for event in emitted:
             self._sink.emit(watched, event)
 
-    def _check(self, term: int, watched: WatchedAutoscaler) -> None:
+    def _check(self, term: int, watched: HorizontalPodAutoscaler) -> None:
         """Return if a sync that began in this term of leadership may go on.
 
         Raises:

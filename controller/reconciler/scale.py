@@ -7,9 +7,9 @@ import structlog
 import tenacity
 
 from controller.algorithm.result import Write, WriteFailed, Written
-from controller.api.objects import ScaleReading, Scales, WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler, ScaleReading, Scales
 from controller.api.observed import Scale, ScaleFailure
-from controller.kube.errors_base import ApiError, Conflict, NotFound, NotMandated
+from controller.kube.errors import ApiError, Conflict, NotFound, WriteBlocked
 from controller.kube.retry import EvenWait, Random, retried
 
 WRITE_ATTEMPTS: Final = 5
@@ -43,7 +43,7 @@ class Scaling:
 
     async def write(
         self,
-        watched: WatchedAutoscaler,
+        watched: HorizontalPodAutoscaler,
         decided_on: ScaleReading,
         replicas: int,
         writes: int,
@@ -83,7 +83,7 @@ class Scaling:
 
         try:
             await retried(attempt, (Conflict,), lambda: self._retrying(left))
-        except NotMandated:
+        except WriteBlocked:
             return None
         except ApiError as error:
             return WriteFailed(str(error))
@@ -97,7 +97,7 @@ class Scaling:
             reraise=True,
         )
 
-    async def _reread(self, watched: WatchedAutoscaler, known: ScaleReading) -> ScaleReading:
+    async def _reread(self, watched: HorizontalPodAutoscaler, known: ScaleReading) -> ScaleReading:
         """The scale as it is now; a failure to read it is only logged (§13.1)."""
         fresh = await self._scales.read(watched.namespace, watched.spec.target, live=True)
         if isinstance(fresh.scale, Scale):

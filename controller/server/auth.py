@@ -9,7 +9,7 @@ from typing import Final, Literal
 import structlog
 from aiohttp import web
 
-from controller.kube.errors_base import ApiError
+from controller.kube.errors import ApiError
 from controller.server.listener import BindError
 from controller.util.files import Stamp, no_pass_phrase, stamp_of, why
 

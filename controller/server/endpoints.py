@@ -7,9 +7,9 @@ from typing import Final, Protocol
 from aiohttp import web
 from prometheus_client import CollectorRegistry
 
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.reviews import Reviews
-from controller.manager.options import RunSettings
+from controller.manager.options import Options
 from controller.server.auth import ServingCertificate, guarded
 from controller.server.listener import Check, Listener, health_route
 from controller.server.routes.metrics import metrics_route
@@ -34,8 +34,8 @@ class Pages:
 
     def __init__(
         self,
-        settings: RunSettings,
-        client: Client,
+        settings: Options,
+        client: RestClient,
         registry: CollectorRegistry,
         *,
         ready: Check,
@@ -82,7 +82,7 @@ class Pages:
         if self._certificate is not None:
             await self._certificate.follow()
 
-    def _metrics_page(self, address: str, client: Client, registry: CollectorRegistry) -> Listener:
+    def _metrics_page(self, address: str, client: RestClient, registry: CollectorRegistry) -> Listener:
         """`/metrics`; with a certificate over TLS, for whom the API server lets."""
         page = metrics_route(registry)
         if self._certificate is None:

@@ -10,9 +10,10 @@ import structlog
 
 from controller.api import conditions
 from controller.api.metrics_apis import METRICS_APIS
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Gates
-from controller.kube.errors_base import ApiError
+from controller.kube.discovery import ServerInfo
+from controller.kube.errors import ApiError
 
 DECIDES_AS: Final = "1.36.3"
 """The version of Kubernetes whose decisions these are."""
@@ -25,13 +26,6 @@ _NAMED: Final = 3
 _log = structlog.get_logger(__name__)
 
 
-class Cluster(msgspec.Struct, frozen=True):
-    """An API server's version as it says it, and the group/versions it serves."""
-
-    version: str
-    served: frozenset[str]
-
-
 class Finding(msgspec.Struct, frozen=True):
     """Something worth knowing; `problem` if HPAs suffer from it. The text says what to do then."""
 
@@ -41,9 +35,9 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 def findings(
-    cluster: Cluster, autoscalers: Collection[WatchedAutoscaler], gates: Gates, from_apis: Collection[str]
+    cluster: ServerInfo, autoscalers: Collection[HorizontalPodAutoscaler], gates: Gates, from_apis: Collection[str]
 ) -> tuple[Finding, ...]:
-    """What there is to say about the cluster and its HPAs, problems or not; `from_apis` as in Surroundings."""
+    """What there is to say about the cluster and its HPAs, problems or not; `from_apis` as in PreflightChecks."""
     return (
         _version(cluster),
         *_apis(cluster, autoscalers, from_apis),
@@ -52,13 +46,13 @@ def findings(
     )
 
 
-class Surroundings:
+class PreflightChecks:
     """The findings of the last look; `run` looks again now and then."""
 
     def __init__(
         self,
-        read: Callable[[], Awaitable[Cluster]],
-        autoscalers: Iterable[WatchedAutoscaler],
+        read: Callable[[], Awaitable[ServerInfo]],
+        autoscalers: Iterable[HorizontalPodAutoscaler],
         gates: Gates,
         from_apis: Collection[str],
     ) -> None:
@@ -105,7 +99,7 @@ class Surroundings:
         return [f"[{'!' if finding.problem else 'i'}]{finding.name}: {finding.text}" for finding in self.found]
 
 
-def _version(cluster: Cluster) -> Finding:
+def _version(cluster: ServerInfo) -> Finding:
     number = re.match(r"v?(\d+)\.(\d+)", cluster.version)
     known = (int(number[1]), int(number[2])) if number else None
     if _AUTOSCALING not in cluster.served:
@@ -119,7 +113,7 @@ def _version(cluster: Cluster) -> Finding:
 
 
 def _apis(
-    cluster: Cluster, autoscalers: Collection[WatchedAutoscaler], from_apis: Collection[str]
+    cluster: ServerInfo, autoscalers: Collection[HorizontalPodAutoscaler], from_apis: Collection[str]
 ) -> Iterable[Finding]:
     for api in METRICS_APIS:
         if api.family not in from_apis or any(version in cluster.served for version in api.versions):
@@ -130,7 +124,7 @@ def _apis(
             yield Finding(api.group, text, problem=True)
 
 
-def _gates(autoscalers: Collection[WatchedAutoscaler], gates: Gates) -> Iterable[Finding]:
+def _gates(autoscalers: Collection[HorizontalPodAutoscaler], gates: Gates) -> Iterable[Finding]:
     """A field that the API server takes only behind its gate shows that the gate is on there."""
     if not gates.scale_to_zero:
         to_zero = [one.key for one in autoscalers if one.spec.replicas_min == 0]
@@ -150,13 +144,13 @@ def _gates(autoscalers: Collection[WatchedAutoscaler], gates: Gates) -> Iterable
             yield Finding("HPAConfigurableTolerance", text, problem=True)
 
 
-def _sets_tolerance(autoscaler: WatchedAutoscaler) -> bool:
+def _sets_tolerance(autoscaler: HorizontalPodAutoscaler) -> bool:
     behavior = autoscaler.spec.behavior
     rules = () if behavior is None else (behavior.scale_up, behavior.scale_down)
     return any(direction.tolerance is not None for direction in rules)
 
 
-def _paused(autoscalers: Collection[WatchedAutoscaler]) -> Iterable[Finding]:
+def _paused(autoscalers: Collection[HorizontalPodAutoscaler]) -> Iterable[Finding]:
     """§26: up to 1.35 these were scaled up from zero, without a mark in their status."""
     paused = [one.key for one in autoscalers if _parked_at_zero(one)]
     if paused:
@@ -168,7 +162,7 @@ def _paused(autoscalers: Collection[WatchedAutoscaler]) -> Iterable[Finding]:
         yield Finding("paused-at-zero", text, problem=True)
 
 
-def _parked_at_zero(autoscaler: WatchedAutoscaler) -> bool:
+def _parked_at_zero(autoscaler: HorizontalPodAutoscaler) -> bool:
     if autoscaler.spec.replicas_min != 0:
         return False
     status = autoscaler.status

@@ -2,10 +2,10 @@
 
 from typing import Protocol
 
-from controller.algorithm.result import Action, Cause
+from controller.api.outcome import Action, Cause
 
 
-class Instruments(Protocol):
+class Monitor(Protocol):
     """The numbers we publish, as observations; none of these raises or blocks."""
 
     def reconciled(self, action: Action, cause: Cause, duration_s: float) -> None:

@@ -15,7 +15,7 @@ from prometheus_client import (
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
-from controller.algorithm.result import Action, Cause
+from controller.api.outcome import Action, Cause
 from controller.telemetry.families import counter, gauge
 from controller.telemetry.tallies import Counts, Distributions
 from controller.util.version import __version__
@@ -29,7 +29,7 @@ AGE_BUCKETS: Final = (1.0, 5.0, 10.0, 15.0, 30.0, 45.0, 60.0, 90.0, 120.0, 300.0
 LAG_BUCKETS: Final = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0, 60.0, 300.0)
 
 
-class PrometheusInstruments:
+class PrometheusMonitor:
     """The port `Instruments` over prometheus-client; `registry` is what `/metrics` shows."""
 
     def __init__(self, time_s: Callable[[], float]) -> None:

@@ -9,7 +9,7 @@ from typing import Any, ParamSpec, Self, TypeVar
 import structlog
 
 
-class Background:
+class BackgroundTasks:
     """Enter it to run them. As in asyncio.TaskGroup, one that fails ends the others and what is within."""
 
     def __init__(self) -> None:
@@ -52,7 +52,7 @@ class Background:
 T = TypeVar("T")
 
 
-async def before(stop: asyncio.Event, awaited: Coroutine[Any, Any, T]) -> T | None:
+async def run_until_stopped(stop: asyncio.Event, awaited: Coroutine[Any, Any, T]) -> T | None:
     """What is awaited; None if `stop` is set before, and then it is cancelled. Raises what it raises."""
     task, stopped = asyncio.create_task(awaited), asyncio.create_task(stop.wait())
     try:
@@ -69,7 +69,7 @@ P = ParamSpec("P")
 _log = structlog.get_logger(__name__)
 
 
-def tell(observers: Iterable[Callable[P, None]], about: str, *args: P.args, **kwargs: P.kwargs) -> None:
+def notify(observers: Iterable[Callable[P, None]], about: str, *args: P.args, **kwargs: P.kwargs) -> None:
     """Call all of them with the same news; an error of one is logged and costs the others nothing.
 
     `about` names the object in the log.

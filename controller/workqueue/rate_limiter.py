@@ -50,7 +50,7 @@ def moments(hpas: int, before: int = MOMENTS_LEAST) -> int:
     return count
 
 
-class Schedule:
+class SyncPeriodRateLimiter:
     """When each HPA is due, in loop time."""
 
     def __init__(self, period_s: float, count: Callable[[], int], epoch_s: float = 0.0) -> None:

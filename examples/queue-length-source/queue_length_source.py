@@ -10,30 +10,30 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from controller.api.observed import ExternalReading, ReadFailure
-from controller.metrics.client import Answer, ExternalQuestion, Question, Unknown
+from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery
 
 
 class QueueLengths:
-    """A MetricsSource for external metrics; one spool file per metric, in a folder per namespace."""
+    """A MetricsClient for external metrics; one spool file per metric, in a folder per namespace."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource."""
-        if not isinstance(question, ExternalQuestion):
-            return Unknown("there are only external metrics here")
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient."""
+        if not isinstance(question, ExternalQuery):
+            return MetricNotFound("there are only external metrics here")
         path = self._folder / question.namespace / f"{question.metric.name}.spool"
         try:
             lines = await asyncio.to_thread(_count_lines, path)
         except FileNotFoundError:
-            return Unknown(f"there is no queue {question.metric.name} in {question.namespace}")
+            return MetricNotFound(f"there is no queue {question.metric.name} in {question.namespace}")
         except OSError as error:
             return ReadFailure(f"the queue cannot be read: {error}")
         return ExternalReading((lines * 1000,))
 
     async def close(self) -> None:
-        """See MetricsSource; nothing is open between reads."""
+        """See MetricsClient; nothing is open between reads."""
 
 
 def make(options: Mapping[str, str]) -> QueueLengths:

@@ -16,8 +16,8 @@ from controller.api.quantity import Format, of_milli, parse, stored_form
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier, Reference
 from controller.api.status import Condition, MetricStatus, Status
-from controller.kube.errors import error_of
-from controller.kube.errors_base import Terminating
+from controller.kube.errors import Terminating
+from controller.kube.rest.error_mapping import error_of
 from controller.util.timestamps import NANOSECONDS
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError

@@ -14,8 +14,8 @@ import pytest_asyncio
 from controller.analysis.explain.answer import PATH
 from controller.cli.main import main
 from controller.kube.config import load
-from controller.kube.errors_base import ApiError
-from controller.kube.port_forward import Door, get
+from controller.kube.errors import ApiError
+from controller.kube.port_forward import PodPort, get
 from controller.kube.rest.connection import Connection
 from controller.server.listener import Listener
 from controller.util.clock import SystemClock
@@ -118,7 +118,7 @@ async def test_without_them_it_is_one_line(plane: ControlPlane, holder: str) -> 
 
 async def test_a_port_that_is_not_forwarded_is_one_line(plane: ControlPlane, holder: str) -> None:
     namespace, _, name = holder.partition("/")
-    door = Door(namespace, name, 8083)
+    door = PodPort(namespace, name, 8083)
     access = load(str(plane.kubeconfig_for("asker")), environment={})
     connection = Connection(access, SystemClock())
     try:

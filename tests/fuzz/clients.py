@@ -6,20 +6,20 @@ from pathlib import Path
 
 from controller.kube.config import load
 from controller.kube.leaderelection.elector import AlwaysLeading
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.lab.kubeconfig import write_kubeconfig
 from controller.util.clock import SystemClock
 
 
 @asynccontextmanager
-async def connected(url: str, folder: Path) -> AsyncIterator[Client]:
+async def connected(url: str, folder: Path) -> AsyncIterator[RestClient]:
     """The client within the block; its kubeconfig is written to the folder."""
     kubeconfig = folder / "kubeconfig"
     write_kubeconfig(kubeconfig, url=url, namespace="default", authority=None, token=None)
     connection = Connection(load(str(kubeconfig), environment={}), SystemClock())
     try:
-        yield Client(
+        yield RestClient(
             connection,
             leadership=AlwaysLeading(),
             random=lambda: 0.0,

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.kube.config import load
 from controller.kube.list_watch import decode_watched_autoscaler
 from controller.lab.apiserver.objects.errors import ApiError
@@ -19,9 +19,9 @@ from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster
 from controller.lab.kubeconfig import write_kubeconfig
 from controller.manager.flags import add_flags
-from controller.manager.manager import App
+from controller.manager.manager import Manager
 from controller.manager.options import from_arguments
-from controller.manager.wiring import Parts
+from controller.manager.wiring import Components
 from tests.fuzz import bad_answers, corpus
 from tests.fuzz.damage import encoded, spoiled
 from tests.fuzz.log_ledger import LogLedger
@@ -111,7 +111,7 @@ class Run:
             self._stalled_s = max(self._stalled_s, lost_s)
 
     @asynccontextmanager
-    async def _controller(self, url: str) -> AsyncIterator[App]:
+    async def _controller(self, url: str) -> AsyncIterator[Manager]:
         kubeconfig = self._folder / "kubeconfig"
         write_kubeconfig(kubeconfig, url=url, namespace="default", authority=None, token=None)
         parser = argparse.ArgumentParser()
@@ -125,7 +125,7 @@ class Run:
         flags += [f"--horizontal-pod-autoscaler-sync-period={PERIOD_S}s"]
         flags += ["--horizontal-pod-autoscaler-downscale-stabilization=0s"]
         access = load(str(kubeconfig), environment={})
-        app = App(Parts(from_arguments(parser.parse_args(flags)), access, observers=(self._synced,)))
+        app = Manager(Components(from_arguments(parser.parse_args(flags)), access, observers=(self._synced,)))
         stop = asyncio.Event()
         running = asyncio.create_task(app.run(stop))
         try:
@@ -134,7 +134,7 @@ class Run:
             stop.set()
             await asyncio.wait_for(running, 60)
 
-    def _synced(self, sync: Sync) -> None:
+    def _synced(self, sync: SyncRecord) -> None:
         if sync.autoscaler.name == _GOOD:
             self._decided_s.append(asyncio.get_running_loop().time())
             if sync.conclusion.scaled_to is not None:
@@ -202,7 +202,7 @@ class Run:
             gone = corpus.autoscaler(name) | {"metadata": corpus.metadata(name, **_IN_BETWEEN)}
             proxy.say(HPAS, encoded({"type": "DELETED", "object": gone}))
 
-    async def _settled(self, app: App) -> None:
+    async def _settled(self, app: Manager) -> None:
         """Everything that was only said in watches is forgotten, after a few periods at most."""
         stored = self.figures.stored + 1
         workers: Any = app.parts.workers

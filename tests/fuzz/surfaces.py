@@ -17,14 +17,14 @@ from controller.analysis.recording.course import grouped
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.annotations import read_queries
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.objects import decode_bookmark, decode_list, decode_watch_line, git_version
 from controller.api.codec.samples import decode_external_values, decode_metric_values
 from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import confined
-from controller.kube.errors import error_of
 from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
+from controller.kube.rest.error_mapping import error_of
 from controller.kube.rest.framing import Lines, LineTooLong
 from tests.fuzz import corpus
 from tests.fuzz.damage import encoded
@@ -93,7 +93,7 @@ def _decoder(decode: Callable[[bytes], object]) -> Callable[[bytes], Said]:
     def read(data: bytes) -> Said:
         try:
             decode(data)
-        except WireError as error:
+        except DecodeError as error:
             return Said(taken=False, messages=(str(error),))
         return Said(taken=True)
 
@@ -103,7 +103,7 @@ def _decoder(decode: Callable[[bytes], object]) -> Callable[[bytes], Said]:
 def _autoscaler(data: bytes) -> Said:
     try:
         watched, _ = decode_watched_autoscaler(data)
-    except WireError as error:
+    except DecodeError as error:
         return Said(taken=False, messages=(str(error),))
     return Said(taken=watched.problem is None, messages=() if watched.problem is None else (watched.problem,))
 
@@ -111,9 +111,9 @@ def _autoscaler(data: bytes) -> Said:
 def _pod_metrics(data: bytes) -> Said:
     try:
         items = each_pod_metrics(data)
-    except WireError as error:
+    except DecodeError as error:
         return Said(taken=False, messages=(str(error),))
-    problems = tuple(str(item) for item in items if isinstance(item, WireError))
+    problems = tuple(str(item) for item in items if isinstance(item, DecodeError))
     return Said(taken=not problems, messages=problems)
 
 
@@ -125,7 +125,7 @@ def _watch(data: bytes) -> Said:
         for line in _fed(lines, data[:half], data[half:], b"\n"):
             try:
                 decode_watched_pod(bytes(decode_watch_line(line).object))
-            except WireError as error:
+            except DecodeError as error:
                 messages.append(str(error))
     except LineTooLong as error:
         messages.append(str(error))

@@ -9,10 +9,10 @@ import pytest
 from aiohttp import web
 
 from controller.api.observed import PodUsage
-from controller.kube.errors_base import ApiError, Rejected, Unreachable
+from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.rest.connection import ANSWER_BYTES_MAX
 from controller.kube.rest.framing import LINE_BYTES_MAX, Lines, LineTooLong
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from controller.lab.apiserver.server import LabServer
 from tests.fuzz import corpus
 from tests.fuzz.bad_answers import endless
@@ -27,10 +27,10 @@ MEBIBYTE = 1024 * 1024
 async def test_a_body_without_end_is_left(tmp_path: Path) -> None:
     async with LabServer() as lab, Proxy(lab.url) as proxy, connected(proxy.url, tmp_path) as client:
         proxy.answers["/endless"] = endless(2 * ANSWER_BYTES_MAX)
-        with pytest.raises(Rejected) as raised:
-            await client.get("/endless", Traffic.CUSTOM_METRICS)
+        with pytest.raises(ClientError) as raised:
+            await client.get("/endless", RequestClass.CUSTOM_METRICS)
         assert str(raised.value) == f"the answer is larger than {ANSWER_BYTES_MAX} bytes"
-        assert await client.get("/version", Traffic.DISCOVERY)
+        assert await client.get("/version", RequestClass.DISCOVERY)
 
 
 async def test_a_body_that_never_comes_is_given_up(tmp_path: Path) -> None:
@@ -43,8 +43,8 @@ async def test_a_body_that_never_comes_is_given_up(tmp_path: Path) -> None:
 
     async with LabServer() as lab, Proxy(lab.url) as proxy, connected(proxy.url, tmp_path) as client:
         proxy.answers["/silent"] = hold
-        with pytest.raises(Unreachable):
-            await client.get("/silent", Traffic.CUSTOM_METRICS, timeout_s=0.2)
+        with pytest.raises(TransportError):
+            await client.get("/silent", RequestClass.CUSTOM_METRICS, timeout_s=0.2)
 
 
 async def test_cut_gzip_is_an_error_of_the_request(tmp_path: Path) -> None:
@@ -56,7 +56,7 @@ async def test_cut_gzip_is_an_error_of_the_request(tmp_path: Path) -> None:
     async with LabServer() as lab, Proxy(lab.url) as proxy, connected(proxy.url, tmp_path) as client:
         proxy.answers["/cut"] = cut
         try:
-            body = await client.get("/cut", Traffic.CUSTOM_METRICS)
+            body = await client.get("/cut", RequestClass.CUSTOM_METRICS)
         except ApiError as error:
             assert str(error).isprintable()  # noqa: PT017 - either is right: an error, or a body that is no JSON
         else:

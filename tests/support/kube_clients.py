@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from controller.kube.config import Access
+from controller.kube.config import RestConfig
 from controller.kube.credentials import NoCredentials
-from controller.kube.errors_base import NotLeading
+from controller.kube.errors import NotLeading
 from controller.kube.leaderelection.leadership import Leadership
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.util.clock import Clock
 from controller.util.timestamps import Now
@@ -85,8 +85,8 @@ def half() -> float:
     return 0.5
 
 
-def access_to(url: str, **fields: Any) -> Access:
-    return Access(**{"server": url, "source": "the test", "tokens": NoCredentials(), **fields})
+def access_to(url: str, **fields: Any) -> RestConfig:
+    return RestConfig(**{"server": url, "source": "the test", "tokens": NoCredentials(), **fields})
 
 
 def client_on(
@@ -96,8 +96,8 @@ def client_on(
     recorder: Recorder | None = None,
     qps: float = 0.0,
     burst: int = 30,
-) -> Client:
-    return Client(
+) -> RestClient:
+    return RestClient(
         connection,
         leadership=leadership or SetLeadership(),
         random=half,
@@ -108,7 +108,7 @@ def client_on(
 
 
 @asynccontextmanager
-async def connected(access: Access, clock: Clock | None = None, **options: Any) -> AsyncIterator[Client]:
+async def connected(access: RestConfig, clock: Clock | None = None, **options: Any) -> AsyncIterator[RestClient]:
     """A client for an access; `options` are those of `client_on`."""
     connection = Connection(access, clock or LoopClock())
     try:

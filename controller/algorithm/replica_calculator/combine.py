@@ -1,6 +1,6 @@
 """From the selector check to one proposal out of many, and what failed metrics still permit (§5, §6.1)."""
 
-from controller.algorithm.replica_calculator.context import Situation
+from controller.algorithm.replica_calculator.context import MetricContext
 from controller.algorithm.replica_calculator.replicas import propose
 from controller.algorithm.result import Evaluation, MetricFailure, Proposal, SelectorProblem
 from controller.api import conditions, events, selectors
@@ -30,7 +30,7 @@ def selector_problem(scale: Scale, overlapping: tuple[str, ...]) -> SelectorProb
     return None
 
 
-def evaluate(autoscaler: Autoscaler, observation: Observation, situation: Situation) -> Evaluation:
+def evaluate(autoscaler: Autoscaler, observation: Observation, situation: MetricContext) -> Evaluation:
     """Every metric's proposal or failure, and the one count they make together (§6.1)."""
     metrics, readings = autoscaler.metrics, observation.readings
     results = tuple(

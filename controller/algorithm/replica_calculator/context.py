@@ -15,7 +15,7 @@ NO_PODS: Final = "the selector of the target matches no pods"
 _NO_ANSWER: Final = "the metric was not read"
 
 
-class Situation(msgspec.Struct, frozen=True, gc=False):
+class MetricContext(msgspec.Struct, frozen=True, gc=False):
     """What every metric of a sync is evaluated against: the target's scale and pods, settings, tolerance and time."""
 
     scale: Scale

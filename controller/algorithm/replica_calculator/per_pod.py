@@ -6,7 +6,7 @@ from typing import Final
 
 from controller.algorithm.details import Grouping, PodsWorking
 from controller.algorithm.replica_calculator import arithmetic, ratio
-from controller.algorithm.replica_calculator.context import NO_PODS, Situation, failure, read_error, selector_error
+from controller.algorithm.replica_calculator.context import NO_PODS, MetricContext, failure, read_error, selector_error
 from controller.algorithm.replica_calculator.pods import group
 from controller.algorithm.replica_calculator.requests import requests_milli
 from controller.algorithm.result import MetricFailure, Proposal
@@ -21,7 +21,7 @@ _NO_KNOWN_PODS: Final = "no metrics returned matched known pods"
 
 
 def from_resource(
-    metric: ResourceMetric | ContainerResourceMetric, reading: Reading | None, situation: Situation
+    metric: ResourceMetric | ContainerResourceMetric, reading: Reading | None, situation: MetricContext
 ) -> Proposal | MetricFailure:
     """What usage of a resource asks for, of whole pods or of one container of each."""
     target = metric.target
@@ -105,7 +105,7 @@ def _reduced(items: tuple[PodUsage, ...], resource: str, container: str) -> dict
     return samples
 
 
-def from_pods(metric: PodsMetric, reading: Reading | None, situation: Situation) -> Proposal | MetricFailure:
+def from_pods(metric: PodsMetric, reading: Reading | None, situation: MetricContext) -> Proposal | MetricFailure:
     """What a custom metric asks for that every pod has."""
     fail = partial(failure, "FailedGetPodsMetric", "failed to get pods metric value")
     problem = selector_error(metric.metric)
@@ -128,7 +128,7 @@ def from_pods(metric: PodsMetric, reading: Reading | None, situation: Situation)
 
 
 def _per_pod(
-    resource: str, container: str, samples: Mapping[str, Sample], target: Target, situation: Situation
+    resource: str, container: str, samples: Mapping[str, Sample], target: Target, situation: MetricContext
 ) -> arithmetic.PodsProposal | MetricFailure:
     """§7.1 and §7.2; a failure carries only its error text and the grouping.
 

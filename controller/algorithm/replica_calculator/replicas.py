@@ -2,7 +2,7 @@
 
 from typing import assert_never
 
-from controller.algorithm.replica_calculator.context import Situation
+from controller.algorithm.replica_calculator.context import MetricContext
 from controller.algorithm.replica_calculator.per_pod import from_pods, from_resource
 from controller.algorithm.replica_calculator.single_value import from_external, from_object
 from controller.algorithm.result import MetricFailure, Proposal
@@ -18,7 +18,7 @@ from controller.api.spec import (
 )
 
 
-def propose(metric: MetricSpec, reading: Reading | None, situation: Situation) -> Proposal | MetricFailure:
+def propose(metric: MetricSpec, reading: Reading | None, situation: MetricContext) -> Proposal | MetricFailure:
     """What one metric asks for. A reading that is absent or of another kind than the metric is a failure."""
     match metric:
         case ResourceMetric() | ContainerResourceMetric():

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from controller.algorithm.replica_calculator import arithmetic
-from controller.algorithm.replica_calculator.context import NO_PODS, Situation, failure, read_error, selector_error
+from controller.algorithm.replica_calculator.context import NO_PODS, MetricContext, failure, read_error, selector_error
 from controller.algorithm.replica_calculator.pods import count_ready
 from controller.algorithm.result import MetricFailure, Proposal
 from controller.api import selectors
@@ -18,7 +18,7 @@ from controller.api.status import MetricStatus
 _NO_READY_COUNT: Final = f"unable to count the ready pods: {NO_PODS}"
 
 
-def from_object(metric: ObjectMetric, reading: Reading | None, situation: Situation) -> Proposal | MetricFailure:
+def from_object(metric: ObjectMetric, reading: Reading | None, situation: MetricContext) -> Proposal | MetricFailure:
     """What a custom metric of one object asks for."""
     fail = partial(failure, "FailedGetObjectMetric", "failed to get object metric value")
     identifier, described, target = metric.metric, metric.described, metric.target
@@ -48,7 +48,9 @@ def from_object(metric: ObjectMetric, reading: Reading | None, situation: Situat
     return _average(reading.value_milli, average_milli, situation, status, _external_name(identifier))
 
 
-def from_external(metric: ExternalMetric, reading: Reading | None, situation: Situation) -> Proposal | MetricFailure:
+def from_external(
+    metric: ExternalMetric, reading: Reading | None, situation: MetricContext
+) -> Proposal | MetricFailure:
     """What the series of an external metric ask for, added up."""
     identifier, target = metric.metric, metric.target
     fail = partial(failure, "FailedGetExternalMetric", f"failed to get {identifier.name} external metric value")
@@ -78,7 +80,7 @@ def from_external(metric: ExternalMetric, reading: Reading | None, situation: Si
 def _total(
     usage_milli: int,
     target_milli: int,
-    situation: Situation,
+    situation: MetricContext,
     status: MetricStatus,
     name: str,
     fail: "partial[MetricFailure]",
@@ -95,7 +97,13 @@ def _total(
 
 
 def _average(
-    usage_milli: int, target_milli: int, situation: Situation, status: MetricStatus, name: str, *, summed: bool = False
+    usage_milli: int,
+    target_milli: int,
+    situation: MetricContext,
+    status: MetricStatus,
+    name: str,
+    *,
+    summed: bool = False,
 ) -> Proposal:
     """§7.4."""
     proposed, average_milli, working = arithmetic.replicas_from_average(

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from controller.analysis.doctor.facts import Facts, Patient
+from controller.analysis.doctor.facts import CheckedHPA, Facts
 from controller.analysis.doctor.findings import Finding, counted, verb
 from controller.api.metrics_apis import METRICS_APIS
 
@@ -34,7 +34,7 @@ def metrics_apis(facts: Facts) -> Iterator[Finding]:
             yield Finding("problem", "api-missing", api.group, text, api.provider, asking)
 
 
-def needed(patients: Sequence[Patient]) -> tuple[str, ...]:
+def needed(patients: Sequence[CheckedHPA]) -> tuple[str, ...]:
     """The versions of metrics APIs that some of these HPAs may be read from."""
     return tuple(
         version

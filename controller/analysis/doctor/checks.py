@@ -3,12 +3,12 @@
 from collections.abc import Callable, Iterator
 
 from controller.analysis.doctor.api_checks import metrics_apis
-from controller.analysis.doctor.facts import Facts, Patient, TargetKey, lacking
+from controller.analysis.doctor.facts import CheckedHPA, Facts, TargetKey, lacking
 from controller.analysis.doctor.findings import Finding, advice, counted, plural, problem, target_of, verb
 from controller.analysis.doctor.sync_checks import held_back, inactive, of_controller, pinned, twins
 from controller.analysis.explain.remedies import UNAVAILABLE
 from controller.analysis.explain.wording import metric_name
-from controller.api.selector_index import Rivals
+from controller.api.selector_index import SelectorIndex
 from controller.api.spec import ContainerResourceMetric, ExternalMetric, ObjectMetric, ResourceMetric
 
 
@@ -45,7 +45,7 @@ def _incomprehensible(facts: Facts) -> Iterator[Finding]:
 
 
 def _shared_targets(facts: Facts) -> Iterator[Finding]:
-    by_target: dict[TargetKey, list[Patient]] = {}
+    by_target: dict[TargetKey, list[CheckedHPA]] = {}
     for one in facts.patients:
         if one.problem is None:
             by_target.setdefault(one.target, []).append(one)
@@ -59,15 +59,15 @@ def _shared_targets(facts: Facts) -> Iterator[Finding]:
 
 def _overlapping(facts: Facts) -> Iterator[Finding]:
     """§5.4: pods that two targets' selectors match are nobody's."""
-    rivals = Rivals()
-    by_key: dict[str, Patient] = {}
+    rivals = SelectorIndex()
+    by_key: dict[str, CheckedHPA] = {}
     for one in facts.patients:
         target = facts.targets.get(one.target)
         if target is not None and target.selector is not None:
             by_key[one.key] = one
             rivals.register(one.namespace, one.name)
             rivals.store(one.namespace, one.name, target.selector)
-    others: dict[str, dict[str, tuple[Patient, Patient]]] = {}
+    others: dict[str, dict[str, tuple[CheckedHPA, CheckedHPA]]] = {}
     for owner in by_key.values():
         labels = facts.targets[owner.target].labels
         for key in rivals.sharing(owner.namespace, (labels,)) if labels else ():
@@ -159,7 +159,7 @@ def _gate(name: str, seen: str, keys: list[str]) -> Finding:
     return Finding("problem", "gate-differs", name, text, remedy, tuple(keys))
 
 
-def _sets_tolerance(one: Patient) -> bool:
+def _sets_tolerance(one: CheckedHPA) -> bool:
     behavior = one.spec.behavior
     rules = () if behavior is None else (behavior.scale_up, behavior.scale_down)
     return any(direction.tolerance is not None for direction in rules)

@@ -35,7 +35,7 @@ class Target(msgspec.Struct, frozen=True):
     replicas_from: str = ""
 
 
-class Patient(msgspec.Struct, frozen=True):
+class CheckedHPA(msgspec.Struct, frozen=True):
     """One HPA; `problem` says why it could not be understood, None if it could."""
 
     namespace: str
@@ -67,7 +67,7 @@ class Facts(msgspec.Struct, frozen=True):
         missing: what could not be looked at, in words.
     """
 
-    patients: tuple[Patient, ...]
+    patients: tuple[CheckedHPA, ...]
     targets: Mapping[TargetKey, Target] = {}
     served: frozenset[str] | None = None
     unavailable: Mapping[str, str] = {}

@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from controller.analysis.doctor.facts import Patient
+from controller.analysis.doctor.facts import CheckedHPA
 
 _SHOWN: Final = 3
 
@@ -27,17 +27,17 @@ class Finding(msgspec.Struct, frozen=True):
     hpas: tuple[str, ...] = ()
 
 
-def target_of(one: Patient) -> str:
+def target_of(one: CheckedHPA) -> str:
     """What it scales: `Deployment web`."""
     return f"{one.spec.target.kind} {one.spec.target.name}"
 
 
-def problem(one: Patient, code: str, text: str, remedy: str) -> Finding:
+def problem(one: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
     """A finding about one HPA that keeps it, or will keep it, from being scaled as it should be."""
     return Finding("problem", code, one.key, text, remedy)
 
 
-def advice(one: Patient, code: str, text: str, remedy: str) -> Finding:
+def advice(one: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
     """A finding about one HPA that does no harm yet."""
     return Finding("advice", code, one.key, text, remedy)
 

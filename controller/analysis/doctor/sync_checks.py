@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from controller.analysis.doctor.facts import Facts, Patient
+from controller.analysis.doctor.facts import CheckedHPA, Facts
 from controller.analysis.doctor.findings import Finding, advice, counted, plural, problem
 from controller.analysis.explain.rows import TWIN_REMEDY, Row
 from controller.analysis.explain.wording import duration
@@ -102,7 +102,7 @@ def inactive(facts: Facts, told: Mapping[str, tuple[str, ...]]) -> Iterator[Find
             yield Finding("problem", code, counted(keys), text, remedy, tuple(keys))
 
 
-def _cause(one: Patient, row: Row | None) -> tuple[str, str] | None:
+def _cause(one: CheckedHPA, row: Row | None) -> tuple[str, str] | None:
     """Why an HPA is not scaled, or not down: a finding's code and the words; None if nothing says so."""
     able, active = map(one.status.condition, (conditions.ABLE_TO_SCALE, conditions.SCALING_ACTIVE))
     if able is not None and able.status == "False":
@@ -115,16 +115,16 @@ def _cause(one: Patient, row: Row | None) -> tuple[str, str] | None:
     return "scaling-inactive" if row.limited_by in ("error", "failed") else "metric-failing", row.error
 
 
-def _not_written(facts: Facts, reason: str) -> list[Patient]:
+def _not_written(facts: Facts, reason: str) -> list[CheckedHPA]:
     rows = facts.rows or {}
     return [one for one in facts.patients if one.key in rows and rows[one.key].not_written == reason]
 
 
-def _keys(patients: list[Patient]) -> tuple[str, ...]:
+def _keys(patients: list[CheckedHPA]) -> tuple[str, ...]:
     return tuple(one.key for one in patients)
 
 
-def _in_namespaces(patients: list[Patient]) -> str:
+def _in_namespaces(patients: list[CheckedHPA]) -> str:
     """How many HPAs, and where: `3 HPAs in 2 namespaces (mail, shop)`."""
     names = tuple(sorted({one.namespace for one in patients}))
     shown, more = ", ".join(names[:_NAMESPACES_SHOWN]), len(names) - _NAMESPACES_SHOWN

@@ -1,7 +1,7 @@
 """One sync explained: the sentence, the alternatives, the arithmetic, the limits and the cost."""
 
 from controller.algorithm.decision import conclude
-from controller.algorithm.result import Conclusion, Decision, Path, Write, WriteFailed, Written
+from controller.algorithm.result import Decision, Path, SyncResult, Write, WriteFailed, Written
 from controller.analysis.explain.alternatives import Alternatives
 from controller.analysis.explain.changes import Moment
 from controller.analysis.explain.limits import held, limited, windows_told
@@ -115,7 +115,7 @@ def _not_fewer(metrics: tuple[MetricTold, ...]) -> str:
     return f"{', '.join(asked)}, but nothing is scaled down while a metric fails; {'; '.join(failed)}"
 
 
-def _requests(moment: Moment, conclusion: Conclusion, write: Write | None, not_written: str) -> Requests:
+def _requests(moment: Moment, conclusion: SyncResult, write: Write | None, not_written: str) -> Requests:
     withheld = bool(not_written)
     # What withholds may have come up right after the scale was written: then its event is sent, but no status.
     events = () if withheld and write is None else conclusion.events

@@ -49,14 +49,14 @@ def means_one_of(written: str, kinds: Iterable[str]) -> bool:
 
 
 def path_segment(name: str) -> list[str]:
-    """Complaints about a name that becomes part of a URL."""
+    """ThrottledLogger about a name that becomes part of a URL."""
     if name in (".", ".."):
         return [f"must not be {name!r}"]
     return [f"must not contain {character!r}" for character in "/%" if character in name]
 
 
 def dns_label(name: str) -> list[str]:
-    """Complaints about a name such as `web-1`."""
+    """ThrottledLogger about a name such as `web-1`."""
     complaints = _too_long(name, _LABEL_BYTES_MAX)
     if _DNS_LABEL.fullmatch(name) is None:
         complaints.append("must begin and end with a lower-case letter or digit and otherwise hold those and dashes")
@@ -64,7 +64,7 @@ def dns_label(name: str) -> list[str]:
 
 
 def dns_subdomain(name: str, *, prefix: bool = False) -> list[str]:
-    """Complaints about a name such as `web-1.front`; a `prefix` may end with a dash."""
+    """ThrottledLogger about a name such as `web-1.front`; a `prefix` may end with a dash."""
     if prefix and len(name) > 1 and name.endswith("-"):
         # The character before the dash is not looked at either.
         name = f"{name[:-2]}a"
@@ -77,7 +77,7 @@ def dns_subdomain(name: str, *, prefix: bool = False) -> list[str]:
 
 
 def qualified_name(name: str) -> list[str]:
-    """Complaints about the key of a label, such as `app` or `example.com/app`."""
+    """ThrottledLogger about the key of a label, such as `app` or `example.com/app`."""
     parts = name.split("/")
     if len(parts) > 2:  # noqa: PLR2004 - a prefix and a name
         return ["must have at most one slash, between a domain and a name"]
@@ -96,7 +96,7 @@ def qualified_name(name: str) -> list[str]:
 
 
 def label_value(value: str) -> list[str]:
-    """Complaints about the value of a label."""
+    """ThrottledLogger about the value of a label."""
     complaints = _too_long(value, _LABEL_BYTES_MAX)
     if value and _QUALIFIED.fullmatch(value) is None:
         complaints.append(f"must be empty or {_QUALIFIED_RULE}")
@@ -104,7 +104,7 @@ def label_value(value: str) -> list[str]:
 
 
 def container_resource(name: str) -> list[str]:
-    """Complaints about a resource that a container can request."""
+    """ThrottledLogger about a resource that a container can request."""
     complaints = qualified_name(name)
     if "/" in name:
         if _KUBERNETES not in name and (name.startswith(_REQUESTS) or qualified_name(_REQUESTS + name)):

@@ -17,7 +17,7 @@ from controller.analysis.recording.live_file import LiveRecording, header_of
 from controller.analysis.recording.replay import Replay, settings_of
 from controller.analysis.recording.variants import AS_RECORDED, Variant, varied
 from controller.api.codec.autoscalers import spec_from
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.spec import Settings, Spec
 
 
@@ -87,12 +87,12 @@ class WrittenCourse:
         path, header = self._recording.path, self._recording.header
         try:
             replays = [Replay(header, varied(self.settings, variant.assignments), variant.spec) for variant in variants]
-        except WireError as error:
+        except DecodeError as error:
             raise RecordingError(f"{path}:1: {error}") from error
         for number, tick in self._recording.ticks():
             try:
                 moments = tuple(Moment(*replay.step(tick)) for replay in replays)
-            except WireError as error:
+            except DecodeError as error:
                 raise RecordingError(f"{path}:{number}: {error}") from error
             yield Frame(self.hpa, tick.t, tick.outcome, moments)
 
@@ -199,5 +199,5 @@ def _spec(variant: Variant) -> Spec | None:
         return None
     try:
         return spec_from(variant.spec)
-    except WireError as error:
+    except DecodeError as error:
         raise RecordingError(f"{variant.label}: {error}") from error

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.algorithm.history import History
-from controller.algorithm.result import Conclusion, Write
+from controller.algorithm.result import SyncResult, Write
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.lines import FORMAT_V2
 from controller.api.codec.status import status_to
@@ -127,7 +127,7 @@ def tick(
     history: History,
     now: Now,
     write: Write | None,
-    conclusion: Conclusion,
+    conclusion: SyncResult,
     concluded: Now,
     began: Now,
     withheld: str = "",
@@ -171,7 +171,7 @@ def tick(
     )
 
 
-def outcome_of(conclusion: Conclusion) -> Outcome | None:
+def outcome_of(conclusion: SyncResult) -> Outcome | None:
     """What a sync came to, as version 1 has it; None when a time of the status is beyond what can be printed."""
     status = told(conclusion.status)
     if status is None:

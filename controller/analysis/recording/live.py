@@ -11,7 +11,7 @@ from controller.algorithm.result import Decision, Write, Written
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.format_v2 import Tick, outcome_of, told
 from controller.api.codec.autoscalers import status_from
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.status import status_to
 from controller.api.observed import (
     ExternalReading,
@@ -90,7 +90,7 @@ def _stored_as(status: Status, written: dict[str, Any]) -> bool:
         return found is not None
     try:
         return status_from(found) == status_from(written)
-    except WireError:
+    except DecodeError:
         return False
 
 

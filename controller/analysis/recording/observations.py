@@ -50,7 +50,7 @@ class PodsSeen:
         """Take in a tick's changes; None removes a pod.
 
         Raises:
-            WireError: a request is no quantity.
+            DecodeError: a request is no quantity.
         """
         for name, pod in changes.items():
             if pod is None:
@@ -68,7 +68,7 @@ def readings(metrics: tuple[MetricSpec, ...], answers: form.Metrics, start_ns: i
     """One reading per metric of the spec.
 
     Raises:
-        WireError: an answer holds what is no quantity.
+        DecodeError: an answer holds what is no quantity.
     """
     return tuple(_reading(metric, answers, start_ns) for metric in metrics)
 

@@ -4,12 +4,12 @@ from typing import Any, Final
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.result import Conclusion, Decision, Write, WriteFailed, Written
+from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed, Written
 from controller.analysis.recording import format_v1 as form
 from controller.analysis.recording.observations import PodsSeen, readings
 from controller.api import selectors
 from controller.api.codec.autoscalers import spec_from, status_from
-from controller.api.codec.errors import WireError, located
+from controller.api.codec.errors import DecodeError, located
 from controller.api.codec.status import status_to
 from controller.api.gates import gates_of
 from controller.api.observed import Observation, Scale, ScaleFailure
@@ -29,7 +29,7 @@ class Replay:
         `settings` and `spec` (JSON of an autoscaling/v2 spec) replace the recorded ones: what would have been decided?
 
         Raises:
-            WireError: the header's HPA or start is malformed.
+            DecodeError: the header's HPA or start is malformed.
         """
         metadata = located("hpa.metadata", _metadata, header.hpa.get("metadata"))
         self._spec_replaced = spec is not None
@@ -48,7 +48,7 @@ class Replay:
         """What is decided at a tick, and all of its reasons.
 
         Raises:
-            WireError: a quantity, the time or the spec of the tick is malformed.
+            DecodeError: a quantity, the time or the spec of the tick is malformed.
         """
         if tick.hpa_spec is not None and not self._spec_replaced:
             self._autoscaler = Autoscaler(
@@ -80,7 +80,7 @@ class Replay:
         answers = readings(self._autoscaler.metrics, tick.metrics, self._start_ns)
         return Observation(scale, self._status, pods, answers, (self._autoscaler.key,) if pods else ())
 
-    def _outcome(self, conclusion: Conclusion) -> form.Outcome:
+    def _outcome(self, conclusion: SyncResult) -> form.Outcome:
         events = (*conclusion.events, *conclusion.events_after_status)
         status = status_to(self._status)
         for condition in status.get("conditions", ()):
@@ -97,7 +97,7 @@ def _metadata(value: Any) -> dict[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, dict):
-        raise WireError(f"Expected `object`, got {value!r:.60}")
+        raise DecodeError(f"Expected `object`, got {value!r:.60}")
     return value
 
 

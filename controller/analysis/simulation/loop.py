@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.result import Conclusion, Decision, Written
+from controller.algorithm.result import Decision, SyncResult, Written
 from controller.analysis.simulation.meter import Meter, Plan
 from controller.analysis.simulation.workload import SELECTOR, Workload
 from controller.api.observed import Observation, PodsReading, Reading, ResourceReading, Scale
@@ -62,7 +62,7 @@ class Step(msgspec.Struct, frozen=True):
     load: float
     ready: int
     decision: Decision
-    conclusion: Conclusion
+    conclusion: SyncResult
     between: Between
 
 
@@ -99,7 +99,7 @@ class Simulation:
         self._readings = self._meter.measure(self._workload, (measured - 1) * self._plan.resolution_ns)
         self._measured = measured
 
-    def _sync(self, t_ns: int) -> tuple[Decision, Conclusion]:
+    def _sync(self, t_ns: int) -> tuple[Decision, SyncResult]:
         now = Now(START_NS + t_ns, t_ns)
         observation = self._observe(t_ns)
         decision = decide(self._autoscaler, observation, self._history, now)

@@ -44,7 +44,7 @@ def spec_from(body: Any) -> Spec:
     """The spec from a JSON value such as `hpa["spec"]`, completed as the API server does where fields are absent (§21).
 
     Raises:
-        WireError: a field is missing, of the wrong type or no quantity.
+        DecodeError: a field is missing, of the wrong type or no quantity.
     """
     return _spec(msgspec.convert(body, shape.Spec))
 
@@ -54,7 +54,7 @@ def status_from(body: Any) -> Status:
     """The status from a JSON value such as `hpa["status"]`; None and {} are an empty one.
 
     Raises:
-        WireError: a field is of the wrong type, no quantity or no time.
+        DecodeError: a field is of the wrong type, no quantity or no time.
     """
     return _status(msgspec.convert(body or {}, shape.Status))
 
@@ -213,7 +213,7 @@ class EncodedAutoscaler(msgspec.Struct, frozen=True, gc=False):
         """Spec and status; given are those that are known, and need not be decoded.
 
         Raises:
-            WireError: a field is missing, of the wrong type, no quantity or no time.
+            DecodeError: a field is missing, of the wrong type, no quantity or no time.
         """
         if spec is None:
             spec = located("spec", _spec, located("spec", _decode_spec, self.spec))
@@ -227,7 +227,7 @@ def decode_autoscaler(body: bytes) -> EncodedAutoscaler:
     """An encoded HPA.
 
     Raises:
-        WireError: not an object with a name.
+        DecodeError: not an object with a name.
     """
     whole = _OBJECT.decode(body)
     managed = whole.metadata.pop("managedFields", None)

@@ -28,7 +28,7 @@ def escaped(text: str) -> str:
     return _NOT_PRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
 
 
-class WireError(ValueError):
+class DecodeError(ValueError):
     """The bytes are not the object they should be; the message says where and why.
 
     `path` leads from the decoded object to the field, such as `metrics[0].resource`; it is empty for the object itself.
@@ -41,23 +41,23 @@ class WireError(ValueError):
         self.problem = problem
         self.path = path
 
-    def within(self, field: str) -> "WireError":
+    def within(self, field: str) -> "DecodeError":
         """The same error as the holder of the field sees it."""
-        return WireError(self.problem, f"{field}.{self.path}" if self.path else field)
+        return DecodeError(self.problem, f"{field}.{self.path}" if self.path else field)
 
 
 def located(field: str, convert: Callable[[T], R], value: T) -> R:
-    """The converted value of a field, or a WireError that says which field it was."""
+    """The converted value of a field, or a DecodeError that says which field it was."""
     try:
         return convert(value)
-    except WireError as error:
+    except DecodeError as error:
         raise error.within(field) from error
     except ValueError as error:
-        raise WireError(str(error), field) from error
+        raise DecodeError(str(error), field) from error
 
 
 def each(field: str, convert: Callable[[T], R], values: Collection[T]) -> tuple[R, ...]:
-    """The converted values of a list, or a WireError that says which entry it was."""
+    """The converted values of a list, or a DecodeError that says which entry it was."""
     try:
         return tuple([convert(value) for value in values])
     except ValueError:
@@ -66,20 +66,20 @@ def each(field: str, convert: Callable[[T], R], values: Collection[T]) -> tuple[
 
 
 def wire_errors(decoder: Callable[P, R]) -> Callable[P, R]:
-    """The decoder, raising WireError for whatever hostile input makes a library raise."""
+    """The decoder, raising DecodeError for whatever hostile input makes a library raise."""
 
     @functools.wraps(decoder)
     def decode(*args: P.args, **kwargs: P.kwargs) -> R:
         try:
             return decoder(*args, **kwargs)
-        except WireError:
+        except DecodeError:
             raise
         except RecursionError as error:
-            raise WireError("nested too deeply") from error
+            raise DecodeError("nested too deeply") from error
         except msgspec.ValidationError as error:
             problem, _, place = str(error).partition(" - at `$.")
-            raise WireError(problem, place.removesuffix("`")) from error
+            raise DecodeError(problem, place.removesuffix("`")) from error
         except (msgspec.MsgspecError, ValueError, OverflowError) as error:
-            raise WireError(str(error)) from error
+            raise DecodeError(str(error)) from error
 
     return decode

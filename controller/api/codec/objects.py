@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import WireError, printable, wire_errors
+from controller.api.codec.errors import DecodeError, printable, wire_errors
 from controller.util.timestamps import parse_rfc3339
 
 
@@ -123,34 +123,34 @@ def decode_status(body: bytes) -> Status:
 
 @wire_errors
 def decode_list(body: bytes) -> ObjectList:
-    """A list's parts. Raises WireError if it is none."""
+    """A list's parts. Raises DecodeError if it is none."""
     return _LIST.decode(body)
 
 
 @wire_errors
 def decode_config_map(body: bytes) -> ConfigMap:
-    """A ConfigMap. Raises WireError if it is none."""
+    """A ConfigMap. Raises DecodeError if it is none."""
     return _CONFIG_MAP.decode(body)
 
 
 @wire_errors
 def decode_identity(body: bytes) -> Identity:
-    """Which object it is. Raises WireError if it does not say even that."""
+    """Which object it is. Raises DecodeError if it does not say even that."""
     return _IDENTIFIED.decode(body).metadata
 
 
 @wire_errors
 def decode_watch_line(line: bytes) -> WatchLine:
-    """A watch line's parts. Raises WireError if it is none."""
+    """A watch line's parts. Raises DecodeError if it is none."""
     return _LINE.decode(line)
 
 
 @wire_errors
 def decode_bookmark(body: bytes) -> tuple[str, bool]:
-    """A bookmark's resourceVersion, and whether it ends the initial events (§20.2). Raises WireError."""
+    """A bookmark's resourceVersion, and whether it ends the initial events (§20.2). Raises DecodeError."""
     metadata = _BOOKMARK.decode(body).metadata
     if not metadata.resource_version:
-        raise WireError("a bookmark without resourceVersion")
+        raise DecodeError("a bookmark without resourceVersion")
     return metadata.resource_version, (metadata.annotations or {}).get(INITIAL_EVENTS_END) == "true"
 
 

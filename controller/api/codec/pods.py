@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import WireError, each, located, wire_errors
+from controller.api.codec.errors import DecodeError, each, located, wire_errors
 from controller.api.codec.schemas import NOTHING, Camel, QuantityText, labels_from
 from controller.api.observed import Container, Pod, PodRequests, Readiness
 from controller.api.quantity import parse
@@ -67,7 +67,7 @@ def decode_pod(body: bytes) -> tuple[str, Pod, str]:
     """Namespace, pod and resourceVersion of an encoded pod.
 
     Raises:
-        WireError: not a pod.
+        DecodeError: not a pod.
     """
     wire = _DECODER.decode(body)
     metadata, spec, status = wire.metadata, wire.spec or _Spec(), wire.status or _Status()
@@ -100,7 +100,7 @@ def _ready(conditions: "list[_Condition] | tuple[()]") -> Readiness | None:
             try:
                 since_ns = parse_rfc3339(since) if since else ZERO_TIME_NS
             except ValueError as error:
-                raise WireError(str(error), f"status.conditions[{index}].lastTransitionTime") from error
+                raise DecodeError(str(error), f"status.conditions[{index}].lastTransitionTime") from error
             return Readiness(sys.intern(condition.status), since_ns)
     return None
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import WireError, each, located, wire_errors
+from controller.api.codec.errors import DecodeError, each, located, wire_errors
 from controller.api.codec.schemas import NOTHING, Camel, QuantityText
 from controller.api.codec.slices import ARRAY
 from controller.api.observed import ContainerUsage, ExternalReading, PodUsage, Sample
@@ -93,7 +93,7 @@ def labels_as_written(items: Iterable[msgspec.Raw]) -> list[bytes]:
     """The labels of each of the items, a PodMetrics; nothing else of them is looked at.
 
     Raises:
-        WireError: an item has no metadata.
+        DecodeError: an item has no metadata.
     """
     decode = _LABELLED.decode
     return [bytes(decode(item).metadata.labels) for item in items]
@@ -106,7 +106,7 @@ def placed_in(namespaces: Container[str], items: Iterable[msgspec.Raw]) -> list[
     The others are hardly looked at, so that they cost little.
 
     Raises:
-        WireError: an item has no namespace.
+        DecodeError: an item has no namespace.
     """
     placed = []
     for item in items:
@@ -114,7 +114,7 @@ def placed_in(namespaces: Container[str], items: Iterable[msgspec.Raw]) -> list[
         if metadata.namespace in namespaces:
             placed.append((metadata.namespace, bytes(metadata.labels), item))
         elif not metadata.namespace:
-            raise WireError("an item has no namespace", "metadata.namespace")
+            raise DecodeError("an item has no namespace", "metadata.namespace")
     return placed
 
 
@@ -122,24 +122,24 @@ def decode_pod_usages(array: bytes | bytearray) -> list[PodUsage]:
     """What an encoded array of PodMetrics says about usage (§18.1).
 
     Raises:
-        WireError: an item is malformed; it says which pod's.
+        DecodeError: an item is malformed; it says which pod's.
     """
     try:
         return _pod_usages(array)
-    except WireError:
+    except DecodeError:
         # Once more, one by one: that would be too dear where nothing is wrong.
         return [_pod_usage_of(item) for item in ARRAY.decode(array)]
 
 
-def _of_pod(encoded: msgspec.Raw, error: WireError) -> WireError:
+def _of_pod(encoded: msgspec.Raw, error: DecodeError) -> DecodeError:
     """The error, saying whose metrics they are."""
     try:
         name = _name(encoded)
-    except WireError as nameless:
-        return WireError(f"metrics of a pod: {nameless.problem}", nameless.path or "metadata.name")
+    except DecodeError as nameless:
+        return DecodeError(f"metrics of a pod: {nameless.problem}", nameless.path or "metadata.name")
     # A pod's name has up to 253 characters; what stands here need not be one.
     whose = f"pod {name[:253]}" if name else "a pod"
-    return WireError(f"metrics of {whose}: {error.problem}", error.path)
+    return DecodeError(f"metrics of {whose}: {error.problem}", error.path)
 
 
 @wire_errors
@@ -156,7 +156,7 @@ def _pod_usages(array: bytes | bytearray) -> list[PodUsage]:
 def _pod_usage_of(encoded: msgspec.Raw) -> PodUsage:
     try:
         return _decoded_pod_usage(encoded)
-    except WireError as error:
+    except DecodeError as error:
         raise _of_pod(encoded, error) from error
 
 
@@ -167,7 +167,7 @@ def _decoded_pod_usage(encoded: msgspec.Raw) -> PodUsage:
 
 def _pod_usage(item: _PodMetrics) -> PodUsage:
     if not item.metadata.name:
-        raise WireError("it has no name", "metadata.name")
+        raise DecodeError("it has no name", "metadata.name")
     return PodUsage(
         item.metadata.name,
         ZERO_TIME_NS if item.timestamp is None else parse_rfc3339(item.timestamp),
@@ -192,7 +192,7 @@ def decode_metric_values(body: bytes) -> list[tuple[str, Sample]]:
     """Name of the described object and sample of each item of a MetricValueList, v1beta1 or v1beta2 (§18.2).
 
     Raises:
-        WireError: not such a list, or an item is malformed.
+        DecodeError: not such a list, or an item is malformed.
     """
     items = _METRIC_VALUES.decode(body).items or ()
     try:
@@ -223,7 +223,7 @@ def decode_external_values(body: bytes) -> ExternalReading:
     """All series of an ExternalMetricValueList (§18.5).
 
     Raises:
-        WireError: not such a list, or an item is malformed.
+        DecodeError: not such a list, or an item is malformed.
     """
     items = _EXTERNAL_VALUES.decode(body).items or ()
     times_ns = [at_ns for at_ns in each("items", _external_ns, items) if at_ns is not None]

@@ -83,7 +83,7 @@ def decode_scale(body: bytes) -> Scale:
     """The answer of `GET …/scale`; replicas that are absent are 0.
 
     Raises:
-        WireError: not a scale, or its selector cannot be parsed or has no form as an object.
+        DecodeError: not a scale, or its selector cannot be parsed or has no form as an object.
     """
     wire = _SCALE.decode(body)
     spec, status = wire.spec or _ScaleSpec(), wire.status or _ScaleStatus()
@@ -103,7 +103,7 @@ def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deploym
     `kind` ReplicationController has a map as its selector; Deployment stands for all kinds with a label selector.
 
     Raises:
-        WireError: not such an object.
+        DecodeError: not such an object.
     """
     text: str
     if kind == "ReplicationController":

@@ -80,7 +80,7 @@ def labels_from(encoded: bytes) -> Labels:
     """The labels, one value for all objects that have the same in the same order, for as long as there are any.
 
     Raises:
-        WireError: they are none.
+        DecodeError: they are none.
     """
     known = _LABEL_SETS.get(encoded)
     if known is not None:

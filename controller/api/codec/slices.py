@@ -48,7 +48,7 @@ class ItemSlices:
         """The items that this part completes, or none as long as it is not worth while.
 
         Raises:
-            WireError: this is no list.
+            DecodeError: this is no list.
         """
         self._parts.append(part)
         self._bytes += len(part)
@@ -76,7 +76,7 @@ class ItemSlices:
         """The items that are left.
 
         Raises:
-            WireError: all of it together was no list.
+            DecodeError: all of it together was no list.
         """
         rest = b"".join(self._parts)
         return _LIST.decode(b'{"items":%b' % rest if self._border is not None else rest).items or []

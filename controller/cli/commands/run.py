@@ -20,7 +20,7 @@ def run(parsed: argparse.Namespace) -> int:
     """Control until SIGTERM or SIGINT; a second one ends the program at once."""
     try:
         chosen = settings.from_arguments(parsed)
-    except settings.SettingsError as error:
+    except settings.OptionsError as error:
         return complain(str(error), BAD_INPUT)
     # The first process of a container has no default action for it: until the loop listens it would be lost.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(DONE))
@@ -39,7 +39,7 @@ def run(parsed: argparse.Namespace) -> int:
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(_until_signalled(lambda stop: app.run(chosen, stop, os.environ)))
-    except (settings.SettingsError, ConfigurationError, BindError, NotRecordableError) as error:
+    except (settings.OptionsError, ConfigurationError, BindError, NotRecordableError) as error:
         return complain(str(error), BAD_INPUT)
     except Unreached as error:
         return complain(str(error), UNREACHED)

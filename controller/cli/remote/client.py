@@ -11,15 +11,15 @@ from typing import Any, Final
 
 import aiohttp
 
-from controller.cli.remote.location import DIRECT, NotReached, Whereabouts, find
+from controller.cli.remote.location import DIRECT, ControllerLocation, NotReached, find
 from controller.kube import port_forward
-from controller.kube.config import Access, load
-from controller.kube.errors import reason_of
-from controller.kube.errors_base import ApiError, Refused
+from controller.kube.config import RestConfig, load
+from controller.kube.errors import ApiError, AuthError
 from controller.kube.leaderelection.elector import ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
+from controller.kube.rest.error_mapping import reason_of
 from controller.util.clock import SystemClock
 
 TIMEOUT_S: Final = 30.0
@@ -74,7 +74,7 @@ class Controller:
     def _asking(self) -> Iterator[None]:
         try:
             yield
-        except Refused as error:
+        except AuthError as error:
             raise NotReached(
                 f"{self.where} cannot be asked: {error}; that takes the verbs get and create on pods/portforward"
             ) from error
@@ -88,7 +88,7 @@ class Controller:
 
 
 @asynccontextmanager
-async def reached(whereabouts: Whereabouts) -> AsyncIterator[Controller]:
+async def reached(whereabouts: ControllerLocation) -> AsyncIterator[Controller]:
     """The controller that decides.
 
     Raises:
@@ -107,8 +107,8 @@ async def reached(whereabouts: Whereabouts) -> AsyncIterator[Controller]:
 
 @asynccontextmanager
 async def connected(
-    whereabouts: Whereabouts, leadership: Leadership | None = None
-) -> AsyncIterator[tuple[Connection, Client]]:
+    whereabouts: ControllerLocation, leadership: Leadership | None = None
+) -> AsyncIterator[tuple[Connection, RestClient]]:
     """The cluster of the kubeconfig, to read from only unless a leadership allows more.
 
     Raises:
@@ -120,7 +120,7 @@ async def connected(
     try:
         yield (
             connection,
-            Client(
+            RestClient(
                 connection,
                 leadership=leadership or ReadOnly(),
                 random=random.SystemRandom().random,
@@ -133,7 +133,7 @@ async def connected(
         await connection.close()
 
 
-async def holder(connection: Connection, client: Client, whereabouts: Whereabouts) -> Controller:
+async def holder(connection: Connection, client: RestClient, whereabouts: ControllerLocation) -> Controller:
     """The controller that decides in the cluster.
 
     Raises:
@@ -142,9 +142,9 @@ async def holder(connection: Connection, client: Client, whereabouts: Whereabout
     try:
         door = await find(client, whereabouts)
     except ApiError as error:
-        raise _by(connection.access, error, f"; or {DIRECT}" if isinstance(error, Refused) else "") from error
+        raise _by(connection.access, error, f"; or {DIRECT}" if isinstance(error, AuthError) else "") from error
     return Controller(f"the controller in {door}", None, connection, door)
 
 
-def _by(access: Access, error: ApiError, remedy: str = "") -> NotReached:
+def _by(access: RestConfig, error: ApiError, remedy: str = "") -> NotReached:
     return NotReached(f"the API server {access.server} ({access.source}): {error}{remedy}")

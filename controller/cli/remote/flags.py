@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from controller.util.flags import namespace, whole
 
 if TYPE_CHECKING:
-    from controller.cli.remote.location import Whereabouts
+    from controller.cli.remote.location import ControllerLocation
 
 _NAME: Final = re.compile("[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _NAMES_MAX: Final = 2
@@ -38,11 +38,11 @@ def add_whereabouts(parser: argparse.ArgumentParser, *, directly: bool = True) -
     )
 
 
-def whereabouts_of(parsed: argparse.Namespace) -> "Whereabouts":
+def whereabouts_of(parsed: argparse.Namespace) -> "ControllerLocation":
     """What the flags say."""
-    from controller.cli.remote.location import Whereabouts  # noqa: PLC0415 - its libraries take half a second
+    from controller.cli.remote.location import ControllerLocation  # noqa: PLC0415 - its libraries take half a second
 
-    return Whereabouts(
+    return ControllerLocation(
         address=getattr(parsed, "introspection_address", None) or "",
         kubeconfig=parsed.kubeconfig,
         context=parsed.context,

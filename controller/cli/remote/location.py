@@ -9,12 +9,12 @@ from typing import Final
 
 import msgspec
 
-from controller.kube.errors import decoded
-from controller.kube.errors_base import ApiError, NotFound, Refused
-from controller.kube.port_forward import Door
-from controller.kube.rest.client import Client
+from controller.kube.errors import ApiError, AuthError, NotFound
+from controller.kube.port_forward import PodPort
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 
 PORT_DEFAULT: Final = 8082
 _LEASES: Final = "/apis/coordination.k8s.io/v1/leases"
@@ -32,7 +32,7 @@ class NotReached(Exception):
     """No controller could be asked; the message says why and what to do."""
 
 
-class Whereabouts(msgspec.Struct, frozen=True):
+class ControllerLocation(msgspec.Struct, frozen=True):
     """Where to look; empty texts: as kubectl finds it, and in any namespace. `address` needs no cluster."""
 
     address: str = ""
@@ -92,7 +92,7 @@ class Held(msgspec.Struct, frozen=True):
     annotations: Mapping[str, str] = {}
 
 
-async def find(client: Client, whereabouts: Whereabouts) -> Door:
+async def find(client: RestClient, whereabouts: ControllerLocation) -> PodPort:
     """The port to ask, of the pod that holds the Lease.
 
     Raises:
@@ -106,7 +106,7 @@ async def find(client: Client, whereabouts: Whereabouts) -> Door:
     # hostname_uuid; the host name of a pod is its name.
     name = identity.rpartition("_")[0] or identity
     try:
-        body = await client.get(path_of("api", "v1", "namespaces", namespace, "pods", name), Traffic.DISCOVERY)
+        body = await client.get(path_of("api", "v1", "namespaces", namespace, "pods", name), RequestClass.DISCOVERY)
     except NotFound as error:
         pod = await _elsewhere(client, name)
         if pod is None:
@@ -118,7 +118,7 @@ async def find(client: Client, whereabouts: Whereabouts) -> Door:
     return _door(decoded(body, _Pod, ANSWER))
 
 
-async def lease(client: Client, whereabouts: Whereabouts) -> Held:
+async def lease(client: RestClient, whereabouts: ControllerLocation) -> Held:
     """Who holds the controller's Lease.
 
     Raises:
@@ -128,10 +128,10 @@ async def lease(client: Client, whereabouts: Whereabouts) -> Held:
     name, namespace = whereabouts.lease_name, whereabouts.lease_namespace
     path = _LEASES if not namespace else _LEASES.replace("/leases", f"/namespaces/{namespace}/leases")
     try:
-        body = await client.get(path, Traffic.DISCOVERY, query={"fieldSelector": f"metadata.name={name}"})
-    except Refused as error:
+        body = await client.get(path, RequestClass.DISCOVERY, query={"fieldSelector": f"metadata.name={name}"})
+    except AuthError as error:
         narrower = "" if namespace else "; name the Lease's namespace with --lease-namespace"
-        raise Refused(f"{error}{narrower}", error.status, error.reason) from error
+        raise AuthError(f"{error}{narrower}", error.status, error.reason) from error
     leases = [one for one in decoded(body, _Leases, ANSWER).items or () if one.metadata.name == name]
     # One that was given up is left behind where a controller was installed before.
     leases = [one for one in leases if one.spec.holder_identity] or leases
@@ -146,7 +146,7 @@ async def lease(client: Client, whereabouts: Whereabouts) -> Held:
     )
 
 
-async def _elsewhere(client: Client, host: str) -> _Pod | None:
+async def _elsewhere(client: RestClient, host: str) -> _Pod | None:
     """A pod of the chart with this host name, as its Lease may be in another namespace; None if none can be found.
 
     Of several whose long names begin alike one is asked; if it is not who decides, it says so.
@@ -158,7 +158,7 @@ async def _elsewhere(client: Client, host: str) -> _Pod | None:
     return min(found, key=_place, default=None)
 
 
-async def _running(client: Client, whereabouts: Whereabouts, lease_in: str) -> _Pod:
+async def _running(client: RestClient, whereabouts: ControllerLocation, lease_in: str) -> _Pod:
     """A running pod of the chart: nobody holds the Lease, if there is one, with --leader-elect=false or --shadow."""
     found = await _pods(client, whereabouts.lease_namespace)
     running = [pod for pod in found if pod.status.phase == "Running"]
@@ -175,14 +175,14 @@ def _place(pod: _Pod) -> tuple[str, str]:
     return pod.metadata.namespace, pod.metadata.name
 
 
-async def _pods(client: Client, namespace: str) -> list[_Pod]:
+async def _pods(client: RestClient, namespace: str) -> list[_Pod]:
     """All pods of the chart, of a namespace if that is not empty."""
     segments = ("namespaces", namespace, "pods") if namespace else ("pods",)
-    body = await client.get(path_of("api", "v1", *segments), Traffic.DISCOVERY, query=_OWN)
+    body = await client.get(path_of("api", "v1", *segments), RequestClass.DISCOVERY, query=_OWN)
     return decoded(body, _Pods, ANSWER).items or []
 
 
-def _door(pod: _Pod) -> Door:
+def _door(pod: _Pod) -> PodPort:
     """The introspection port as the pod's command line has it."""
     words = " ".join(word for one in pod.spec.containers for word in (*(one.command or ()), *(one.args or ())))
     matched = _BIND.search(words)
@@ -190,8 +190,8 @@ def _door(pod: _Pod) -> Door:
     if pod.status.phase not in ("", "Running"):
         raise NotReached(f"{where} holds the Lease, but is {pod.status.phase}")
     if matched is None:
-        return Door(pod.metadata.namespace, pod.metadata.name, PORT_DEFAULT)
+        return PodPort(pod.metadata.namespace, pod.metadata.name, PORT_DEFAULT)
     port = matched[1].rpartition(":")[2]
     if not port.isascii() or not port.isdigit() or int(port) == 0:
         raise NotReached(f"{where} runs with --introspection-bind-address={matched[1]}: it cannot be asked")
-    return Door(pod.metadata.namespace, pod.metadata.name, int(port))
+    return PodPort(pod.metadata.namespace, pod.metadata.name, int(port))

@@ -12,7 +12,7 @@ from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, complain
 
 if TYPE_CHECKING:
     from controller.cli.remote.client import Controller
-    from controller.cli.remote.location import Whereabouts
+    from controller.cli.remote.location import ControllerLocation
 
 
 class Page(Protocol):
@@ -75,7 +75,7 @@ async def asked(controller: "Controller", path: str, answer: type[T], purpose: s
 
 
 async def answers(
-    whereabouts: "Whereabouts",
+    whereabouts: "ControllerLocation",
     ask: "Callable[[Controller], Awaitable[tuple[bytes, P]]]",
     *,
     watch: bool,

@@ -11,8 +11,8 @@ import structlog
 import tenacity
 
 from controller.api.events import Event
-from controller.api.objects import WatchedAutoscaler
-from controller.kube.errors_base import (
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.kube.errors import (
     ApiError,
     Conflict,
     NotFound,
@@ -20,13 +20,13 @@ from controller.kube.errors_base import (
     ServerFailure,
     Terminating,
     Throttled,
-    Unreachable,
+    TransportError,
 )
 from controller.kube.events.correlator import Correlator, Posting, Subject
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.kube.retry import Random, retried
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from controller.util.clock import Clock
 from controller.util.timestamps import format_rfc3339
 
@@ -42,18 +42,18 @@ ATTEMPTS_MAX: Final = 12
 RETRY_S: Final = 10.0
 COMPONENT: Final = "horizontal-pod-autoscaler"
 
-_PASSING: Final = (Unreachable, Throttled, ServerFailure)
+_PASSING: Final = (TransportError, Throttled, ServerFailure)
 _AWAY: Final = (502, 503, 504)
 _EXISTS: Final = "AlreadyExists"
 
 _log = structlog.get_logger(__name__)
 
 
-class KubeEvents:
+class EventRecorder:
     """The port `EventSink` over HTTP. `run` posts what `emit` has queued."""
 
     def __init__(
-        self, client: Client, clock: Clock, random: Random, known: Callable[[str], WatchedAutoscaler | None]
+        self, client: RestClient, clock: Clock, random: Random, known: Callable[[str], HorizontalPodAutoscaler | None]
     ) -> None:
         """`known`: the HPA of a namespace/name, as it is now; None where there is none."""
         self._client = client
@@ -73,7 +73,7 @@ class KubeEvents:
             }
         )
 
-    def emit(self, autoscaler: WatchedAutoscaler, event: Event) -> None:
+    def emit(self, autoscaler: HorizontalPodAutoscaler, event: Event) -> None:
         """See ports.EventSink; beyond 1000 waiting events new ones are dropped."""
         subject = Subject(autoscaler.namespace, autoscaler.name, autoscaler.uid, autoscaler.version)
         _log.debug("event", hpa=autoscaler.key, type=event.type, reason=event.reason, message=event.message)
@@ -82,9 +82,9 @@ class KubeEvents:
         except asyncio.QueueFull:
             self.dropped["queue-full"] += 1
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Forget events about an HPA that is gone, or was made anew; see cache.Observer."""
-        if old is not None and not old.lives_on_in(new):
+        if old is not None and not old.same_uid(new):
             self._correlator.one_is_gone()
 
     def _is_there(self, uid: str, key: str) -> bool:
@@ -156,7 +156,7 @@ class KubeEvents:
                 await self._client.write(
                     "PATCH",
                     path + path_of(posting.name),
-                    Traffic.EVENT,
+                    RequestClass.EVENT,
                     body,
                     content_type="application/strategic-merge-patch+json",
                 )
@@ -165,7 +165,7 @@ class KubeEvents:
             else:
                 return
         try:
-            await self._client.write("POST", path, Traffic.EVENT, msgspec.json.encode(_body(posting)))
+            await self._client.write("POST", path, RequestClass.EVENT, msgspec.json.encode(_body(posting)))
         except Conflict as error:
             # Its name is its own: it arrived the time before, and only the answer was lost.
             if error.reason != _EXISTS:

@@ -14,9 +14,9 @@ from zlib import crc32
 import msgspec
 import structlog
 
-from controller.kube.errors_base import ApiError, Conflict, NotFound, NotLeading
+from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
 from controller.kube.leaderelection.lease_lock import LeaseObject, LeaseSpec, micro_time
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.retry import LEASE_JITTER, Random
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS, Now
@@ -65,7 +65,7 @@ class ReadOnly:
         raise NotLeading("running with --shadow: nothing is written")
 
 
-class Lease:
+class LeaderElector:
     """The port `Leadership` by election. `run` contends for the Lease until cancelled."""
 
     def __init__(self, settings: LeaseSettings, clock: Clock, random: Random) -> None:
@@ -124,7 +124,7 @@ class Lease:
             return ["[!]not leading: the Lease could not be renewed"]
         return [f"[i]not leading: {self._holder or 'nobody'} holds the Lease"]
 
-    async def run(self, client: Client) -> None:
+    async def run(self, client: RestClient) -> None:
         """Acquire the Lease, renew it, and begin again when it is lost; until it is released."""
         loop = asyncio.get_running_loop()
         while True:
@@ -136,14 +136,14 @@ class Lease:
                 await self._contend(client)
             await asyncio.sleep(next_s - loop.time())
 
-    async def release(self, client: Client) -> None:
+    async def release(self, client: RestClient) -> None:
         """Give the Lease up for good, so that another instance need not wait for it; failures do no harm."""
         async with self._writing:
             self._released = True
             if self.leading:
                 await self._hand_back(client)
 
-    async def _hand_back(self, client: Client) -> None:
+    async def _hand_back(self, client: RestClient) -> None:
         self._give_up("released")
         try:
             with suppress(Conflict):
@@ -167,7 +167,7 @@ class Lease:
             renew_time=micro_time(now_ns),
         )
 
-    async def _contend(self, client: Client) -> None:
+    async def _contend(self, client: RestClient) -> None:
         """One attempt to acquire or renew."""
         began = self._clock.now()
         renews = self.leading and self._object.version is not None
@@ -193,7 +193,7 @@ class Lease:
         if self.leading and self._clock.now().monotonic_ns >= self._writable_until_ns:
             self._give_up("it could not be renewed in time")
 
-    async def _claimed(self, client: Client, began: Now) -> bool:
+    async def _claimed(self, client: RestClient, began: Now) -> bool:
         """Write that it is ours, after a look at it where we do not know it; False if it is another's.
 
         Raises:
@@ -254,7 +254,7 @@ class Lease:
             self._told_holder = self._holder
             _log.info("standing by", lease=self._settings.key, holder=self._holder)
 
-    async def _read(self, client: Client) -> LeaseSpec | None:
+    async def _read(self, client: RestClient) -> LeaseSpec | None:
         """The Lease as it is, None if there is none; notes when it was first seen so.
 
         That is after the answer: whoever holds it counts from before its request, and may not be overtaken.

@@ -5,11 +5,11 @@ from typing import Any
 
 import msgspec
 
-from controller.kube.errors import decoded
-from controller.kube.errors_base import NotFound
-from controller.kube.rest.client import Client
+from controller.kube.errors import NotFound
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 
 
@@ -70,11 +70,11 @@ class LeaseObject:
         """It has changed, or may have: it has to be read before it is written."""
         self._metadata = None
 
-    async def read(self, client: Client) -> LeaseSpec | None:
+    async def read(self, client: RestClient) -> LeaseSpec | None:
         """What it says; None if there is none. Raises ApiError."""
         self._metadata = None
         try:
-            body = await client.get(self._path(), Traffic.LEASE, timeout_s=self._timeout_s)
+            body = await client.get(self._path(), RequestClass.LEASE, timeout_s=self._timeout_s)
         except NotFound:
             self.is_missing, self.uid = True, ""
             return None
@@ -83,7 +83,7 @@ class LeaseObject:
         self._metadata, self.uid = lease.metadata, lease.metadata.uid
         return lease.spec or LeaseSpec()
 
-    async def write(self, client: Client, spec: LeaseSpec) -> None:
+    async def write(self, client: RestClient, spec: LeaseSpec) -> None:
         """Have it say that, if it is still as it was last read or written.
 
         Raises:

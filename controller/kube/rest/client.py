@@ -9,16 +9,16 @@ import aiohttp
 
 from controller.algorithm.record import SCALE_FIRST
 from controller.kube.attempts import Attempts
-from controller.kube.errors import untraced
-from controller.kube.errors_base import ApiError, Rejected, Unreachable
+from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.http_connection import Answer
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.permissions import no_advice
 from controller.kube.rest.connection import ANSWER_BYTES_MAX, Connection
+from controller.kube.rest.error_mapping import untraced
 from controller.kube.rest.framing import Lines, LineTooLong
-from controller.kube.rest.transport import Exchange, Request, within
+from controller.kube.rest.transport import Request, Transport, within
 from controller.kube.retry import Random
-from controller.kube.traffic import Traffic, lanes
+from controller.kube.traffic import RequestClass, lanes
 from controller.util import precedence
 from controller.util.precedence import PER_ITERATION, Pace
 
@@ -41,7 +41,7 @@ Answered = Callable[[str, str, str, float], None]
 """Hears of every answer: `(traffic, verb, code, duration_s)`; code NO_ANSWER where there was none."""
 
 
-class Client:
+class RestClient:
     """One API server. Writes are sent only while `leadership` allows them, checked whenever one goes out."""
 
     def __init__(
@@ -59,7 +59,7 @@ class Client:
 
         `advise` gives what to add when the server refuses something, from what it says.
         """
-        self._exchange = Exchange(connection, advise)
+        self._exchange = Transport(connection, advise)
         self._leadership = leadership
         self._random = random
         self._answered = answered
@@ -70,12 +70,12 @@ class Client:
     @property
     def writes_scales(self) -> bool:
         """Whether a sync that has decided is writing a scale; reads of scales before decisions do not count."""
-        return self._lanes[Traffic.SCALE].serves(SCALE_FIRST)
+        return self._lanes[RequestClass.SCALE].serves(SCALE_FIRST)
 
     async def get(
         self,
         path: str,
-        traffic: Traffic,
+        traffic: RequestClass,
         *,
         query: Mapping[str, str] | None = None,
         timeout_s: float = REQUEST_TIMEOUT_S,
@@ -88,7 +88,12 @@ class Client:
         return await self._request(Request("GET", path, query), traffic, timeout_s)
 
     async def get_in_parts(
-        self, path: str, traffic: Traffic, take: Callable[[memoryview], None], *, query: Mapping[str, str] | None = None
+        self,
+        path: str,
+        traffic: RequestClass,
+        take: Callable[[memoryview], None],
+        *,
+        query: Mapping[str, str] | None = None,
     ) -> None:
         """Give the body of a successful answer to `take`, in small parts as it arrives; the loop runs in between.
 
@@ -119,7 +124,7 @@ class Client:
         self,
         method: str,
         path: str,
-        traffic: Traffic,
+        traffic: RequestClass,
         body: bytes,
         *,
         content_type: str = "application/json",
@@ -148,7 +153,7 @@ class Client:
         Raises:
             ApiError: anything else.
         """
-        return await self._request(Request(method, path, body=body), Traffic.LEASE, timeout_s)
+        return await self._request(Request(method, path, body=body), RequestClass.LEASE, timeout_s)
 
     async def review(self, path: str, body: bytes) -> bytes:
         """The body of a successful answer to a question that is put as a POST, and changes nothing.
@@ -156,7 +161,7 @@ class Client:
         Raises:
             ApiError: anything else.
         """
-        return await self._request(Request("POST", path, body=body), Traffic.REVIEW, REQUEST_TIMEOUT_S)
+        return await self._request(Request("POST", path, body=body), RequestClass.REVIEW, REQUEST_TIMEOUT_S)
 
     async def stream(
         self,
@@ -179,7 +184,7 @@ class Client:
         def count(code: str) -> None:
             nonlocal counted
             if not counted:
-                self._answered(Traffic.LIST.value, "GET", code, loop.time() - began_s)
+                self._answered(RequestClass.LIST.value, "GET", code, loop.time() - began_s)
             counted = True
 
         async def read(answer: aiohttp.ClientResponse) -> None:
@@ -194,9 +199,9 @@ class Client:
                         if taken % LINES_PER_ITERATION == 0:
                             await asyncio.sleep(0)  # a long list must not hold the loop
             except LineTooLong as error:
-                raise Rejected(str(error)) from error
+                raise ClientError(str(error)) from error
             if lines.rest.strip():
-                raise Unreachable("the watch was cut off in the middle of a line")
+                raise TransportError("the watch was cut off in the middle of a line")
 
         code = NO_ANSWER
         try:
@@ -207,7 +212,9 @@ class Client:
         finally:
             count(code)
 
-    async def _request(self, request: Request, traffic: Traffic, timeout_s: float, ask: Ask | None = None) -> bytes:
+    async def _request(
+        self, request: Request, traffic: RequestClass, timeout_s: float, ask: Ask | None = None
+    ) -> bytes:
         """The body of a successful answer; by default asked for as a whole."""
         once = functools.partial(self._once, request, traffic, ask or self._exchange.ask)
         try:
@@ -230,7 +237,7 @@ class Client:
         if precedence.in_sync():
             await self._answers.step(precedence.EQUAL)
 
-    async def _once(self, request: Request, traffic: Traffic, ask: Ask) -> bytes:
+    async def _once(self, request: Request, traffic: RequestClass, ask: Ask) -> bytes:
         loop = asyncio.get_running_loop()
         began_s = loop.time()
         code = NO_ANSWER

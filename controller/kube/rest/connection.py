@@ -12,9 +12,9 @@ import aiohttp
 from aiohttp.abc import AbstractStreamWriter
 from yarl import URL
 
-from controller.kube.config import Access
+from controller.kube.config import RestConfig
 from controller.kube.credentials import Credentials
-from controller.kube.errors_base import NotSent
+from controller.kube.errors import NotSent
 from controller.kube.http_connection import Limits
 from controller.kube.http_pool import CONNECT_TIMEOUT_S, KEEP_ALIVE_S, HttpPool
 from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, trust
@@ -101,7 +101,7 @@ class Http:
 class Connection:
     """Sessions and credentials for one `Access`. Close it when done."""
 
-    def __init__(self, access: Access, clock: Clock) -> None:
+    def __init__(self, access: RestConfig, clock: Clock) -> None:
         self.access = access
         self._clock = clock
         self._sessions = Sessions(
@@ -140,7 +140,7 @@ class Connection:
         await self._sessions.close()
 
 
-def _context(access: Access, certificate: Certificate | None) -> ssl.SSLContext:
+def _context(access: RestConfig, certificate: Certificate | None) -> ssl.SSLContext:
     certificate = certificate or access.certificate
     try:
         context = trust(access.ca_file, access.ca_text)
@@ -175,7 +175,7 @@ def _written(certificate: Certificate, folder: str) -> tuple[str, str]:
     return paths[0], paths[1]
 
 
-def _http(access: Access, context: Tls) -> Http:
+def _http(access: RestConfig, context: Tls) -> Http:
     """Without a limit on connections (lanes limit requests); the session looks up no proxy or netrc per request."""
     session = aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=0, ssl=context, keepalive_timeout=KEEP_ALIVE_S),

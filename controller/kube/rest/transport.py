@@ -10,11 +10,11 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from controller.kube.credentials import Credentials, CredentialsError
-from controller.kube.errors import TRANSPORT_ERRORS, error_of, unreachable, untraced
-from controller.kube.errors_base import ApiError, Rejected, Unreachable
+from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.http_connection import Answer
 from controller.kube.http_pool import CONNECT_TIMEOUT_S
 from controller.kube.rest.connection import ANSWER_BYTES_MAX, ERROR_BYTES_MAX, Connection, Http, guarding
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_of, unreachable, untraced
 from controller.kube.rest.sessions import CertificatesError
 from controller.kube.rest.urls import query_of
 from controller.util.version import USER_AGENT
@@ -48,7 +48,7 @@ Read = Callable[[aiohttp.ClientResponse], Awaitable[_R]]
 """Reads the body of a successful answer."""
 
 
-class Exchange:
+class Transport:
     """Sends requests over a connection, with its credentials."""
 
     def __init__(self, connection: Connection, advise: Callable[[str], str]) -> None:
@@ -102,7 +102,7 @@ class Exchange:
                     result = await attempt(http, request, credentials)
             except (CredentialsError, CertificatesError) as cause:
                 # Nothing was sent: what is cached stays good, and the next attempt may find credentials again.
-                raise Unreachable(str(cause)) from cause
+                raise TransportError(str(cause)) from cause
             except TRANSPORT_ERRORS as cause:
                 raise unreachable(cause) from untraced(cause)
             if not isinstance(result, ApiError):
@@ -131,7 +131,7 @@ class Exchange:
         try:
             return f"{head}\r\n".encode() + (request.body or b"")
         except UnicodeEncodeError as error:
-            raise Rejected(f"the request cannot be sent: {error.reason}") from error
+            raise ClientError(f"the request cannot be sent: {error.reason}") from error
 
     def _fixed_lines(self, credentials: Credentials) -> str:
         """The headers that are the same until other credentials are used."""
@@ -192,5 +192,5 @@ async def _body(answer: aiohttp.ClientResponse, bytes_max: int) -> bytes:
 def within(size: int, bytes_max: int) -> int:
     """That size, unless an answer that large cannot be an honest one: then Rejected is raised."""
     if size > bytes_max:
-        raise Rejected(f"the answer is larger than {bytes_max} bytes")
+        raise ClientError(f"the answer is larger than {bytes_max} bytes")
     return size

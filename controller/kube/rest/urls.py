@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from controller.kube.errors_base import Rejected
+from controller.kube.errors import ClientError
 
 _SAFE: Final = "*:@!$&()+,;=~"
 _PLAIN_SEGMENT: Final = re.compile(r"[a-zA-Z0-9._~*:@!$&()+,;=-]+").fullmatch
@@ -24,7 +24,7 @@ def path_of(*segments: str) -> str:
     path = ""
     for segment in segments:
         if segment in (".", ".."):
-            raise Rejected(f"{segment!r} cannot be part of a path")
+            raise ClientError(f"{segment!r} cannot be part of a path")
         if segment:
             path += f"/{segment if _PLAIN_SEGMENT(segment) else quote(segment, safe=_SAFE)}"
     return path

@@ -10,12 +10,12 @@ from controller.api.observed import ExternalReading, ObjectReading, Pod, PodsRea
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import Query, confined
 from controller.api.selectors import Selector
-from controller.metrics.cache import SharedReads
-from controller.metrics.client import ExternalQuestion, ObjectQuestion, PodsQuestion
+from controller.metrics.cache import SingleFlightCache
+from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
 from controller.metrics.prometheus.answers import WINDOW_NS, Point, PrometheusError, Vector
 from controller.metrics.prometheus.sample_times import SampleTimes, Times, oldest
 from controller.metrics.prometheus.server import Asked, PrometheusServer
-from controller.metrics.throttled_log import UNREADABLE, Complaints
+from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
 
 POD: Final = "pod"
 """The label by which the results of a query for a Pods metric are told apart."""
@@ -23,7 +23,7 @@ POD: Final = "pod"
 Pods = Callable[[str, Selector], Sequence[Pod]]
 """The pods of a namespace that a selector matches."""
 
-AnnotatedQuestion = PodsQuestion | ObjectQuestion | ExternalQuestion
+AnnotatedQuestion = PodsQuery | ObjectQuery | ExternalQuery
 
 
 class AnnotatedMetrics:
@@ -33,9 +33,9 @@ class AnnotatedMetrics:
         self,
         server: PrometheusServer,
         pods: Pods,
-        queries: SharedReads[Asked, Vector],
+        queries: SingleFlightCache[Asked, Vector],
         times: SampleTimes,
-        complaints: Complaints,
+        complaints: ThrottledLogger,
     ) -> None:
         self._server = server
         self._pods = pods
@@ -64,7 +64,7 @@ class AnnotatedMetrics:
         selector = question.metric.selector
         if selector is not None and selectors.from_object(selector).requirements:
             raise PromqlError("the metric has a selector, which nothing would heed: write its labels into the query")
-        per_pod = isinstance(question, PodsQuestion)
+        per_pod = isinstance(question, PodsQuery)
         vector, times = await asyncio.gather(
             self._queries.get((query.text, question.namespace)),
             self._times.of(query, (POD,) if per_pod else (), question.namespace),
@@ -72,12 +72,12 @@ class AnnotatedMetrics:
         if any(point.value_milli is None for point in vector.points) and not per_pod:
             raise PromqlError("the query gives no number, but NaN or infinity")
         match question:
-            case PodsQuestion():
+            case PodsQuery():
                 names = frozenset(pod.name for pod in self._pods(question.namespace, question.selector))
                 return _of_pods(vector, times, names)
-            case ObjectQuestion():
+            case ObjectQuery():
                 return _of_object(vector, times)
-            case ExternalQuestion():
+            case ExternalQuery():
                 oldest_ns = oldest([times.of(point.labels, point.at_ns) for point in vector.points])
                 return ExternalReading(tuple(point.value_milli or 0 for point in vector.points), oldest_ns)
 

@@ -11,13 +11,13 @@ from typing import Final
 
 import msgspec
 
-from controller.metrics.cache import Renewed
+from controller.metrics.cache import RefreshingValue
 from controller.metrics.prometheus.answers import Family, PrometheusError, shown
 from controller.metrics.prometheus.labels import LabelMapping, MappingError
 from controller.metrics.prometheus.mapper import ResourceMapper, ResourceNames
 from controller.metrics.prometheus.rules import GroupResource, Rule
 from controller.metrics.prometheus.server import PrometheusServer
-from controller.metrics.throttled_log import Complaints
+from controller.metrics.throttled_log import ThrottledLogger
 
 RETRY_S: Final = 5.0
 FAMILIES_PER_ITERATION: Final = 200
@@ -69,7 +69,7 @@ class Catalogue:
         wall_s: Callable[[], float],
         relist_s: float,
         age_max_s: float,
-        complaints: Complaints,
+        complaints: ThrottledLogger,
     ) -> None:
         """`time_s` counts up; `wall_s` is Unix time; a series counts for `age_max_s` after its last sample."""
         self._server = server
@@ -81,7 +81,7 @@ class Catalogue:
         self._age_max_s = age_max_s
         self._complaints = complaints
         self._listed: dict[str, tuple[Family, ...]] = {}
-        self._kept = Renewed(self._list, time_s=time_s, retry_s=RETRY_S, failed=self._not_renewed)
+        self._kept = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, failed=self._not_renewed)
 
     async def contents(self) -> Contents:
         """What there is. Raises ApiError when the names of resources could never be read."""

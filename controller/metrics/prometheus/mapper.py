@@ -13,9 +13,9 @@ import structlog
 
 from controller.kube import discovery_documents
 from controller.kube.discovery_documents import ResourceEntry, core_versions, group_version_path, resources
-from controller.kube.errors_base import ApiError, NotFound
-from controller.kube.rest.client import Client
-from controller.metrics.cache import Renewed
+from controller.kube.errors import ApiError, NotFound
+from controller.kube.rest.client import RestClient
+from controller.metrics.cache import RefreshingValue
 from controller.metrics.prometheus.rules import GroupResource
 
 VALID_S: Final = 600.0
@@ -69,9 +69,9 @@ class ResourceMapper:
     Only for the first time anybody waits. Close it when done.
     """
 
-    def __init__(self, client: Client, time_s: Callable[[], float]) -> None:
+    def __init__(self, client: RestClient, time_s: Callable[[], float]) -> None:
         self._client = client
-        self._kept = Renewed(self._read, time_s=time_s, retry_s=RETRY_S, failed=_not_read)
+        self._kept = RefreshingValue(self._read, time_s=time_s, retry_s=RETRY_S, failed=_not_read)
         self._unread: frozenset[str] = frozenset()
         self._listed: dict[str, list[Named]] = {}
 

@@ -11,7 +11,7 @@ from controller.api.promql.queries import Query, understood
 from controller.api.promql.rendering import Selector
 from controller.metrics.prometheus.answers import PrometheusError, Vector
 from controller.metrics.prometheus.server import Asked
-from controller.metrics.throttled_log import Complaints
+from controller.metrics.throttled_log import ThrottledLogger
 from controller.util.timestamps import NANOSECONDS
 
 SELECTORS_MAX: Final = 8
@@ -56,7 +56,9 @@ def oldest(times_ns: Sequence[int | None]) -> int | None:
 class SampleTimes:
     """Asks for the times of samples beside the query that uses them."""
 
-    def __init__(self, ask: Callable[[Asked], Awaitable[Vector]], complaints: Complaints, *, enabled: bool) -> None:
+    def __init__(
+        self, ask: Callable[[Asked], Awaitable[Vector]], complaints: ThrottledLogger, *, enabled: bool
+    ) -> None:
         """`ask` shares queries that are the same."""
         self._ask = ask
         self._complaints = complaints

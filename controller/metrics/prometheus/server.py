@@ -11,7 +11,7 @@ import aiohttp
 from multidict import CIMultiDict
 from yarl import URL
 
-from controller.kube.errors import TRANSPORT_ERRORS, unreachable, untraced
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, unreachable, untraced
 from controller.kube.rest.sessions import CertificatesError
 from controller.metrics.http import SecretError, read_secret, sessions_to
 from controller.metrics.prometheus.answers import (

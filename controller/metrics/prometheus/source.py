@@ -8,17 +8,17 @@ from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.selectors import Selector
 from controller.api.spec import MetricIdentifier, Reference
 from controller.kube.discovery import Discovery, NoMatch
-from controller.kube.errors_base import ApiError
+from controller.kube.errors import ApiError
 from controller.kube.scale import group_of
-from controller.metrics.cache import SharedReads
+from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import (
     Answer,
-    ExternalQuestion,
-    ObjectQuestion,
-    PodsQuestion,
-    Question,
-    ResourceQuestion,
-    Unknown,
+    ExternalQuery,
+    MetricNotFound,
+    MetricQuery,
+    ObjectQuery,
+    PodsQuery,
+    ResourceQuery,
 )
 from controller.metrics.prometheus.annotated import Pods, pods_reading
 from controller.metrics.prometheus.answers import Point, PrometheusError, Vector
@@ -30,11 +30,11 @@ from controller.metrics.prometheus.rules import GroupResource, Rules
 from controller.metrics.prometheus.sample_times import SampleTimes, Times, oldest
 from controller.metrics.prometheus.server import Asked, PrometheusServer
 from controller.metrics.prometheus.usage import usage_reading
-from controller.metrics.throttled_log import UNREADABLE, Complaints
+from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
 
 
-class PrometheusMetrics:
-    """A MetricsSource for all families. Close it when done."""
+class PrometheusMetricsClient:
+    """A MetricsClient for all families. Close it when done."""
 
     def __init__(
         self,
@@ -44,9 +44,9 @@ class PrometheusMetrics:
         catalogue: Catalogue,
         discovery: Discovery,
         pods: Pods,
-        queries: SharedReads[Asked, Vector],
+        queries: SingleFlightCache[Asked, Vector],
         times: SampleTimes,
-        complaints: Complaints,
+        complaints: ThrottledLogger,
     ) -> None:
         self._server = server
         self._rules = rules
@@ -58,8 +58,8 @@ class PrometheusMetrics:
         self._queries = queries
         self._times = times
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource."""
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient."""
         try:
             answer = await self._answer(question)
         except PrometheusError as error:
@@ -72,15 +72,15 @@ class PrometheusMetrics:
             self._complaints.say(UNREADABLE, answer.message, cause, namespace=question.namespace)
         return answer
 
-    async def _answer(self, question: Question) -> Answer:
+    async def _answer(self, question: MetricQuery) -> Answer:
         match question:
-            case ResourceQuestion():
+            case ResourceQuery():
                 return await self._usage(question)
-            case PodsQuestion():
+            case PodsQuery():
                 return await self._of_pods(question, await self._catalogue.contents())
-            case ObjectQuestion():
+            case ObjectQuery():
                 return await self._of_object(question, await self._catalogue.contents())
-            case ExternalQuestion():
+            case ExternalQuery():
                 return await self._external(question, await self._catalogue.contents())
 
     async def known(self) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
@@ -93,24 +93,24 @@ class PrometheusMetrics:
         return frozenset((str(resource), name) for resource, name in contents.custom), frozenset(contents.external)
 
     async def close(self) -> None:
-        """See MetricsSource."""
+        """See MetricsClient."""
         await self._catalogue.close()
         await self._mapper.close()
         await self._server.close()
 
     # --- families ---
 
-    async def _usage(self, question: ResourceQuestion) -> Answer:
+    async def _usage(self, question: ResourceQuery) -> Answer:
         rules = self._rules.usage
         if rules is None:
-            return Unknown(f"the rules for {self._server.place} have no resourceRules")
+            return MetricNotFound(f"the rules for {self._server.place} have no resourceRules")
         pods = [pod.name for pod in self._pods(question.namespace, question.selector) if pod.phase == "Running"]
         if not pods:
             return ReadFailure("no running pod matches the selector")
         names = await self._mapper.names()
         return await usage_reading(rules, names, question.namespace, pods, self._ask)
 
-    async def _of_pods(self, question: PodsQuestion, contents: Contents) -> Answer:
+    async def _of_pods(self, question: PodsQuery, contents: Contents) -> Answer:
         offer = contents.custom.get((PODS, question.metric.name))
         if offer is None:
             return self._not_offered(f"the metric {question.metric.name} for pods", contents)
@@ -127,7 +127,7 @@ class PrometheusMetrics:
             )
         return reading
 
-    async def _of_object(self, question: ObjectQuestion, contents: Contents) -> Answer:
+    async def _of_object(self, question: ObjectQuery, contents: Contents) -> Answer:
         try:
             resource, name = await self._described(question)
         except NoMatch as error:
@@ -148,7 +148,7 @@ class PrometheusMetrics:
             )
         return ObjectReading(point.value_milli, times.of(point.labels, point.at_ns))
 
-    async def _external(self, question: ExternalQuestion, contents: Contents) -> Answer:
+    async def _external(self, question: ExternalQuery, contents: Contents) -> Answer:
         metric = question.metric.name
         offer = contents.external.get(metric)
         if offer is None:
@@ -218,7 +218,7 @@ class PrometheusMetrics:
             )
         return found, times
 
-    async def _described(self, question: ObjectQuestion) -> tuple[GroupResource, str]:
+    async def _described(self, question: ObjectQuery) -> tuple[GroupResource, str]:
         """The described object's resource and name; a namespace is always the HPA's own (§18.4)."""
         described: Reference = question.described
         try:
@@ -234,7 +234,7 @@ class PrometheusMetrics:
         problem = contents.unlisted
         if problem is not None:
             raise PrometheusError(f"whether there is {what} cannot be said: {problem.message}", problem.cause)
-        return Unknown(f"no rule for {self._server.place} gives {what}")
+        return MetricNotFound(f"no rule for {self._server.place} gives {what}")
 
 
 def _selector(metric: MetricIdentifier) -> Selector | None:

@@ -3,16 +3,16 @@
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.observed import ReadFailure, ResourceReading
 from controller.api.selectors import Selector
-from controller.kube.errors_base import ApiError, NotFound
-from controller.kube.rest.client import Client
+from controller.kube.errors import ApiError, NotFound
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.metrics.cache import SharedReads
-from controller.metrics.client import Answer, Question, ResourceQuestion, Unknown
-from controller.metrics.resource.cluster_usage import REQUEST_ITEMS, Census, ClusterUsage
-from controller.metrics.resource.demand import Expected
+from controller.metrics.cache import SingleFlightCache
+from controller.metrics.client import Answer, MetricNotFound, MetricQuery, ResourceQuery
+from controller.metrics.resource.cluster_usage import REQUEST_ITEMS, ClusterUsage, PodCounter
+from controller.metrics.resource.demand import DemandTracker
 from controller.metrics.resource.pod_usage import UsageGroup, Usages, list_in, usages_in
 
 REQUEST_GAIN: Final = 2
@@ -27,16 +27,16 @@ SERVES_SHARE_MAX: Final = 1 / 3
 _GROUP_PATH: Final = path_of("apis", "metrics.k8s.io", "v1beta1")
 
 
-class ResourceMetrics:
+class ResourceMetricsClient:
     """Answers ResourceQuestions."""
 
     def __init__(
         self,
-        client: Client,
+        client: RestClient,
         time_s: Callable[[], float],
         fresh_s: float,
-        expected: Expected,
-        census: Census | None = None,
+        expected: DemandTracker,
+        census: PodCounter | None = None,
         cluster: ClusterUsage | None = None,
         *,
         period_s: float,
@@ -56,35 +56,35 @@ class ResourceMetrics:
         self._census = census
         self._cluster = cluster
         self._period_s = period_s
-        self._listings: SharedReads[str, Usages] = SharedReads(
+        self._listings: SingleFlightCache[str, Usages] = SingleFlightCache(
             self._list_namespace, time_s, self._serves_s, meanwhile_s=meanwhile_s, pieces=Usages.pieces
         )
-        self._selections: SharedReads[tuple[str, str], Usages] = SharedReads(
+        self._selections: SingleFlightCache[tuple[str, str], Usages] = SingleFlightCache(
             self._list_selected, time_s, fresh_s, pieces=Usages.pieces
         )
 
-    async def read(self, question: Question) -> Answer:
-        """See MetricsSource. Items are selected by their own labels, not by the pods we know (§8.3)."""
-        if not isinstance(question, ResourceQuestion):
+    async def read(self, question: MetricQuery) -> Answer:
+        """See MetricsClient. Items are selected by their own labels, not by the pods we know (§8.3)."""
+        if not isinstance(question, ResourceQuery):
             return ReadFailure("metrics.k8s.io has no such metrics")
         try:
             groups = list(await self._groups(question))
-        except WireError as error:
+        except DecodeError as error:
             return ReadFailure(f"the answer cannot be understood: {error}")
         except NotFound as error:
-            return Unknown(str(error))
+            return MetricNotFound(str(error))
         except ApiError as error:
             return ReadFailure(str(error))
         try:
             usages = await usages_in(groups)
-        except WireError as error:
+        except DecodeError as error:
             return ReadFailure(str(error))
         return ResourceReading(tuple(sorted(usages, key=lambda usage: usage.pod)))
 
     async def close(self) -> None:
-        """See MetricsSource; the client is not ours to close."""
+        """See MetricsClient; the client is not ours to close."""
 
-    async def _groups(self, question: ResourceQuestion) -> Iterable[UsageGroup]:
+    async def _groups(self, question: ResourceQuery) -> Iterable[UsageGroup]:
         namespace, selector = question.namespace, question.selector
         asked_s = self._time_s()
         try:

@@ -6,12 +6,12 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
-from controller.api.codec.errors import WireError
-from controller.kube.errors_base import ApiError, Refused
-from controller.kube.rest.client import Client
+from controller.api.codec.errors import DecodeError
+from controller.kube.errors import ApiError, AuthError
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.metrics.cache import SharedReads
-from controller.metrics.resource.demand import Expected
+from controller.metrics.cache import SingleFlightCache
+from controller.metrics.resource.demand import DemandTracker
 from controller.metrics.resource.pod_usage import Usages, list_across, pieces_across
 from controller.workqueue.rate_limiter import SLEW
 
@@ -42,7 +42,7 @@ _FORBIDDEN: Final = 403
 _log = structlog.get_logger(__name__)
 
 
-class Census(Protocol):
+class PodCounter(Protocol):
     """How many pods there are."""
 
     def __len__(self) -> int:
@@ -93,11 +93,11 @@ class ClusterUsage:
 
     def __init__(
         self,
-        client: Client,
+        client: RestClient,
         time_s: Callable[[], float],
         period_s: float,
-        census: Census,
-        expected: Expected,
+        census: PodCounter,
+        expected: DemandTracker,
         fresh_s: float,
     ) -> None:
         """`fresh_s`: how long a list is shared at most."""
@@ -106,7 +106,7 @@ class ClusterUsage:
         self._period_s = period_s
         self._census = census
         self._fresh_max_s = fresh_s
-        self._lists: SharedReads[None, _Cluster] = SharedReads(
+        self._lists: SingleFlightCache[None, _Cluster] = SingleFlightCache(
             self._list, time_s, lambda _: self._served[-1][1], pieces=_Cluster.pieces
         )
         self._expected = expected
@@ -123,10 +123,10 @@ class ClusterUsage:
             return None
         try:
             cluster = await self._lists.get(None)
-        except Refused as error:
+        except AuthError as error:
             self._give_up(error, for_good=error.status == _FORBIDDEN)
             return None
-        except (ApiError, WireError) as error:
+        except (ApiError, DecodeError) as error:
             self._give_up(error, for_good=False)
             return None
         if cluster.usages and not any(usages.labelled for usages in cluster.usages.values()):

@@ -7,7 +7,7 @@ FORGOTTEN_PERIODS: Final = 3.0
 """How late somebody may be: when there is too much to do syncs are, and must not cost more because of that."""
 
 
-class Expected:
+class DemandTracker:
     """Selectors by namespace, each with the moment at which it will be asked about; selectors as canonical text."""
 
     def __init__(self, period_s: float) -> None:

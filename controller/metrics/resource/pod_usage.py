@@ -9,14 +9,14 @@ from typing import Final, Protocol
 
 import msgspec
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.samples import decode_pod_usages, labels_as_written, placed_in
 from controller.api.codec.schemas import labels_from
 from controller.api.codec.slices import CLOSED, ItemSlices
 from controller.api.label_index import LabelGroups
 from controller.api.observed import PodUsage
 from controller.api.selectors import Selector
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 
 DECODED_PER_ITERATION: Final = 500
 """How many items one question has decoded in an iteration of the loop: about five milliseconds' worth."""
@@ -66,11 +66,11 @@ async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
     """What the pods of these groups use, group by group in the order of the list. The loop runs in between.
 
     Raises:
-        WireError: an item is malformed; of several, the same one is named in whatever order the groups come, or the
+        DecodeError: an item is malformed; of several, the same one is named in whatever order the groups come, or the
             condition that says so would change from sync to sync.
     """
     usages: list[PodUsage] = []
-    problems: list[WireError] = []
+    problems: list[DecodeError] = []
     left = DECODED_PER_ITERATION
     for group in groups:
         decoded = group.decoded
@@ -84,7 +84,7 @@ async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
                     usages_in_text = decode_pod_usages(text)
                     left -= len(usages_in_text)
                     found += usages_in_text
-            except WireError as error:
+            except DecodeError as error:
                 problems.append(error)
                 left = 0  # it was looked at twice, however many they are
                 continue
@@ -101,7 +101,12 @@ class InParts(Protocol):
     """Of a Client what gives long answers."""
 
     async def get_in_parts(
-        self, path: str, traffic: Traffic, take: Callable[[memoryview], None], *, query: Mapping[str, str] | None = None
+        self,
+        path: str,
+        traffic: RequestClass,
+        take: Callable[[memoryview], None],
+        *,
+        query: Mapping[str, str] | None = None,
     ) -> None:
         """See Client."""
         ...
@@ -127,7 +132,7 @@ class LabelSets:
         """The labels, which are known from now on.
 
         Raises:
-            WireError: they are none.
+            DecodeError: they are none.
         """
         known = self._by_writing.get(written)
         if known is None:
@@ -163,7 +168,7 @@ class Usages:
         """Take copies of items in, each after its labels as they are written: an item itself would keep its neighbours.
 
         Raises:
-            WireError: the labels of one are none.
+            DecodeError: the labels of one are none.
         """
         groups = self._groups
         for labels, item in items:
@@ -213,7 +218,7 @@ async def list_in(client: InParts, path: str, usages: Usages, query: Mapping[str
 
     Raises:
         ApiError: there is no answer.
-        WireError: it cannot be understood; some of it may have been taken in.
+        DecodeError: it cannot be understood; some of it may have been taken in.
     """
 
     def take(items: Sequence[msgspec.Raw]) -> None:
@@ -227,7 +232,7 @@ async def list_across(client: InParts, path: str, wanted: Container[str]) -> Map
 
     Raises:
         ApiError: there is no answer.
-        WireError: it cannot be understood, or an item does not say of which namespace it is.
+        DecodeError: it cannot be understood, or an item does not say of which namespace it is.
     """
     usages: defaultdict[str, Usages] = defaultdict(Usages)
 
@@ -247,5 +252,5 @@ async def _list(
 ) -> None:
     """Have the items of a list taken in slices, while it arrives: the loop runs in between, however long it is."""
     slices = ItemSlices()
-    await client.get_in_parts(path, Traffic.RESOURCE_METRICS, lambda part: take(slices.feed(part)), query=query)
+    await client.get_in_parts(path, RequestClass.RESOURCE_METRICS, lambda part: take(slices.feed(part)), query=query)
     take(slices.end())

@@ -14,19 +14,19 @@ from typing import Final
 import structlog
 
 from controller.algorithm.history import History
-from controller.algorithm.record import Sync
-from controller.api.objects import WatchedAutoscaler
+from controller.algorithm.record import SyncRecord
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 from controller.api.spec import Autoscaler, Settings
 from controller.informer.store import Cache
-from controller.kube.errors_base import ApiError, Conflict, NotFound, NotLeading
+from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
 from controller.kube.leaderelection.leadership import Tenured
 from controller.kube.retry import Random
-from controller.reconciler.checkpoint.chunks import Shard, digest, encoding
+from controller.reconciler.checkpoint.chunks import Chunk, digest, encoding
 from controller.reconciler.checkpoint.interfaces import HistoryStore
-from controller.reconciler.checkpoint.loader import Takeover, in_steps
+from controller.reconciler.checkpoint.loader import CheckpointLoader, in_steps
 from controller.reconciler.checkpoint.records import WINDOW_LONGEST_NS, fresh, resumed, unrecorded
-from controller.reconciler.checkpoint.state import Latest, Part, Parts
+from controller.reconciler.checkpoint.state import ChunkState, ChunkStates, Latest
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 
@@ -45,7 +45,7 @@ _JITTER: Final = 0.2
 _log = structlog.get_logger(__name__)
 
 
-class Keeper:
+class Checkpointer:
     """The port `Past`; an observer of syncs and of the cache of HPAs. `run` saves until cancelled.
 
     Attributes:
@@ -57,7 +57,7 @@ class Keeper:
     def __init__(
         self,
         store: HistoryStore,
-        autoscalers: Cache[WatchedAutoscaler],
+        autoscalers: Cache[HorizontalPodAutoscaler],
         leadership: Tenured,
         clock: Clock,
         random: Random,
@@ -69,7 +69,7 @@ class Keeper:
     ) -> None:
         """`interval_s`: how often every object is saved at most. `all_listed`: no HPA is missing in `autoscalers`."""
         self._store = store
-        self._takeover = Takeover(store, clock, random)
+        self._takeover = CheckpointLoader(store, clock, random)
         self._autoscalers = autoscalers
         self._leadership = leadership
         self._clock = clock
@@ -80,7 +80,7 @@ class Keeper:
         self._interval_s = interval_s
         self._all_listed = all_listed
         self._run = secrets.token_hex(8)
-        self._parts = Parts()
+        self._parts = ChunkStates()
         self._saving: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._term = self._said_term = 0
         self._since_ns = 0
@@ -99,7 +99,7 @@ class Keeper:
 
     # --- what syncs see of it ---
 
-    async def resumed(self, watched: WatchedAutoscaler, scale: Scale, begun: History) -> History:
+    async def resumed(self, watched: HorizontalPodAutoscaler, scale: Scale, begun: History) -> History:
         """See ports.Past."""
         await self._take_over()
         key = digest(watched.uid)
@@ -118,14 +118,14 @@ class Keeper:
             period_ns=self._period_ns,
         )
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """Keep what a sync has left; see ports.SyncObserver."""
         history, scale = sync.conclusion.history, sync.observation.scale
         if history.recommendations is None or not isinstance(scale, Scale):
             return
         if sync.now.monotonic_ns < self._since_ns:
             return  # it began in an earlier term, and somebody else may have decided since
-        if not sync.autoscaler.lives_on_in(self._autoscalers.get(sync.autoscaler.key)):
+        if not sync.autoscaler.same_uid(self._autoscalers.get(sync.autoscaler.key)):
             return  # it went, or was made anew, while the sync was in hand: nobody would forget it again
         scaled_to = sync.conclusion.scaled_to
         replicas = scale.replicas if scaled_to is None else scaled_to
@@ -137,9 +137,9 @@ class Keeper:
         self.taken_up += part.put(key, latest)
         part.changed |= scaled_to is not None
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Forget an HPA that is gone, and one that was made anew; see cache.Observer."""
-        if old is not None and not old.lives_on_in(new):
+        if old is not None and not old.same_uid(new):
             self._parts.of(digest(old.uid)).forget(old.uid)
 
     # --- taking over ---
@@ -159,7 +159,7 @@ class Keeper:
             self._term, self._held_tenure = term, tenure
             self._since_ns = self._clock.now().monotonic_ns
 
-    async def _load(self, tenure: int | None) -> Parts:
+    async def _load(self, tenure: int | None) -> ChunkStates:
         """What the objects hold, as far as they can be read now."""
         parts, shards = await self._takeover.read(lambda: len(self._autoscalers))
         known, now = self._known(), self._clock.now()
@@ -243,7 +243,7 @@ class Keeper:
         await asyncio.gather(*(self._saved(number) for number in range(1, len(self._parts))))
         await self._saved(0)
 
-    def _due(self, part: Part) -> bool:
+    def _due(self, part: ChunkState) -> bool:
         now_s = asyncio.get_running_loop().time()
         return self._whole is None and (part.changed or now_s - part.saved_s >= UNCHANGED_EVERY_S)
 
@@ -270,7 +270,7 @@ class Keeper:
                 self.saves["saved"] += 1
                 part.saved_s = asyncio.get_running_loop().time()
 
-    async def _written(self, number: int, part: Part) -> str:
+    async def _written(self, number: int, part: ChunkState) -> str:
         """The version after writing. Raises ApiError or NotLeading."""
         term = self._term
         body = await self._encoded(part)
@@ -289,7 +289,7 @@ class Keeper:
                 part.version = None
         raise Conflict("it is written by another controller, too", 409)
 
-    async def _encoded(self, part: Part) -> bytes:
+    async def _encoded(self, part: ChunkState) -> bytes:
         """All of it as bytes, a few HPAs at a time so that no sync waits for long."""
         now = self._clock.now()
         records = {key: record for key, record in part.left.items() if fresh(record, now, self._window_ns)}
@@ -298,7 +298,7 @@ class Keeper:
             if index % HPAS_PER_ITERATION == HPAS_PER_ITERATION - 1:
                 await asyncio.sleep(0)
         whole = bool(self._whole)
-        shard = Shard(now.wall_ns, self._run, self._held_tenure, whole, len(self._parts), records)
+        shard = Chunk(now.wall_ns, self._run, self._held_tenure, whole, len(self._parts), records)
         return await in_steps(encoding(shard))
 
     def _complain(self, number: int, error: ApiError) -> None:

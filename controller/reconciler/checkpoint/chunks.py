@@ -51,7 +51,7 @@ class DamagedError(ValueError):
     """The bytes are no shard that this program can read; the message says why, in a few words."""
 
 
-class Shard(msgspec.Struct, frozen=True):
+class Chunk(msgspec.Struct, frozen=True):
     """What one object holds.
 
     Attributes:
@@ -119,7 +119,7 @@ def shards_for(hpas: int) -> int:
     return shards
 
 
-def encoding(shard: Shard, bytes_max: int = BYTES_MAX) -> Iterator[bytes | None]:
+def encoding(shard: Chunk, bytes_max: int = BYTES_MAX) -> Iterator[bytes | None]:
     """The shard as bytes, at most `bytes_max`, after None for each step on the way: others may do something meanwhile.
 
     Where it would be more, neighbouring entries become one, which counts as the latest of them did: windows and
@@ -142,7 +142,7 @@ def encoding(shard: Shard, bytes_max: int = BYTES_MAX) -> Iterator[bytes | None]
             records = dict(latest[: len(latest) // 2])
 
 
-def decoding(packed: bytes) -> Iterator[Shard | None]:
+def decoding(packed: bytes) -> Iterator[Chunk | None]:
     """The shard of such bytes, after None for each step on the way: others may do something meanwhile.
 
     Raises:
@@ -166,7 +166,7 @@ def decoding(packed: bytes) -> Iterator[Shard | None]:
         records[record.digest] = _unpacked(record, saved_ns)
         if number % RECORDS_PER_STEP == 0:
             yield None
-    yield Shard(saved_ns, raw.run, raw.tenure, raw.whole, raw.shards, records)
+    yield Chunk(saved_ns, raw.run, raw.tenure, raw.whole, raw.shards, records)
 
 
 def _longest(record: Record) -> int:
@@ -174,7 +174,7 @@ def _longest(record: Record) -> int:
     return max(len(history.recommendations or ()), len(history.scale_ups), len(history.scale_downs))
 
 
-def _packing(shard: Shard, records: Mapping[bytes, Record], entries_max: int) -> Iterator[tuple[bytes, int] | None]:
+def _packing(shard: Chunk, records: Mapping[bytes, Record], entries_max: int) -> Iterator[tuple[bytes, int] | None]:
     """The bytes, and how many they were before they were compressed, after None for each step on the way."""
     saved_ms = shard.saved_ns // _MILLISECOND
     head = msgspec.msgpack.encode(_Packed(FORMAT, saved_ms, shard.run, shard.tenure, shard.whole, shard.shards, []))

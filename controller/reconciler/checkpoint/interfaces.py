@@ -5,14 +5,14 @@ from typing import Protocol
 import msgspec
 
 from controller.algorithm.history import History
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 
 
-class Past(Protocol):
+class HistoryRestorer(Protocol):
     """What earlier terms of leadership, ours or others', have left (`--keep-history`)."""
 
-    async def resumed(self, watched: WatchedAutoscaler, scale: Scale, begun: History) -> History:
+    async def resumed(self, watched: HorizontalPodAutoscaler, scale: Scale, begun: History) -> History:
         """The history to go on with at an HPA's first sync of a term; `begun` itself where nothing was left.
 
         `begun` has no recommendations yet, but maybe rescales by other controllers. Never raises ApiError.
@@ -20,7 +20,7 @@ class Past(Protocol):
         ...
 
 
-class StoredShard(msgspec.Struct, frozen=True):
+class StoredChunk(msgspec.Struct, frozen=True):
     """An object of kept histories. `body` None: it has none; `version` empty: the object does not exist."""
 
     body: bytes | None
@@ -30,7 +30,7 @@ class StoredShard(msgspec.Struct, frozen=True):
 class HistoryStore(Protocol):
     """Where kept histories are, in numbered objects."""
 
-    async def load(self, number: int) -> StoredShard:
+    async def load(self, number: int) -> StoredChunk:
         """An object as it is now. Raises ApiError."""
         ...
 

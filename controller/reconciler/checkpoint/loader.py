@@ -7,12 +7,12 @@ from typing import Final, TypeVar
 import structlog
 import tenacity
 
-from controller.kube.errors_base import ApiError, ServerFailure, Throttled, Unreachable
+from controller.kube.errors import ApiError, ServerFailure, Throttled, TransportError
 from controller.kube.retry import EvenWait, Random
-from controller.reconciler.checkpoint.chunks import DamagedError, Shard, decoding
-from controller.reconciler.checkpoint.interfaces import HistoryStore, StoredShard
+from controller.reconciler.checkpoint.chunks import Chunk, DamagedError, decoding
+from controller.reconciler.checkpoint.interfaces import HistoryStore, StoredChunk
 from controller.reconciler.checkpoint.records import CLOCKS_APART_MAX_NS
-from controller.reconciler.checkpoint.state import Part, Parts
+from controller.reconciler.checkpoint.state import ChunkState, ChunkStates
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 
@@ -27,7 +27,7 @@ T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 
 
-class Takeover:
+class CheckpointLoader:
     """Reads all objects of a store. One that cannot be had in time, or used, takes no other with it, and is told of."""
 
     def __init__(self, store: HistoryStore, clock: Clock, random: Random) -> None:
@@ -35,12 +35,12 @@ class Takeover:
         self._clock = clock
         self._random = random
 
-    async def read(self, hpas: Callable[[], int]) -> tuple[Parts, list[Shard]]:
+    async def read(self, hpas: Callable[[], int]) -> tuple[ChunkStates, list[Chunk]]:
         """A part for each object, with the version that was read and nothing else yet, and what objects hold.
 
         `hpas`: how many there are now; where the first object does not say how many parts there are, they do.
         """
-        parts, found = Parts(), list[Shard | None]()
+        parts, found = ChunkStates(), list[Chunk | None]()
         problems: dict[int, str] = {}
         deadline_s = asyncio.get_running_loop().time() + LOAD_MAX_S
         while len(found) < len(parts):
@@ -60,7 +60,9 @@ class Takeover:
             )
         return parts, [shard for shard in found if shard is not None]
 
-    async def _in_time(self, part: Part, number: int, deadline_s: float, problems: dict[int, str]) -> Shard | None:
+    async def _in_time(
+        self, part: ChunkState, number: int, deadline_s: float, problems: dict[int, str]
+    ) -> Chunk | None:
         """What an object holds; None, with the problem by its number, where that cannot be had until then."""
         try:
             async with asyncio.timeout_at(deadline_s):
@@ -69,28 +71,28 @@ class Takeover:
             problems[number] = str(error) or f"no answer within {LOAD_MAX_S:g} s"
             return None
 
-    async def _loaded(self, part: Part, number: int) -> Shard | None:
+    async def _loaded(self, part: ChunkState, number: int) -> Chunk | None:
         """What an object holds, asked for again and again; see `load`."""
         retrying = tenacity.AsyncRetrying(
             wait=EvenWait(self._random, LOAD_WAIT_S, _JITTER),
-            retry=tenacity.retry_if_exception_type((Unreachable, ServerFailure, Throttled)),
+            retry=tenacity.retry_if_exception_type((TransportError, ServerFailure, Throttled)),
         )
-        shard: Shard | None = await retrying(self.load, part, number)
+        shard: Chunk | None = await retrying(self.load, part, number)
         return shard
 
-    async def load(self, part: Part, number: int) -> Shard | None:
+    async def load(self, part: ChunkState, number: int) -> Chunk | None:
         """What an object holds, and its version in `part`; None where it holds nothing that can be used, which is said.
 
         Raises:
             ApiError: it could not be read.
         """
-        stored: StoredShard = await self._store.load(number)
+        stored: StoredChunk = await self._store.load(number)
         shard = None if stored.body is None else await self._usable(stored.body, number)
         # Not before: who runs out of time in between has not read it, and may not replace it.
         part.version, part.exists, part.unread = stored.version, bool(stored.version), False
         return shard
 
-    async def _usable(self, body: bytes, number: int) -> Shard | None:
+    async def _usable(self, body: bytes, number: int) -> Chunk | None:
         try:
             shard = await in_steps(decoding(body))
         except DamagedError as error:

@@ -4,12 +4,12 @@ from collections.abc import Iterable
 
 from prometheus_client.core import Metric
 
-from controller.reconciler.checkpoint.checkpointer import Keeper
+from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.telemetry.families import counter, gauge
 from controller.telemetry.monitor import OURS
 
 
-def families(keeper: Keeper | None) -> Iterable[Metric]:
+def families(keeper: Checkpointer | None) -> Iterable[Metric]:
     """What was saved and taken up; nothing without `--keep-history`."""
     if keeper is None:
         return

@@ -1,7 +1,7 @@
 """What a running controller keeps, in the parts in which it is saved."""
 
 from controller.algorithm.history import History
-from controller.reconciler.checkpoint.chunks import Shard, digest, shard_of, shards_for
+from controller.reconciler.checkpoint.chunks import Chunk, digest, shard_of, shards_for
 from controller.reconciler.checkpoint.records import Record, fresh, recorded
 from controller.util.timestamps import Now
 
@@ -23,7 +23,7 @@ class Latest:
         return recorded(self.history, self.replicas, self.synced_ns, now, window_ns)
 
 
-class Part:
+class ChunkState:
     """One object: what belongs into it, and what is known of the stored one.
 
     Attributes:
@@ -61,19 +61,19 @@ class Part:
         self.changed |= known != (None, None)
 
 
-class Parts:
+class ChunkStates:
     """All parts: their number is a power of two, and only grows."""
 
     def __init__(self, count: int = 1) -> None:
-        self._parts = [Part() for _ in range(count)]
+        self._parts = [ChunkState() for _ in range(count)]
 
     def __len__(self) -> int:
         return len(self._parts)
 
-    def __getitem__(self, number: int) -> Part:
+    def __getitem__(self, number: int) -> ChunkState:
         return self._parts[number]
 
-    def of(self, key: bytes) -> Part:
+    def of(self, key: bytes) -> ChunkState:
         """The part in which an HPA is, by the digest of its uid."""
         return self._parts[shard_of(key, len(self._parts))]
 
@@ -81,7 +81,7 @@ class Parts:
         """To so many parts, if they are fewer; what is in them moves to where it is looked for."""
         if count <= len(self._parts):
             return
-        before, self._parts = self._parts, [*self._parts, *(Part() for _ in range(len(self._parts), count))]
+        before, self._parts = self._parts, [*self._parts, *(ChunkState() for _ in range(len(self._parts), count))]
         for part in before:
             latest, part.latest = part.latest, {}
             left, part.left = part.left, {}
@@ -95,7 +95,7 @@ class Parts:
         """To as many parts as so many HPAs need."""
         self.extend(shards_for(hpas))
 
-    def take(self, shard: Shard, known: set[bytes] | None, *, tenure: int | None, now: Now, window_ns: int) -> None:
+    def take(self, shard: Chunk, known: set[bytes] | None, *, tenure: int | None, now: Now, window_ns: int) -> None:
         """The records of HPAs that are known, have not been synced, and can still count; of several, the newest.
 
         They are whole only if the holder of the Lease before this one has said so at its end. `known` None: nobody can

@@ -4,12 +4,12 @@ from typing import Final
 
 import msgspec
 
-from controller.kube.errors import decoded
-from controller.kube.errors_base import NotFound
-from controller.kube.rest.client import Client
+from controller.kube.errors import NotFound
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
-from controller.reconciler.checkpoint.interfaces import StoredShard
+from controller.kube.traffic import RequestClass
+from controller.reconciler.checkpoint.interfaces import StoredChunk
 
 KEY: Final = "history"
 TIMEOUT_S: Final = 10.0
@@ -33,20 +33,20 @@ class _ConfigMap(msgspec.Struct, rename="camel"):
 class KubeHistories:
     """The port `HistoryStore`. What others have put into the objects beside the history stays."""
 
-    def __init__(self, client: Client, namespace: str, lease_name: str) -> None:
+    def __init__(self, client: RestClient, namespace: str, lease_name: str) -> None:
         self._client = client
         self._namespace = namespace
         self._lease_name = lease_name
 
-    async def load(self, number: int) -> StoredShard:
+    async def load(self, number: int) -> StoredChunk:
         """See ports.HistoryStore."""
         try:
-            body = await self._client.get(self._path(number), Traffic.HISTORY, timeout_s=TIMEOUT_S)
+            body = await self._client.get(self._path(number), RequestClass.HISTORY, timeout_s=TIMEOUT_S)
         except NotFound:
-            return StoredShard(None, "")
+            return StoredChunk(None, "")
         found = decoded(body, _ConfigMap, _WHAT)
         text = (found.binary_data or {}).get(KEY)
-        return StoredShard(None if text is None else _bytes(text), found.metadata.resource_version)
+        return StoredChunk(None if text is None else _bytes(text), found.metadata.resource_version)
 
     async def save(self, number: int, body: bytes, version: str) -> str:
         """See ports.HistoryStore."""
@@ -63,7 +63,7 @@ class KubeHistories:
     async def _sent(self, method: str, path: str, content: dict[str, object], content_type: str) -> str:
         body = msgspec.json.encode(content)
         answer = await self._client.write(
-            method, path, Traffic.HISTORY, body, content_type=content_type, timeout_s=TIMEOUT_S
+            method, path, RequestClass.HISTORY, body, content_type=content_type, timeout_s=TIMEOUT_S
         )
         return decoded(answer, _ConfigMap, _WHAT).metadata.resource_version
 

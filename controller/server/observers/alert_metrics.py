@@ -10,10 +10,10 @@ from typing import Final
 import msgspec
 from prometheus_client.core import Metric
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Path
 from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import dated
 from controller.telemetry.families import Samples, counter, gauge
 from controller.telemetry.monitor import OURS
@@ -49,14 +49,14 @@ class _Rescales(msgspec.Struct, gc=False):
     last_up: bool | None = None
 
 
-class Troubles:
+class AlertMetrics:
     """Observes syncs, and the cache of HPAs for those that are gone."""
 
     def __init__(self) -> None:
         self._last: dict[str, _Trouble] = {}
         self._rescales: dict[str, _Rescales] = {}
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """See ports.SyncObserver."""
         key = sync.autoscaler.key
         trouble = _Trouble(_inactive(sync), _held_at_max(sync), _age_s(sync))
@@ -68,9 +68,9 @@ class Troubles:
         if scaled_to is not None and replicas is not None:
             self._rescaled(key, up=scaled_to > replicas)
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """See cache.Observer: what is known of an HPA goes with it, and one that is not understood is not synced."""
-        if old is not None and not old.lives_on_in(new):
+        if old is not None and not old.same_uid(new):
             self._last.pop(old.key, None)
             self._rescales.pop(old.key, None)
         if new is not None and new.problem is not None:
@@ -128,7 +128,7 @@ def _named(key: str) -> tuple[str, str]:
     return namespace, name
 
 
-def _inactive(sync: Sync) -> tuple[str, str] | None:
+def _inactive(sync: SyncRecord) -> tuple[str, str] | None:
     """The condition that keeps the HPA from scaling, and its reason."""
     for kind in (ABLE_TO_SCALE, SCALING_ACTIVE):
         condition = sync.conclusion.status.condition(kind)
@@ -137,7 +137,7 @@ def _inactive(sync: Sync) -> tuple[str, str] | None:
     return None
 
 
-def _held_at_max(sync: Sync) -> bool:
+def _held_at_max(sync: SyncRecord) -> bool:
     if sync.decision.path not in _ASKED:
         return False  # the condition is that of an earlier sync, and nothing asks for more now
     spec = sync.autoscaler.spec
@@ -147,7 +147,7 @@ def _held_at_max(sync: Sync) -> bool:
     return spec.replicas_max > (1 if spec.replicas_min is None else spec.replicas_min)
 
 
-def _age_s(sync: Sync) -> float | None:
+def _age_s(sync: SyncRecord) -> float | None:
     """The age of the oldest of the metrics, each as old as its newest sample; None if that is nothing to tell of."""
     newest = [max(times) for times, _ in map(dated, sync.observation.readings) if times]
     if not newest:

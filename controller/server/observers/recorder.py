@@ -10,7 +10,7 @@ from typing import Final
 
 import structlog
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.analysis.recording import format_v2
 from controller.analysis.recording.flags import RecordSettings
 from controller.analysis.recording.segments import Segments
@@ -68,7 +68,7 @@ class Source:
             hpa=hpa,
         )
 
-    def line(self, sync: Sync) -> bytes:
+    def line(self, sync: SyncRecord) -> bytes:
         """A sync's line.
 
         Raises:
@@ -105,7 +105,7 @@ class Recorder:
         self._source = source
         self._segments = Segments(settings.folder, source.stem, header=source.header, bytes_max=settings.bytes_max)
         self._time_s = time_s
-        self._pending: deque[Sync] = deque()
+        self._pending: deque[SyncRecord] = deque()
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._work, name="recorder", daemon=True)
         self._complained_s: dict[str, float] = {}
@@ -131,7 +131,7 @@ class Recorder:
         _log.info("recording", file=str(self._segments.path))
         self._thread.start()
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """See ports.SyncObserver."""
         if len(self._pending) >= PENDING_MAX:
             self._drop("behind", 1, "the disk is too slow")

@@ -7,13 +7,12 @@ import msgspec
 import structlog
 
 from controller.algorithm.history import History
-from controller.algorithm.record import Sync
+from controller.algorithm.record import ForeignWrite, SyncRecord
 from controller.analysis.compare import Candidate, Judgement, Kind, differing, judge, memory_ns, still
 from controller.analysis.recording.timeline import why
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Autoscaler, Settings
 from controller.api.status import Status
-from controller.reconciler.foreign_writers import ForeignWrite
 from controller.util.timestamps import NANOSECONDS
 
 REMEMBERED: Final = 200
@@ -67,7 +66,7 @@ class _Known(msgspec.Struct):
 
     uid: str
     since_ns: int | None
-    last: Sync
+    last: SyncRecord
     still_ns: int
     still_syncs: int = 0
     told: bool = False
@@ -93,7 +92,7 @@ class Shadow:
         self.by_key: dict[str, Counter[Kind]] = {}
         self.latest: deque[Difference] = deque(maxlen=REMEMBERED)
 
-    def wrote(self, autoscaler: WatchedAutoscaler, write: ForeignWrite) -> None:
+    def wrote(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
         """Hear of a foreign write; a company.WriteListener."""
         key = autoscaler.key
         self._heard = (write.manager, write.seen_ns)
@@ -106,16 +105,16 @@ class Shadow:
             before = self._candidate(known.last, known.last.history)
             self._pending[key] = _Pending(write, known.last.conclusion.history, [before])
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """See cache.Observer: what is known of an HPA goes with it."""
-        if old is not None and not old.lives_on_in(new):
+        if old is not None and not old.same_uid(new):
             known = self._known.get(old.key)
             self._forget(old.key)
             self.by_key.pop(old.key, None)
             if new is None and known is not None:
                 self._gone_ns[old.key] = known.last.now.monotonic_ns
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """Hear of a sync; an observer of the reconciler."""
         key = sync.autoscaler.key
         if sync.withheld is None:
@@ -135,7 +134,7 @@ class Shadow:
         if self._judge(key, pending, final=pending.syncs >= SYNCS_AFTER):
             del self._pending[key]
 
-    def _beginning(self, sync: Sync) -> int | None:
+    def _beginning(self, sync: SyncRecord) -> int | None:
         """Since when everything about a new HPA is known: None if nobody can have decided about it before."""
         now_ns, horizon_ns = sync.now.monotonic_ns, 2 * self._period_ns
         self._gone_ns = {key: at_ns for key, at_ns in self._gone_ns.items() if now_ns - at_ns < horizon_ns}
@@ -143,7 +142,7 @@ class Shadow:
         fresh = not sync.autoscaler.status.conditions and sync.autoscaler.key not in self._gone_ns
         return None if fresh else now_ns
 
-    def _stand(self, known: _Known, sync: Sync) -> None:
+    def _stand(self, known: _Known, sync: SyncRecord) -> None:
         """Notice a status that stays although ours would have written another one, on inputs that stay, too."""
         before = self._candidate(known.last, known.last.history)
         now = self._candidate(sync, sync.history)
@@ -173,7 +172,7 @@ class Shadow:
         self._known.pop(key, None)
         self._pending.pop(key, None)
 
-    def _candidate(self, sync: Sync, history: History) -> Candidate:
+    def _candidate(self, sync: SyncRecord, history: History) -> Candidate:
         watched = sync.autoscaler
         autoscaler = Autoscaler(watched.namespace, watched.name, watched.spec, self._settings)
         return Candidate(autoscaler, sync.observation, history, sync.now)

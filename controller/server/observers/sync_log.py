@@ -12,9 +12,9 @@ import msgspec
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.record import Sync, Withheld
-from controller.algorithm.result import Conclusion, Decision, Write
-from controller.api.objects import WatchedAutoscaler
+from controller.algorithm.record import BlockReason, SyncRecord
+from controller.algorithm.result import Decision, SyncResult, Write
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler, Settings, Spec
 from controller.server.observers.byte_ring import ByteRing
@@ -39,7 +39,7 @@ class Inputs(msgspec.Struct, frozen=True, array_like=True):
     history: History
     now: Now
     write: Write | None
-    withheld: Withheld | None = None
+    withheld: BlockReason | None = None
     concluded: Now | None = None
 
 
@@ -54,7 +54,7 @@ class Traced(msgspec.Struct, frozen=True):
     autoscaler: Autoscaler
     inputs: Inputs
 
-    def decided(self) -> tuple[Decision, Conclusion]:
+    def decided(self) -> tuple[Decision, SyncResult]:
         """The decision with all of its reasons, and what came of it."""
         seen, now = self.inputs.observation, self.inputs.now
         decision = decide(self.autoscaler, seen, self.inputs.history, now)
@@ -100,7 +100,7 @@ class _Block(msgspec.Struct, eq=False, gc=False):
         return zlib.compress(msgspec.msgpack.encode(self.texts), _FAST)
 
 
-class Traces:
+class SyncLog:
     """Remembers syncs within a budget of bytes; the oldest of all HPAs are forgotten first.
 
     Attributes:
@@ -122,7 +122,7 @@ class Traces:
         self.passed_over = 0
         self._full = False
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """Remember a sync; an observer of the reconciler."""
         inputs = Inputs(sync.observation, sync.history, sync.now, sync.write, sync.withheld, sync.concluded)
         try:
@@ -139,7 +139,7 @@ class Traces:
             self._packed.drop()
             self._forget_oldest()
 
-    def _keep(self, autoscaler: WatchedAutoscaler, text: bytes) -> None:
+    def _keep(self, autoscaler: HorizontalPodAutoscaler, text: bytes) -> None:
         """Every change of a status brings an equal spec anew: without sharing, specs outweigh what is packed."""
         key, spec = autoscaler.key, autoscaler.spec
         entries = self._kept.setdefault(key, [])

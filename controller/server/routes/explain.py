@@ -11,8 +11,8 @@ from controller.analysis.explain.answer import LAST_DEFAULT, LAST_MAX, PATH, WOR
 from controller.analysis.explain.changes import Moment
 from controller.analysis.explain.report import explained
 from controller.analysis.recording.timeline import why
-from controller.api.objects import WatchedAutoscaler
-from controller.server.observers.sync_log import Packed, Traced, Traces
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.server.observers.sync_log import Packed, SyncLog, Traced
 from controller.util.flags import whole
 from controller.util.timestamps import format_rfc3339_ms
 from controller.util.version import __version__
@@ -43,7 +43,7 @@ class Standing:
     """What this instance can say of an HPA, in words: whether it leads, and whether it knows the HPA."""
 
     def __init__(
-        self, known: Callable[[str], WatchedAutoscaler | None], election: Election | None, identity: str = ""
+        self, known: Callable[[str], HorizontalPodAutoscaler | None], election: Election | None, identity: str = ""
     ) -> None:
         """`known` finds an HPA by namespace/name; `election` is None where there is none, `identity` is ours in it."""
         self._known = known
@@ -118,7 +118,7 @@ def told(traced: Traced, *, detailed: bool, search: bool) -> SyncTold:
 
 
 def explain_route(
-    traces: Traces, standing: Standing, *, bytes_max: int = BYTES_MAX
+    traces: SyncLog, standing: Standing, *, bytes_max: int = BYTES_MAX
 ) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
     """The page; `?last=N` gives the last N syncs, oldest first, the newest with what would have to change.
 

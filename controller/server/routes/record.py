@@ -9,7 +9,7 @@ import structlog
 from aiohttp import web
 from prometheus_client.core import Metric
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.answer import Refusal
 from controller.server.listener import UNREAD_MAX_S, taking
 from controller.server.observers.recorder import Recorder, Source
@@ -68,7 +68,7 @@ class Broadcast:
         self._unread_max_s = unread_max_s
         self._listeners: dict[str, list[_Listener]] = {}
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """See ports.SyncObserver; only an HPA that is listened to costs anything."""
         for source, queue in self._listeners.get(sync.autoscaler.key, ()):
             try:

@@ -10,7 +10,7 @@ from prometheus_client.core import Metric
 
 from controller.analysis.compare import Kind
 from controller.analysis.explain.compared import Compared, Comparison, Difference, Differences
-from controller.reconciler.foreign_writers import Company
+from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.server.observers.shadow import Difference as Found
 from controller.server.observers.shadow import Shadow
 from controller.telemetry.families import counter, gauge
@@ -25,7 +25,7 @@ class _Counts(TypedDict):
     differences: Differences
 
 
-def families(shadow: Shadow, company: Company) -> Iterable[Metric]:
+def families(shadow: Shadow, company: ForeignWriterDetector) -> Iterable[Metric]:
     """How often other controllers decided as we would have, and how many HPAs are left to them."""
     counts = shadow.counts
     yield counter(
@@ -45,7 +45,9 @@ def families(shadow: Shadow, company: Company) -> Iterable[Metric]:
     )
 
 
-def shadow_route(shadow: Shadow, company: Company) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
+def shadow_route(
+    shadow: Shadow, company: ForeignWriterDetector
+) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
     """The page: counts in all and per HPA, HPAs left to others, and the last differences, oldest first."""
 
     async def page(_: web.Request) -> web.StreamResponse:

@@ -7,11 +7,11 @@ from typing import Final
 import msgspec
 from aiohttp import web
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.answer import Refusal
 from controller.analysis.explain.rows import PATH, Row, Rows, Summary, row, summarised
 from controller.api import selectors
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selectors import Selector
 from controller.api.spec import DEFAULT_METRICS, Gates
 from controller.server.routes.explain import Standing
@@ -34,7 +34,7 @@ class Top:
     def __init__(self) -> None:
         self._summaries: dict[str, Summary] = {}
 
-    def __call__(self, sync: Sync) -> None:
+    def __call__(self, sync: SyncRecord) -> None:
         """Remember a sync; an observer of the reconciler."""
         key, watched = sync.autoscaler.key, sync.autoscaler
         before = self._summaries.get(key)
@@ -49,9 +49,9 @@ class Top:
             not_written=sync.withheld.reason if sync.withheld is not None else "",
         )
 
-    def changed(self, old: WatchedAutoscaler | None, new: WatchedAutoscaler | None) -> None:
+    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """See cache.Observer: what is known of an HPA goes with it."""
-        if old is not None and not old.lives_on_in(new):
+        if old is not None and not old.same_uid(new):
             self._summaries.pop(old.key, None)
 
     def of(self, key: str) -> Summary | None:
@@ -61,7 +61,7 @@ class Top:
 
 def top_route(
     top: Top,
-    autoscalers: Iterable[WatchedAutoscaler],
+    autoscalers: Iterable[HorizontalPodAutoscaler],
     standing: Standing,
     clock: Clock,
     gates: Gates,
@@ -78,7 +78,7 @@ def top_route(
     busy = asyncio.Lock()
 
     def rows(
-        chosen: list[tuple[WatchedAutoscaler, Summary | None]],
+        chosen: list[tuple[HorizontalPodAutoscaler, Summary | None]],
         selector: Selector | None,
         wall_ns: int,
         shared: frozenset[str],
@@ -107,7 +107,9 @@ def top_route(
     return page
 
 
-def _row(watched: WatchedAutoscaler, summary: Summary | None, wall_ns: int, period_s: float, *, twin: bool) -> Row:
+def _row(
+    watched: HorizontalPodAutoscaler, summary: Summary | None, wall_ns: int, period_s: float, *, twin: bool
+) -> Row:
     shown = row(watched.namespace, watched.name, summary, wall_ns, period_s)
     if twin:
         shown = msgspec.structs.replace(shown, twin=True)
@@ -116,5 +118,5 @@ def _row(watched: WatchedAutoscaler, summary: Summary | None, wall_ns: int, peri
     return shown
 
 
-def _labels(watched: WatchedAutoscaler) -> Mapping[str, str]:
+def _labels(watched: HorizontalPodAutoscaler) -> Mapping[str, str]:
     return msgspec.json.decode(watched.metadata, type=_Labelled).labels or {}

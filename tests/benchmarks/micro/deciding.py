@@ -2,9 +2,9 @@
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Written
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import (
     Container,
     ContainerUsage,
@@ -64,11 +64,11 @@ class Syncs:
             for number in range(10)
         )
         self._autoscaler = Autoscaler("shop", "web", _SPEC)
-        self._watched = WatchedAutoscaler("shop", "web", "uid", "1", _SPEC, Status())
+        self._watched = HorizontalPodAutoscaler("shop", "web", "uid", "1", _SPEC, Status())
         self._history, self._status = History(), Status()
         self._number = 0
 
-    def sync(self) -> Sync:
+    def sync(self) -> SyncRecord:
         """One more, with everything that belongs to it."""
         self._number += 1
         instant_ns = START_NS + self._number * PERIOD_NS
@@ -96,7 +96,7 @@ class Syncs:
         write = Written() if decision.rescales else None
         conclusion = conclude(self._autoscaler, self._status, decision, write, now)
         self._history, self._status = conclusion.history, conclusion.status
-        return Sync(self._watched, observation, history, now, decision, write, conclusion, now)
+        return SyncRecord(self._watched, observation, history, now, decision, write, conclusion, now)
 
 
 def figures() -> list[Figure]:

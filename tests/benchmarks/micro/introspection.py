@@ -10,11 +10,11 @@ from aiohttp.test_utils import make_mocked_request
 from msgspec import json, structs
 
 from controller.algorithm.decision import conclude, decide
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.rows import Rows
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.cli.commands.top.table import WIDE, order, table
-from controller.server.observers.sync_log import Traces
+from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.explain import PATH as EXPLAIN
 from controller.server.routes.explain import Standing, explain_route
 from controller.server.routes.top import PATH as TOP
@@ -39,7 +39,7 @@ def figures() -> list[Figure]:
 
 async def _figures() -> list[Figure]:
     small, large = _sync(10), _sync(PODS)
-    traces, top = Traces(DEFAULTS), Top()
+    traces, top = SyncLog(DEFAULTS), Top()
     traces(large)
     watched = [structs.replace(small.autoscaler, name=f"web-{number}") for number in range(AUTOSCALERS)]
     for one in watched:
@@ -68,17 +68,17 @@ async def _figures() -> list[Figure]:
     ]
 
 
-def _sync(pods: int) -> Sync:
+def _sync(pods: int) -> SyncRecord:
     autoscaler = hpa(cpu(60), replicas_max=2 * PODS)
     seen = observation(scale(pods), usage(*(500 + number % 300 for number in range(pods))))
     past = history((pods, -15))
     decision = decide(autoscaler, seen, past, now())
     conclusion = conclude(autoscaler, seen.status, decision, None, now())
-    watched = WatchedAutoscaler(autoscaler.namespace, autoscaler.name, "uid", "1", autoscaler.spec, seen.status)
-    return Sync(watched, seen, past, now(), decision, None, conclusion, now())
+    watched = HorizontalPodAutoscaler(autoscaler.namespace, autoscaler.name, "uid", "1", autoscaler.spec, seen.status)
+    return SyncRecord(watched, seen, past, now(), decision, None, conclusion, now())
 
 
-def _decide(sync: Sync) -> None:
+def _decide(sync: SyncRecord) -> None:
     decide(hpa(cpu(60)), sync.observation, sync.history, sync.now)
 
 

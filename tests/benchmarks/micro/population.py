@@ -7,11 +7,11 @@ from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History, Recommendation, ScaleEvent
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Decision
 from controller.api import selectors
 from controller.api.codec.scales import NamedScale, decode_workload
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import (
     Container,
     ContainerUsage,
@@ -25,13 +25,13 @@ from controller.api.observed import (
     Sample,
     Scale,
 )
-from controller.api.selector_index import Rivals
+from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Autoscaler, Reference, ResourceMetric, Settings, Spec, Target
 from controller.api.status import Status
 from controller.informer.pods import PodCache
 from controller.informer.store import Cache
 from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
-from controller.server.observers.sync_log import Traces
+from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.top import Top
 from controller.util.timestamps import Now
 from controller.workqueue.queue import DelayQueue
@@ -63,9 +63,9 @@ def pods() -> PodCache:
     return cache
 
 
-def autoscalers() -> Cache[WatchedAutoscaler]:
+def autoscalers() -> Cache[HorizontalPodAutoscaler]:
     """10,000 HPAs."""
-    cache: Cache[WatchedAutoscaler] = Cache(lambda item: item.key)
+    cache: Cache[HorizontalPodAutoscaler] = Cache(lambda item: item.key)
     for number, namespace, name in _names():
         item, _ = decode_watched_autoscaler(objects.autoscaler(namespace, name, number))
         cache.put(item)
@@ -84,10 +84,10 @@ def scales() -> Cache[NamedScale]:
     return cache
 
 
-def memories() -> tuple[dict[str, History], Rivals, DelayQueue]:
+def memories() -> tuple[dict[str, History], SelectorIndex, DelayQueue]:
     """Histories with full windows of five minutes, registered selectors and the queue."""
     histories: dict[str, History] = {}
-    rivals, queue = Rivals(), DelayQueue(lambda: 0.0)
+    rivals, queue = SelectorIndex(), DelayQueue(lambda: 0.0)
     for number, namespace, name in _names():
         instants_ns = [(number + index * 15_000_000_007) * 1_000 for index in range(21)]
         histories[f"{namespace}/{name}"] = History(
@@ -101,19 +101,19 @@ def memories() -> tuple[dict[str, History], Rivals, DelayQueue]:
     return histories, rivals, queue
 
 
-def traces() -> Traces:
+def traces() -> SyncLog:
     """As many syncs of all HPAs as the budget holds, ten pods and two metrics each, with numbers that differ."""
-    kept, dice = Traces(Settings()), random.Random(1)  # noqa: S311 - repeatable on purpose
+    kept, dice = SyncLog(Settings()), random.Random(1)  # noqa: S311 - repeatable on purpose
     reference = Reference("Deployment", "app", "apps/v1")
     spec = Spec(reference, 50, 1, (ResourceMetric("cpu", Target("Utilization", average_utilization=50)),))
     while not kept.full:
         for _, namespace, name in _names():
-            sync = _sync(WatchedAutoscaler(namespace, name, "uid", "1", spec, Status()), _DECISION, dice)
+            sync = _sync(HorizontalPodAutoscaler(namespace, name, "uid", "1", spec, Status()), _DECISION, dice)
             kept(sync)
     return kept
 
 
-def _sync(autoscaler: WatchedAutoscaler, decision: Decision, dice: random.Random) -> Sync:
+def _sync(autoscaler: HorizontalPodAutoscaler, decision: Decision, dice: random.Random) -> SyncRecord:
     at_ns = dice.randrange(2**60)
     requests = PodRequests((Container("app", {"cpu": 10**8, "memory": 10**17}), Container("proxy", {"cpu": 10**7})))
     names = [f"{autoscaler.name}-6d4b75cb6d-{dice.randrange(36**5):05x}" for _ in range(PODS_EACH)]
@@ -142,7 +142,7 @@ def _sync(autoscaler: WatchedAutoscaler, decision: Decision, dice: random.Random
     history = History(tuple(Recommendation(5, at_ns + index) for index in range(21)))
     now = Now(at_ns, at_ns)
     conclusion = conclude(Autoscaler("namespace", "app", autoscaler.spec), autoscaler.status, decision, None, now)
-    return Sync(autoscaler, observation, history, now, decision, None, conclusion, now)
+    return SyncRecord(autoscaler, observation, history, now, decision, None, conclusion, now)
 
 
 def rows() -> Top:
@@ -151,7 +151,7 @@ def rows() -> Top:
     metric = ResourceMetric("cpu", Target("Utilization", average_utilization=50))
     spec = Spec(Reference("Deployment", "app", "apps/v1"), 50, 1, (metric,))
     for _, namespace, name in _names():
-        watched = WatchedAutoscaler(namespace, name, "uid", "1", spec, Status())
+        watched = HorizontalPodAutoscaler(namespace, name, "uid", "1", spec, Status())
         seen = _sync(watched, _DECISION, dice)
         decision = decide(Autoscaler(namespace, name, spec), seen.observation, seen.history, seen.now)
         top(replace(seen, decision=decision))

@@ -3,7 +3,7 @@
 import tempfile
 from pathlib import Path
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.analysis.recording.flags import RecordSettings
 from controller.analysis.recording.segments import Segments
 from controller.api.spec import Settings
@@ -46,6 +46,6 @@ def figures() -> list[Figure]:
     ]
 
 
-def _handed_over(recorder: Recorder, syncs: list[Sync]) -> None:
+def _handed_over(recorder: Recorder, syncs: list[SyncRecord]) -> None:
     for sync in syncs:
         recorder(sync)

@@ -15,13 +15,13 @@ import aiohttp
 import uvloop
 
 from controller.algorithm.record import STATUS_SECOND
-from controller.kube.config import Access
+from controller.kube.config import RestConfig
 from controller.kube.credentials import Credentials, FixedCredentials
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.kube.rest.sessions import trust
-from controller.kube.traffic import Traffic
-from controller.telemetry.monitor import PrometheusInstruments
+from controller.kube.traffic import RequestClass
+from controller.telemetry.monitor import PrometheusMonitor
 from controller.util.clock import SystemClock
 from controller.util.precedence import Turns
 from tests.benchmarks.micro.calibration import REPEATS
@@ -46,16 +46,16 @@ def figures() -> list[Figure]:
 
 async def _measured(url: str, authority: str) -> tuple[float, float]:
     credentials = FixedCredentials(Credentials("Bearer " + "x" * 900))
-    connection = Connection(Access(url, "the benchmark", credentials, ca_file=authority), SystemClock())
-    instruments = PrometheusInstruments(asyncio.get_running_loop().time)
-    client = Client(connection, leadership=_Leading(), random=lambda: 0.5, answered=instruments.answered)
+    connection = Connection(RestConfig(url, "the benchmark", credentials, ca_file=authority), SystemClock())
+    instruments = PrometheusMonitor(asyncio.get_running_loop().time)
+    client = RestClient(connection, leadership=_Leading(), random=lambda: 0.5, answered=instruments.answered)
     turns = Turns(1, statuses_per_turn=AT_ONCE)
     session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trust(authority)))
     headers = {"Authorization": "Bearer " + "x" * 900, "Content-Type": "application/json"}
 
     async def ours() -> None:
         async with turns.held(STATUS_SECOND, 0.0):
-            await client.write("PUT", _PATH, Traffic.STATUS, _BODY, may_send=lambda: None)
+            await client.write("PUT", _PATH, RequestClass.STATUS, _BODY, may_send=lambda: None)
 
     async def theirs() -> None:
         async with session.put(url + _PATH, data=_BODY, headers=headers) as answer:

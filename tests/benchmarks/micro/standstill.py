@@ -9,8 +9,8 @@ import aiohttp
 from msgspec import structs
 
 from controller.api import selectors
-from controller.api.objects import WatchedAutoscaler
-from controller.api.selector_index import Rivals
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.selector_index import SelectorIndex
 from controller.informer.pods import PodCache, WatchedPod
 from controller.informer.store import TOLD_PER_ITERATION, Cache
 from controller.kube.list_watch import decode_watched_pod
@@ -20,10 +20,10 @@ from controller.reconciler.handlers import Arrivals
 from controller.server.listener import Listener
 from controller.server.routes.metrics import metrics_route
 from controller.telemetry.loop_lag import LoopLag
-from controller.telemetry.monitor import PrometheusInstruments
+from controller.telemetry.monitor import PrometheusMonitor
 from controller.util.clock import SystemClock
 from controller.workqueue.queue import DelayQueue
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.benchmarks.micro import population
 from tests.benchmarks.micro.calibration import REPEATS
 from tests.benchmarks.micro.loop_held import HELD_GOAL_MS, loop_held
@@ -88,7 +88,7 @@ async def _syncs() -> list[Figure]:
 
 
 async def _exposition() -> Figure:
-    instruments = PrometheusInstruments(time.monotonic)
+    instruments = PrometheusMonitor(time.monotonic)
     for number in range(AUTOSCALERS):
         instruments.replicas_desired(f"team-{number % population.NAMESPACES}", f"web-{number}", number)
     listener = Listener("127.0.0.1:0", {"/metrics": metrics_route(instruments.registry)})
@@ -130,14 +130,14 @@ async def _new_autoscalers() -> list[Figure]:
     """A list of all HPAs, put in the place of nothing, and then in that of an old one, until all of it is announced."""
     items, time_s = list(population.autoscalers()), asyncio.get_running_loop().time
 
-    def empty() -> Cache[WatchedAutoscaler]:
-        cache: Cache[WatchedAutoscaler] = Cache(lambda watched: watched.key)
-        instruments = PrometheusInstruments(time.monotonic)
-        schedule = Schedule(PERIOD_S, cache.__len__)
-        cache.observe(Arrivals(DelayQueue(time_s), Rivals(), instruments, SystemClock(), time_s, schedule))
+    def empty() -> Cache[HorizontalPodAutoscaler]:
+        cache: Cache[HorizontalPodAutoscaler] = Cache(lambda watched: watched.key)
+        instruments = PrometheusMonitor(time.monotonic)
+        schedule = SyncPeriodRateLimiter(PERIOD_S, cache.__len__)
+        cache.observe(Arrivals(DelayQueue(time_s), SelectorIndex(), instruments, SystemClock(), time_s, schedule))
         return cache
 
-    async def fill(cache: Cache[WatchedAutoscaler]) -> None:
+    async def fill(cache: Cache[HorizontalPodAutoscaler]) -> None:
         await asyncio.sleep(0.01)
         list_anew(cache, items)
         for _ in range(AUTOSCALERS // TOLD_PER_ITERATION):
@@ -151,7 +151,7 @@ async def _new_autoscalers() -> list[Figure]:
 
 async def _watched() -> Figure:
     """Whether our own metric sees a loop that stands still."""
-    instruments = PrometheusInstruments(time.monotonic)
+    instruments = PrometheusMonitor(time.monotonic)
     watching = asyncio.create_task(LoopLag(instruments.registry).run())
     await asyncio.sleep(0.1)
     began_s = time.monotonic()

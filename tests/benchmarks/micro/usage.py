@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from controller.kube.rest.client import PART_BYTES_MAX
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from controller.manager.memory import keep_large_apart
-from controller.metrics.cache import SharedReads
+from controller.metrics.cache import SingleFlightCache
 from controller.metrics.resource.pod_usage import Usages, list_across, list_in, pieces_across, usages_in
 from controller.util.precedence import PER_ITERATION
 from tests.benchmarks.micro.calibration import REPEATS, json_loads_us
@@ -39,7 +39,12 @@ class _Parts:
         self._body = json.dumps({"kind": "PodMetricsList", "items": items}, separators=(",", ":")).encode()
 
     async def get_in_parts(
-        self, path: str, traffic: Traffic, take: Callable[[memoryview], None], *, query: Mapping[str, str] | None = None
+        self,
+        path: str,
+        traffic: RequestClass,
+        take: Callable[[memoryview], None],
+        *,
+        query: Mapping[str, str] | None = None,
     ) -> None:
         del path, traffic, query
         for at in range(0, len(self._body), PART_BYTES_MAX):
@@ -56,7 +61,7 @@ async def _across() -> list[Figure]:
         return list_across(client, "", frozenset(f"team-{number}" for number in range(round(namespaces * share))))
 
     # What frees a list a little at a time.
-    reads = SharedReads(list_some, asyncio.get_running_loop().time, 0.0, pieces=pieces_across)
+    reads = SingleFlightCache(list_some, asyncio.get_running_loop().time, 0.0, pieces=pieces_across)
 
     async def read(share: float) -> None:
         for number, one in enumerate((await reads.get(share)).values()):

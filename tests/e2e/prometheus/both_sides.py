@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement, parse
 from controller.api.spec import MetricIdentifier, Reference
-from controller.metrics.client import ExternalQuestion, ObjectQuestion, PodsQuestion, ResourceQuestion, Unknown
+from controller.metrics.client import ExternalQuery, MetricNotFound, ObjectQuery, PodsQuery, ResourceQuery
 from tests.support.cluster.api_client import ApiError
 
 if TYPE_CHECKING:
-    from controller.metrics.client import Question
-    from controller.metrics.prometheus.source import PrometheusMetrics
+    from controller.metrics.client import MetricQuery
+    from controller.metrics.prometheus.source import PrometheusMetricsClient
     from tests.support.cluster.api_client import ApiClient
 
 KINDS = {
@@ -86,46 +86,46 @@ async def adapter_usage(client: ApiClient, namespace: str, selector: str) -> dic
 
 
 async def our_custom(
-    source: PrometheusMetrics, namespace: str, resource: str, name: str, metric: str, sought: str
+    source: PrometheusMetricsClient, namespace: str, resource: str, name: str, metric: str, sought: str
 ) -> Values:
     """What our source says; see adapter_custom."""
     identifier = MetricIdentifier(metric, SELECTORS[sought])
     if resource == "pods":
-        reading = await _read(source, PodsQuestion(namespace, identifier, parse(name)))
+        reading = await _read(source, PodsQuery(namespace, identifier, parse(name)))
         if reading is None:
             return {}
         assert isinstance(reading, PodsReading)
         return {pod: sample.value_milli for pod, sample in reading.samples.items()}
     version, kind = KINDS[resource]
     described = Reference(api_version=version, kind=kind, name=name)
-    reading = await _read(source, ObjectQuestion(namespace, identifier, described))
+    reading = await _read(source, ObjectQuery(namespace, identifier, described))
     if reading is None:
         return {}
     assert isinstance(reading, ObjectReading)
     return {name: reading.value_milli}
 
 
-async def our_external(source: PrometheusMetrics, namespace: str, metric: str, sought: str) -> list[int]:
+async def our_external(source: PrometheusMetricsClient, namespace: str, metric: str, sought: str) -> list[int]:
     """See adapter_external."""
-    reading = await _read(source, ExternalQuestion(namespace, MetricIdentifier(metric, SELECTORS[sought])))
+    reading = await _read(source, ExternalQuery(namespace, MetricIdentifier(metric, SELECTORS[sought])))
     if reading is None:
         return []
     assert isinstance(reading, ExternalReading)
     return sorted(reading.values_milli)
 
 
-async def our_usage(source: PrometheusMetrics, namespace: str, selector: str) -> dict[str, Any]:
+async def our_usage(source: PrometheusMetricsClient, namespace: str, selector: str) -> dict[str, Any]:
     """See adapter_usage."""
-    reading = await _read(source, ResourceQuestion(namespace, parse(selector)))
+    reading = await _read(source, ResourceQuery(namespace, parse(selector)))
     if reading is None:
         return {}
     assert isinstance(reading, ResourceReading)
     return {item.pod: {one.name: dict(one.usage_milli) for one in item.containers} for item in reading.items}
 
 
-async def _read(source: PrometheusMetrics, question: Question) -> object | None:
+async def _read(source: PrometheusMetricsClient, question: MetricQuery) -> object | None:
     answer = await source.read(question)
-    return None if isinstance(answer, ReadFailure | Unknown) else answer
+    return None if isinstance(answer, ReadFailure | MetricNotFound) else answer
 
 
 async def _got(client: ApiClient, path: str, query: dict[str, str]) -> dict[str, Any]:

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from controller.api.selectors import Selector
-    from controller.metrics.prometheus.source import PrometheusMetrics
+    from controller.metrics.prometheus.source import PrometheusMetricsClient
     from tests.support.cluster.api_client import ApiClient
     from tests.support.cluster.control_plane import ControlPlane
 
@@ -89,7 +89,7 @@ async def _create_pod(admin: ApiClient, namespace: str, name: str) -> None:
 
 
 @asynccontextmanager
-async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetrics]:
+async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetricsClient]:
     """Our source as `run` makes it, but for the pods, which it takes from a list."""
     pods = tuple(Pod(name, {"app": "web"}, "Running", PodRequests(())) for name in PODS)
 
@@ -142,7 +142,7 @@ def has_usage_rules(rules: Path) -> bool:
     return "resourceRules" in rules.read_text()
 
 
-async def _known(theirs: ApiClient, ours: PrometheusMetrics) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
+async def _known(theirs: ApiClient, ours: PrometheusMetricsClient) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
     """The metrics that both know, once they know the same."""
 
     async def agreed() -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
@@ -179,7 +179,7 @@ async def _listed(client: ApiClient, group: str) -> list[str]:
 
 
 async def _custom_differences(
-    stage: Stage, theirs: ApiClient, ours: PrometheusMetrics, resource: str, metric: str, selectors: Sequence[str]
+    stage: Stage, theirs: ApiClient, ours: PrometheusMetricsClient, resource: str, metric: str, selectors: Sequence[str]
 ) -> list[str]:
     names: tuple[str, ...] = {"pods": (SELECTOR,), "namespaces": (stage.namespace,)}.get(resource, OBJECTS)
     found, samples = [], 0
@@ -195,7 +195,7 @@ async def _custom_differences(
 
 
 async def _external_differences(
-    stage: Stage, theirs: ApiClient, ours: PrometheusMetrics, metric: str, selectors: Sequence[str]
+    stage: Stage, theirs: ApiClient, ours: PrometheusMetricsClient, metric: str, selectors: Sequence[str]
 ) -> list[str]:
     found = []
     for sought in selectors:
@@ -207,7 +207,7 @@ async def _external_differences(
     return found
 
 
-async def _usage_differences(stage: Stage, theirs: ApiClient, ours: PrometheusMetrics) -> list[str]:
+async def _usage_differences(stage: Stage, theirs: ApiClient, ours: PrometheusMetricsClient) -> list[str]:
     async def informed() -> dict[str, object]:
         return await adapter_usage(theirs, stage.namespace, SELECTOR)
 

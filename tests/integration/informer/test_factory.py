@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from controller.api.objects import WatchedAutoscaler
-from controller.informer.factory import Watches
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.informer.factory import InformerFactory
 from controller.informer.pods import PodCache
 from controller.informer.store import Cache
 from controller.kube.retry import WATCH_MAX_S
@@ -16,9 +16,9 @@ from tests.support.raw_server import WAIT_S
 
 
 async def test_watches_that_were_lost_are_named() -> None:
-    autoscalers: Cache[WatchedAutoscaler] = Cache(lambda one: one.key)
+    autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda one: one.key)
     async with connected_to("http://127.0.0.1:1") as client:
-        watches = Watches(client, Numbers(), half, 15.0)
+        watches = InformerFactory(client, Numbers(), half, 15.0)
         watches.follow(("",), autoscalers, PodCache())
         assert watches.unsynced() == "not listed yet: horizontalpodautoscalers, pods"
         assert watches.lines() == [], "that is told as not ready"
@@ -33,9 +33,9 @@ async def test_watches_that_were_lost_are_named() -> None:
 
 
 async def test_a_namespace_that_may_not_be_read_keeps_no_other_from_being_decided_on() -> None:
-    autoscalers: Cache[WatchedAutoscaler] = Cache(lambda one: one.key)
+    autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda one: one.key)
     async with connected_to("http://127.0.0.1:1") as client, asyncio.timeout(WAIT_S):
-        watches = Watches(client, Numbers(), half, 15.0)
+        watches = InformerFactory(client, Numbers(), half, 15.0)
         watches.follow(("shop", "gone"), autoscalers, PodCache())
         filled = asyncio.create_task(watches.synced())
         shop_hpas, shop_pods, gone_hpas, gone_pods = watches.all
@@ -56,7 +56,7 @@ async def test_a_namespace_that_may_not_be_read_keeps_no_other_from_being_decide
 
 async def test_where_nothing_may_be_read_nobody_begins() -> None:
     async with connected_to("http://127.0.0.1:1") as client, asyncio.timeout(WAIT_S):
-        watches = Watches(client, Numbers(), half, 15.0)
+        watches = InformerFactory(client, Numbers(), half, 15.0)
         watches.follow(("",), Cache(lambda one: one.key), PodCache())
         for watch in watches.all:
             watch.liveness.refused()
@@ -75,6 +75,6 @@ async def test_no_wait_before_a_further_attempt_is_longer_than_half_a_period(
 ) -> None:
     """Randomness may make it twice as long."""
     async with connected_to("http://127.0.0.1:1") as client:
-        watches = Watches(client, Numbers(), half, sync_period_s)
+        watches = InformerFactory(client, Numbers(), half, sync_period_s)
         watches.follow(("",), Cache(lambda one: one.key), PodCache())
         assert {watch._patience.wait_max_s for watch in watches.all} == {wait_max_s}

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from controller.api.codec.scales import NamedScale
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.spec import Reference
-from controller.informer.reflector import Watch
+from controller.informer.reflector import Reflector
 from controller.informer.store import Cache
 from controller.kube.discovery import Discovery
-from controller.kube.errors_base import NotFound, NotMandated, ServerFailure
+from controller.kube.errors import NotFound, ServerFailure, WriteBlocked
 from controller.kube.list_watch import KubeListWatch
 from controller.kube.scale import WRITTEN_MIN, KubeScales, ScaleCaches
 from controller.lab.apiserver.faults import Refuse, Target
@@ -34,15 +34,17 @@ class Caching:
     """Caches in front of a server; `watches` are what they have begun, none of which is run twice."""
 
     def __init__(self, client: Any, *, by_namespace: bool = False) -> None:
-        self.watches: list[Watch[NamedScale]] = []
+        self.watches: list[Reflector[NamedScale]] = []
         self.kept: list[Cache[NamedScale]] = []
         self.tasks: list[asyncio.Task[None]] = []
         self.caches = ScaleCaches(client, self._watch, self._spawn, silence_max_s=5.0, by_namespace=by_namespace)
         self.scales = KubeScales(client, Discovery(client, now_s), self.caches)
 
-    def _watch(self, resource: str, source: KubeListWatch[NamedScale], cache: Cache[NamedScale]) -> Watch[NamedScale]:
+    def _watch(
+        self, resource: str, source: KubeListWatch[NamedScale], cache: Cache[NamedScale]
+    ) -> Reflector[NamedScale]:
         self.kept.append(cache)
-        self.watches.append(Watch(resource, source, cache, random=half, instruments=Numbers()))
+        self.watches.append(Reflector(resource, source, cache, random=half, instruments=Numbers()))
         return self.watches[-1]
 
     def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
@@ -284,10 +286,10 @@ async def test_a_write_is_done_whatever_is_answered(said: bytes) -> None:
 
 async def test_a_write_asks_whether_it_may_go_out() -> None:
     def frozen() -> None:
-        raise NotMandated("an operator says so")
+        raise WriteBlocked("an operator says so")
 
     async with serving(answer(SCALE)) as server, connected_to(server.url) as client:
-        with pytest.raises(NotMandated):
+        with pytest.raises(WriteBlocked):
             await scales_of(client).write("shop", WEB, Scale(3, 3, "", "uid"), 5, frozen)
         assert server.requests == []
 

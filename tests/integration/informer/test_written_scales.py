@@ -7,7 +7,7 @@ import msgspec
 from controller.api.observed import Scale
 from controller.api.spec import Reference
 from controller.kube.discovery import Discovery
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
 from controller.kube.scale import WRITTEN_MIN, KubeScales, ScaleCaches
 from tests.support.kube_clients import always
 
@@ -45,7 +45,7 @@ class Caches:
 
 
 def scales_of(server: Server, caches: Caches) -> KubeScales:
-    return KubeScales(cast("Client", server), cast("Discovery", None), cast("ScaleCaches", caches))
+    return KubeScales(cast("RestClient", server), cast("Discovery", None), cast("ScaleCaches", caches))
 
 
 def version(number: int) -> Scale:

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from controller.kube.credentials import FileToken
-from controller.kube.errors_base import ApiError, NotFound, Rejected, Unreachable
+from controller.kube.errors import ApiError, ClientError, NotFound, TransportError
 from controller.kube.rest.client import NO_ANSWER
 from controller.kube.rest.framing import LINE_BYTES_MAX
-from controller.kube.traffic import CONCURRENT_MAX, Traffic
+from controller.kube.traffic import CONCURRENT_MAX, RequestClass
 from tests.support.control_loop.tasks import LoopIterations, now_s
 from tests.support.kube_clients import Answered, Recorder, access_to, always, connected, connected_to
 from tests.support.raw_server import CHUNKED, WAIT_S, Received, answer, chunk, serving
@@ -28,7 +28,7 @@ async def _passes(*requests: Awaitable[object]) -> float:
 
 async def test_what_keeps_us_alive_has_no_limit() -> None:
     async with serving(answer(b"{}")) as server, connected_to(server.url, qps=1, burst=1) as client:
-        kinds = (Traffic.LIST, Traffic.DISCOVERY, Traffic.HISTORY)
+        kinds = (RequestClass.LIST, RequestClass.DISCOVERY, RequestClass.HISTORY)
         # With a limit of one a second each of them would take longer than a minute.
         asked = [client.get("/x", kind) for kind in kinds for _ in range(70)]
         asked += [client.contend("PUT", "/x", b"{}", 60.0) for _ in range(70)]
@@ -37,8 +37,10 @@ async def test_what_keeps_us_alive_has_no_limit() -> None:
             await asyncio.gather(*asked)
 
 
-@pytest.mark.parametrize("kind", [Traffic.STATUS, Traffic.EVENT, Traffic.SCALE, Traffic.RESOURCE_METRICS])
-async def test_a_limit_is_kept(kind: Traffic) -> None:
+@pytest.mark.parametrize(
+    "kind", [RequestClass.STATUS, RequestClass.EVENT, RequestClass.SCALE, RequestClass.RESOURCE_METRICS]
+)
+async def test_a_limit_is_kept(kind: RequestClass) -> None:
     async with serving(answer(b"{}")) as server, connected_to(server.url, qps=10, burst=2) as client:
         assert await _passes(*(client.write("PUT", "/x", kind, b"{}") for _ in range(5))) > 0.25
 
@@ -46,9 +48,11 @@ async def test_a_limit_is_kept(kind: Traffic) -> None:
 async def test_reads_of_scales_wait_their_turn_and_their_writes_give_up() -> None:
     async with serving(answer(b"{}")) as server, connected_to(server.url, qps=3, burst=1) as client:
         async with asyncio.timeout(WAIT_S):
-            reads = [client.get("/x", Traffic.SCALE, timeout_s=1.0) for _ in range(6)]
+            reads = [client.get("/x", RequestClass.SCALE, timeout_s=1.0) for _ in range(6)]
             assert await asyncio.gather(*reads) == [b"{}"] * 6
-        writes = [client.write("PUT", "/x", Traffic.SCALE, b"{}", timeout_s=0.3, may_send=always) for _ in range(6)]
+        writes = [
+            client.write("PUT", "/x", RequestClass.SCALE, b"{}", timeout_s=0.3, may_send=always) for _ in range(6)
+        ]
         ended = await asyncio.gather(*writes, return_exceptions=True)
         assert "not sent within 0.3 s" in str(ended[-1])
 
@@ -61,15 +65,15 @@ async def test_a_silence_of_other_apis_than_metrics_refuses_nobody() -> None:
             writer.write(answer(b"{}"))
 
     async with serving(say) as server, connected_to(server.url) as client, asyncio.timeout(WAIT_S):
-        hanging = [client.get("/hang", Traffic.EVENT, timeout_s=0.3) for _ in range(4)]
-        ended = await asyncio.gather(*hanging, client.get("/x", Traffic.EVENT), return_exceptions=True)
+        hanging = [client.get("/hang", RequestClass.EVENT, timeout_s=0.3) for _ in range(4)]
+        ended = await asyncio.gather(*hanging, client.get("/x", RequestClass.EVENT), return_exceptions=True)
         assert [str(one) for one in ended[:-1]] == ["no answer within 0.3 s"] * 4
         assert ended[-1] == b"{}"
 
 
 async def test_an_answer_that_has_begun_says_that_a_metrics_api_is_not_silent_even_if_its_end_never_comes() -> None:
     """Else whoever waits for a place would be refused for a silence that there was none of."""
-    kind = Traffic.RESOURCE_METRICS
+    kind = RequestClass.RESOURCE_METRICS
     one_hangs = asyncio.Event()
 
     async def say(received: Received, writer: asyncio.StreamWriter) -> None:
@@ -106,7 +110,7 @@ async def test_a_server_that_asks_for_time_is_given_it() -> None:
         writer.write(answer(b"{}") if len(times_s) > 1 else busy)
 
     async with serving(say) as server, connected_to(server.url) as client:
-        assert await client.get("/x", Traffic.LIST) == b"{}"
+        assert await client.get("/x", RequestClass.LIST) == b"{}"
         assert times_s[1] - times_s[0] >= 1.0
 
 
@@ -119,7 +123,7 @@ async def test_the_time_that_a_second_attempt_waits_for_others_is_not_the_server
         writer.write(answer(b"{}") if asked[received.target] > 1 else BUSY)
 
     async with serving(say) as server, connected_to(server.url, qps=4, burst=1) as client, asyncio.timeout(WAIT_S):
-        reads = [client.get(f"/{number}", Traffic.EXTERNAL_METRICS, timeout_s=1.5) for number in range(8)]
+        reads = [client.get(f"/{number}", RequestClass.EXTERNAL_METRICS, timeout_s=1.5) for number in range(8)]
         assert await asyncio.gather(*reads) == [b"{}"] * 8
 
 
@@ -130,9 +134,9 @@ async def test_what_is_sent_is_what_was_meant_and_nothing_remains_of_it(tmp_path
         serving(answer(b"{}")) as server,
         connected(access_to(server.url, tokens=FileToken(str(path)))) as client,
     ):
-        await client.write("PATCH", "/x", Traffic.STATUS, b"[]", content_type="application/merge-patch+json")
-        await client.write("POST", "/x", Traffic.EVENT, b"{}", query={"fieldManager": "a b"})
-        await client.get("/x", Traffic.LIST)
+        await client.write("PATCH", "/x", RequestClass.STATUS, b"[]", content_type="application/merge-patch+json")
+        await client.write("POST", "/x", RequestClass.EVENT, b"{}", query={"fieldManager": "a b"})
+        await client.get("/x", RequestClass.LIST)
         first, second, third = server.requests
         assert (first.method, first.body, first.header("content-type")) == (
             "PATCH",
@@ -159,10 +163,10 @@ async def test_every_answer_is_measured_with_its_code_and_none_with_none() -> No
             writer.close()
 
     async with serving(say) as server, connected_to(server.url, recorder=recorder) as client:
-        await client.get("/x", Traffic.SCALE)
+        await client.get("/x", RequestClass.SCALE)
         for _ in range(2):
             with pytest.raises(ApiError):
-                await client.write("PUT", "/x", Traffic.STATUS, b"{}")
+                await client.write("PUT", "/x", RequestClass.STATUS, b"{}")
     assert recorder.answers == [
         Answered("scale", "GET", "201"),
         Answered("status", "PUT", "404"),
@@ -175,7 +179,7 @@ async def test_a_lease_is_not_contended_for_longer_than_is_left() -> None:
         del writer
 
     async with serving(say) as server, connected_to(server.url) as client, asyncio.timeout(5):
-        with pytest.raises(Unreachable, match=r"no answer within 0\.2 s"):
+        with pytest.raises(TransportError, match=r"no answer within 0\.2 s"):
             await client.contend("PUT", "/lease", b"{}", 0.2)
 
 
@@ -188,8 +192,8 @@ async def test_a_long_answer_in_parts_beyond_all_reason_is_not_taken_to_its_end(
             await writer.drain()
 
     async with serving(say) as server, connected_to(server.url) as client:
-        with pytest.raises(Rejected, match="larger than"):
-            await client.get_in_parts("/x", Traffic.RESOURCE_METRICS, lambda _: None)
+        with pytest.raises(ClientError, match="larger than"):
+            await client.get_in_parts("/x", RequestClass.RESOURCE_METRICS, lambda _: None)
 
 
 @pytest.mark.parametrize("in_parts", [False, True], ids=["as a whole", "in parts"])
@@ -207,7 +211,9 @@ async def test_a_long_error_is_not_read_to_its_end(*, in_parts: bool) -> None:
 
     async with serving(say) as server, connected_to(server.url) as client, asyncio.timeout(WAIT_S):
         asked: Awaitable[object] = (
-            client.get_in_parts("/x", Traffic.LIST, lambda _: None) if in_parts else client.get("/x", Traffic.LIST)
+            client.get_in_parts("/x", RequestClass.LIST, lambda _: None)
+            if in_parts
+            else client.get("/x", RequestClass.LIST)
         )
         with pytest.raises(NotFound):
             await asked
@@ -223,7 +229,7 @@ async def test_a_line_of_a_watch_beyond_all_reason_ends_it() -> None:
             await writer.drain()
 
     async with serving(say) as server, connected_to(server.url) as client:
-        with pytest.raises(Rejected):
+        with pytest.raises(ClientError):
             await client.stream("/w", {}, 5.0, always, list[bytes]().append)
 
 

@@ -8,10 +8,10 @@ import pytest
 import structlog
 
 from controller.kube.credentials import Credentials, NoCredentials
-from controller.kube.errors import Untrusted
-from controller.kube.errors_base import Refused, Unreachable
+from controller.kube.errors import AuthError, TransportError
 from controller.kube.rest.connection import CERTIFICATES_CHECKED_S, Connection
-from controller.kube.traffic import Traffic
+from controller.kube.rest.error_mapping import Untrusted
+from controller.kube.traffic import RequestClass
 from controller.lab.apiserver.server import ServingCertificate
 from controller.util.clock import Clock
 from tests.support.kube_clients import SetClock, access_to, client_on, connected
@@ -31,19 +31,19 @@ async def test_only_the_named_authority_is_trusted(tmp_path: Path) -> None:
     ours, other = make_certificate(tmp_path / "ours"), make_certificate(tmp_path / "other")
     async with serving(answer(b"{}"), serving_tls(ours)) as server:
         async with connected(access_to(server.url, ca_file=str(ours.authority))) as client:
-            assert await client.get("/x", Traffic.LIST) == b"{}"
+            assert await client.get("/x", RequestClass.LIST) == b"{}"
         async with connected(access_to(server.url, ca_file=str(other.authority))) as client:
             with pytest.raises(Untrusted, match="its certificate is not trusted"):
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
         async with connected(access_to(server.url, verify=False)) as client:
-            assert await client.get("/x", Traffic.LIST) == b"{}"
+            assert await client.get("/x", RequestClass.LIST) == b"{}"
         access = access_to(server.url, ca_file=str(ours.authority), server_name="api.example")
         async with connected(access) as client:
             with pytest.raises(Untrusted, match=r"api\.example"):
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
         access = access_to(server.url, ca_file=str(ours.authority), server_name="127.0.0.1.")
         async with connected(access) as client:
-            assert await client.get("/x", Traffic.LIST) == b"{}"
+            assert await client.get("/x", RequestClass.LIST) == b"{}"
 
 
 async def test_a_replaced_authority_is_used_by_new_requests_while_old_ones_end_in_peace(tmp_path: Path) -> None:
@@ -59,19 +59,19 @@ async def test_a_replaced_authority_is_used_by_new_requests_while_old_ones_end_i
         clock = SetClock()
         connection = Connection(access_to(server.url, ca_file=str(path)), clock)
         client = client_on(connection)
-        await client.get("/x", Traffic.LIST)
-        slow = asyncio.create_task(client.get("/slow", Traffic.LIST))
+        await client.get("/x", RequestClass.LIST)
+        slow = asyncio.create_task(client.get("/slow", RequestClass.LIST))
         while len(server.requests) < 2:  # noqa: ASYNC110 - bounded above
             await asyncio.sleep(0.01)
         clock.now_s += CERTIFICATES_CHECKED_S
         path.write_text("half-written")
-        assert await client.get("/x", Traffic.LIST) == b"{}"
+        assert await client.get("/x", RequestClass.LIST) == b"{}"
         before = server.connections
         clock.now_s += CERTIFICATES_CHECKED_S
         path.write_bytes(served.authority.read_bytes() + b"\n")
-        assert await client.get("/x", Traffic.LIST) == b"{}"
+        assert await client.get("/x", RequestClass.LIST) == b"{}"
         assert server.connections == before + 1, "new certificates come with a new connection"
-        await client.get("/x", Traffic.LIST)
+        await client.get("/x", RequestClass.LIST)
         assert server.connections == before + 1, "one context per change"
         gate.set()
         assert await slow == b"{}"
@@ -88,30 +88,30 @@ async def test_certificates_may_be_text(tmp_path: Path) -> None:
     authority, certificate = ours.authority.read_text(), (theirs.certificate.read_text(), theirs.key.read_text())
     async with serving(answer(b"{}"), context) as server:
         async with connected(access_to(server.url, ca_text=authority, certificate=certificate)) as client:
-            assert await client.get("/x", Traffic.LIST) == b"{}"
+            assert await client.get("/x", RequestClass.LIST) == b"{}"
         async with connected(access_to(server.url, ca_text=authority)) as client:
-            with pytest.raises(Unreachable):
-                await client.get("/x", Traffic.LIST)
+            with pytest.raises(TransportError):
+                await client.get("/x", RequestClass.LIST)
 
 
 async def test_certificates_that_were_never_good_are_told(tmp_path: Path) -> None:
     path = tmp_path / "ca.crt"
     path.write_text("nonsense")
     async with connected(access_to("https://127.0.0.1:1", ca_file=str(path))) as client:
-        with pytest.raises(Unreachable, match="the certificate authority cannot be used"):
-            await client.get("/x", Traffic.LIST)
+        with pytest.raises(TransportError, match="the certificate authority cannot be used"):
+            await client.get("/x", RequestClass.LIST)
 
 
 async def test_a_client_key_with_a_pass_phrase_is_told_and_asks_nobody(tmp_path: Path) -> None:
     files = make_certificate(tmp_path, encrypted=True)
     by_name = {"certificate_file": str(files.certificate), "key_file": str(files.key)}
     async with connected(access_to("https://127.0.0.1:1", **by_name)) as client:
-        with pytest.raises(Unreachable, match=r"tls\.key is encrypted; keep it without a pass phrase"):
-            await client.get("/x", Traffic.LIST)
+        with pytest.raises(TransportError, match=r"tls\.key is encrypted; keep it without a pass phrase"):
+            await client.get("/x", RequestClass.LIST)
     certificate = (files.certificate.read_text(), files.key.read_text())
     async with connected(access_to("https://127.0.0.1:1", certificate=certificate)) as client:
-        with pytest.raises(Unreachable, match="its key cannot be used: the key is encrypted"):
-            await client.get("/x", Traffic.LIST)
+        with pytest.raises(TransportError, match="its key cannot be used: the key is encrypted"):
+            await client.get("/x", RequestClass.LIST)
 
 
 async def test_after_closing_nothing_is_sent() -> None:
@@ -119,8 +119,8 @@ async def test_after_closing_nothing_is_sent() -> None:
         connection = Connection(access_to(server.url), SetClock())
         client = client_on(connection)
         await connection.close()
-        with pytest.raises(Unreachable, match="closed"):
-            await client.get("/x", Traffic.LIST)
+        with pytest.raises(TransportError, match="closed"):
+            await client.get("/x", RequestClass.LIST)
         assert server.connections == 0
 
 
@@ -143,14 +143,14 @@ async def test_client_certificates_may_be_files_which_are_looked_at_every_ten_se
     async with serving_clients_of(tmp_path, "old", "new") as (server, authority, (old, new)):
         clock, files = SetClock(), {"certificate_file": str(old / "tls.crt"), "key_file": str(old / "tls.key")}
         async with connected(access_to(server.url, ca_file=authority, **files), clock) as client:
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             clock.now_s += 9
             for name in ("tls.crt", "tls.key"):
                 (old / name).write_bytes((new / name).read_bytes())
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             assert server.connections == 1
             clock.now_s += 1
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             assert server.connections == 2
 
 
@@ -164,17 +164,17 @@ async def test_half_a_client_certificate_is_told_or_waited_for(tmp_path: Path, n
             (old / one).write_bytes((new / one).read_bytes())
         (old / name).write_text("half-written")
         async with connected(access_to(server.url, ca_file=authority, **files), clock) as client:
-            with pytest.raises(Unreachable, match="the client certificate and its key cannot be used"):
-                await client.get("/x", Traffic.LIST)
+            with pytest.raises(TransportError, match="the client certificate and its key cannot be used"):
+                await client.get("/x", RequestClass.LIST)
             (old / name).write_bytes(whole)
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             before = server.connections
             clock.now_s += CERTIFICATES_CHECKED_S
             (old / name).write_text("half-written")
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             clock.now_s += CERTIFICATES_CHECKED_S
             (old / name).write_bytes(whole + b"\n")
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             assert server.connections == before + 1
 
 
@@ -202,11 +202,11 @@ async def test_a_new_certificate_of_a_plug_in_is_used_at_once(tmp_path: Path) ->
         tokens = Certificates(pem(old))
         async with connected(access_to(server.url, ca_file=authority, tokens=tokens), SetClock()) as client:
             for _ in range(2):
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
             assert server.connections == 1
             tokens.printed = [pem(new)]
             for _ in range(2):
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
             assert server.connections == 2
 
 
@@ -214,10 +214,10 @@ async def test_a_certificate_of_a_plug_in_that_cannot_be_used_leaves_the_one_fro
     async with serving_clients_of(tmp_path, "old") as (server, authority, (old,)):
         tokens = Certificates(pem(old))
         async with connected(access_to(server.url, ca_file=authority, tokens=tokens), SetClock()) as client:
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             tokens.printed = [("nonsense", "nonsense")]
             for _ in range(2):
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
             assert server.connections == 1
 
 
@@ -243,12 +243,12 @@ async def test_a_refusal_has_the_certificate_files_looked_at_again(tmp_path: Pat
             server.url, ca_file=str(served.authority), certificate_file=str(old.certificate), key_file=str(old.key)
         )
         async with connected(access, SetClock()) as client:
-            with pytest.raises(Refused):
-                await client.get("/x", Traffic.LIST)
+            with pytest.raises(AuthError):
+                await client.get("/x", RequestClass.LIST)
             assert len(server.requests) == 2, "once more, with the same"
             for source, target in ((new.certificate, old.certificate), (new.key, old.key)):
                 target.write_bytes(source.read_bytes())
-            assert await client.get("/x", Traffic.LIST) == b"{}"
+            assert await client.get("/x", RequestClass.LIST) == b"{}"
 
 
 async def test_credentials_that_are_refused_are_replaced(tmp_path: Path) -> None:
@@ -264,8 +264,8 @@ async def test_credentials_that_are_refused_are_replaced(tmp_path: Path) -> None
     async with serving(say) as server:
         tokens = Certificates(pem(paths[0]), pem(paths[1]))
         async with connected(access_to(server.url, tokens=tokens), SetClock()) as client:
-            with pytest.raises(Refused):
-                await client.get("/x", Traffic.LIST)
+            with pytest.raises(AuthError):
+                await client.get("/x", RequestClass.LIST)
             assert len(server.requests) == 2
             assert tokens.printed == [pem(paths[1])]
 
@@ -278,7 +278,7 @@ async def test_more_requests_are_under_way_than_a_library_allows_by_default() ->
         writer.write(answer(b"{}"))
 
     async with serving(say) as server, connected(access_to(server.url), SetClock()) as client, asyncio.timeout(WAIT_S):
-        kinds = (Traffic.SCALE, Traffic.RESOURCE_METRICS)
+        kinds = (RequestClass.SCALE, RequestClass.RESOURCE_METRICS)
         asked = [asyncio.create_task(client.get("/x", kind)) for kind in kinds for _ in range(60)]
         while len(server.requests) < len(asked):  # noqa: ASYNC110 - bounded above
             await asyncio.sleep(0.01)
@@ -299,12 +299,12 @@ async def test_of_several_requests_under_way_on_old_certificates_each_ends_in_pe
     async with serving(say, serving_tls(served)) as server, asyncio.timeout(WAIT_S):
         clock = SetClock()
         async with connected(access_to(server.url, ca_file=str(path)), clock) as client:
-            slow = [asyncio.create_task(client.get(target, Traffic.LIST)) for target in gates]
+            slow = [asyncio.create_task(client.get(target, RequestClass.LIST)) for target in gates]
             while len(server.requests) < 2:  # noqa: ASYNC110 - bounded above
                 await asyncio.sleep(0.01)
             clock.now_s += CERTIFICATES_CHECKED_S
             path.write_bytes(served.authority.read_bytes() + b"\n")
-            await client.get("/x", Traffic.LIST)
+            await client.get("/x", RequestClass.LIST)
             for task, gate in zip(slow, gates.values(), strict=True):
                 gate.set()
                 assert await task == b"{}"
@@ -322,13 +322,13 @@ async def test_closing_ends_what_is_under_way_on_old_certificates(tmp_path: Path
     async with serving(say, serving_tls(served)) as server, asyncio.timeout(WAIT_S):
         clock = SetClock()
         async with connected(access_to(server.url, ca_file=str(path)), clock) as client:
-            slow = asyncio.create_task(client.get("/slow", Traffic.LIST, timeout_s=10 * WAIT_S))
+            slow = asyncio.create_task(client.get("/slow", RequestClass.LIST, timeout_s=10 * WAIT_S))
             while not server.requests:  # noqa: ASYNC110 - bounded above
                 await asyncio.sleep(0.01)
             clock.now_s += CERTIFICATES_CHECKED_S
             path.write_bytes(served.authority.read_bytes() + b"\n")
-            await client.get("/x", Traffic.LIST)
-        with pytest.raises(Unreachable):
+            await client.get("/x", RequestClass.LIST)
+        with pytest.raises(TransportError):
             await slow
 
 
@@ -339,12 +339,12 @@ async def test_certificates_that_cannot_be_used_are_told_once(tmp_path: Path) ->
         serving(answer(b"{}"), serving_tls(served)) as server,
         connected(access_to(server.url, ca_file=str(path)), clock) as client,
     ):
-        await client.get("/x", Traffic.LIST)
+        await client.get("/x", RequestClass.LIST)
         path.write_text("half-written")
         with structlog.testing.capture_logs() as logs:
             for _ in range(3):
                 clock.now_s += CERTIFICATES_CHECKED_S
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
     assert [line["event"].endswith("going on with those from before") for line in logs] == [True]
 
 
@@ -353,7 +353,7 @@ async def test_certificates_that_stay_keep_their_connections(tmp_path: Path) -> 
     async with serving(answer(b"{}"), serving_tls(served)) as server:
         async with connected(access_to(server.url, ca_file=str(served.authority)), clock) as client:
             for _ in range(5):
-                await client.get("/x", Traffic.LIST)
+                await client.get("/x", RequestClass.LIST)
                 clock.now_s += CERTIFICATES_CHECKED_S
         assert server.connections == 1
 
@@ -361,6 +361,6 @@ async def test_certificates_that_stay_keep_their_connections(tmp_path: Path) -> 
 async def test_a_refusal_is_believed_where_there_are_no_other_credentials() -> None:
     async with serving(answer(b"no", status="401 Unauthorized")) as server:
         async with connected(access_to(server.url), SetClock()) as client:
-            with pytest.raises(Refused):
-                await client.get("/x", Traffic.LIST)
+            with pytest.raises(AuthError):
+                await client.get("/x", RequestClass.LIST)
         assert len(server.requests) == 1

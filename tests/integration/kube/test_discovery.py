@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from controller.kube.discovery import VALID_S, Discovery, NoMatch
-from controller.kube.errors_base import ApiError, Refused, ServerFailure
+from controller.kube.errors import ApiError, AuthError, ServerFailure
 from controller.kube.reach import Look, reach
 from tests.support.kube_clients import access_to, connected_to
 from tests.support.raw_server import Received, answer, serving
@@ -89,7 +89,7 @@ async def test_a_version_that_is_not_told_is_no_reason_not_to_start() -> None:
             else:
                 with pytest.raises(Exception, match="does not accept our credentials") as raised:
                     await reach(client, access_to(server.url))
-                assert isinstance(raised.value.__cause__, Refused)
+                assert isinstance(raised.value.__cause__, AuthError)
 
 
 async def test_a_resource_that_several_versions_serve_is_found_once_in_the_preferred_one() -> None:

@@ -6,18 +6,25 @@ import msgspec
 import pytest
 from aiohttp import http_exceptions
 
-from controller.kube.errors import TRANSPORT_ERRORS, error_of, error_of_event, reason_of, unreachable, untraced
-from controller.kube.errors_base import (
+from controller.kube.errors import (
     ApiError,
+    AuthError,
+    ClientError,
     Conflict,
     Expired,
     NotFound,
-    Refused,
-    Rejected,
     ServerFailure,
     Terminating,
     Throttled,
-    Unreachable,
+    TransportError,
+)
+from controller.kube.rest.error_mapping import (
+    TRANSPORT_ERRORS,
+    error_of,
+    error_of_event,
+    reason_of,
+    unreachable,
+    untraced,
 )
 
 
@@ -29,16 +36,16 @@ def status_body(code: int, reason: str, message: str) -> bytes:
 @pytest.mark.parametrize(
     ("status", "kind"),
     [
-        (301, Rejected),
-        (400, Rejected),
-        (401, Refused),
-        (403, Refused),
+        (301, ClientError),
+        (400, ClientError),
+        (401, AuthError),
+        (403, AuthError),
         (404, NotFound),
-        (405, Rejected),
+        (405, ClientError),
         (409, Conflict),
         (410, Expired),
-        (413, Rejected),
-        (422, Rejected),
+        (413, ClientError),
+        (422, ClientError),
         (429, Throttled),
         (500, ServerFailure),
         (502, ServerFailure),
@@ -59,10 +66,10 @@ def test_every_status_has_its_error(status: int, kind: type[ApiError]) -> None:
             {"causes": [{"reason": "Other"}, {"reason": "NamespaceTerminating", "field": "metadata.namespace"}]},
             Terminating,
         ),
-        ({"causes": [{"reason": "Other"}, {}]}, Refused),
-        ({"causes": None}, Refused),
-        ({}, Refused),
-        (None, Refused),
+        ({"causes": [{"reason": "Other"}, {}]}, AuthError),
+        ({"causes": None}, AuthError),
+        ({}, AuthError),
+        (None, AuthError),
     ],
 )
 def test_what_a_namespace_that_is_being_deleted_does_not_take_is_no_missing_permission(
@@ -134,7 +141,7 @@ def test_no_exception_of_the_library_is_forgotten() -> None:
 )
 def test_failed_connections_are_told_in_a_sentence(error: Exception, text: str) -> None:
     found = unreachable(error)
-    assert isinstance(found, Unreachable)
+    assert isinstance(found, TransportError)
     assert str(found) == text
 
 
@@ -146,7 +153,9 @@ def test_what_is_no_text_is_escaped() -> None:
 
 def test_what_a_timeout_hides_keeps_no_traceback_either() -> None:
     """That of Python 3.11.2 raises its error in place of the cancellation, without naming it as the cause."""
-    hidden, timeout, error = led = [traced(each) for each in (ConnectionError(), TimeoutError(), Unreachable("late"))]
+    hidden, timeout, error = led = [
+        traced(each) for each in (ConnectionError(), TimeoutError(), TransportError("late"))
+    ]
     timeout.__context__, error.__cause__ = hidden, timeout
     assert all(each.__traceback__ for each in led)
     assert untraced(error) is error
@@ -155,14 +164,14 @@ def test_what_a_timeout_hides_keeps_no_traceback_either() -> None:
 
 def test_errors_that_lead_to_each_other_lose_their_tracebacks_too() -> None:
     """One that is kept is raised again while what it has led to is dealt with."""
-    kept, led = Unreachable("kept"), Unreachable("led")
+    kept, led = TransportError("kept"), TransportError("led")
     led.__cause__, kept.__cause__ = kept, led
     assert untraced(led) is led
 
 
 def test_what_an_error_has_come_upon_keeps_its_traceback() -> None:
     """It is not its own: it may be what the caller is dealing with."""
-    error, met = Unreachable("late"), traced(KeyError())
+    error, met = TransportError("late"), traced(KeyError())
     error.__context__ = met
     untraced(error)
     assert met.__traceback__ is not None

@@ -8,14 +8,14 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.api.events import Event
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.store import TOLD_PER_ITERATION
-from controller.kube.errors_base import Conflict, NotLeading, Refused, ServerFailure, Terminating, Unreachable
+from controller.kube.errors import AuthError, Conflict, NotLeading, ServerFailure, Terminating, TransportError
 from controller.kube.events.correlator import GONE_MAX, Subject
-from controller.kube.events.recorder import GIVES_WAY_UP_TO, QUEUED_MAX, RETRY_S, KubeEvents
-from controller.kube.rest.client import Client
-from controller.kube.traffic import Traffic
-from controller.manager.wiring import Parts
+from controller.kube.events.recorder import GIVES_WAY_UP_TO, QUEUED_MAX, RETRY_S, EventRecorder
+from controller.kube.rest.client import RestClient
+from controller.kube.traffic import RequestClass
+from controller.manager.wiring import Components
 from controller.util.timestamps import format_rfc3339
 from tests.integration.manager.test_manager import settings
 from tests.support.control_loop.objects import autoscaler, list_anew
@@ -25,7 +25,7 @@ from tests.support.kube_clients import LoopClock, access_to, half
 KNOWN = "horizontal_pod_autoscaler_controller_num_horizontal_pod_autoscalers"
 
 
-def nobody(_: str) -> WatchedAutoscaler | None:
+def nobody(_: str) -> HorizontalPodAutoscaler | None:
     return None
 
 
@@ -38,16 +38,16 @@ class Server:
         self.writes_scales = False
 
     async def write(
-        self, method: str, path: str, traffic: Traffic, body: bytes, *, content_type: str = "application/json"
+        self, method: str, path: str, traffic: RequestClass, body: bytes, *, content_type: str = "application/json"
     ) -> bytes:
         if method == "PATCH":
             assert content_type == "application/strategic-merge-patch+json"
             self.counts.append(msgspec.json.decode(body)["count"])
             return b""
-        assert (method, path, traffic) == ("POST", "/api/v1/namespaces/shop/events", Traffic.EVENT)
+        assert (method, path, traffic) == ("POST", "/api/v1/namespaces/shop/events", RequestClass.EVENT)
         event = msgspec.json.decode(body)
         if event["reason"] == "Unwanted":
-            raise Refused("no such events here", 403)
+            raise AuthError("no such events here", 403)
         self.messages.append(event["message"])
         return b""
 
@@ -60,7 +60,7 @@ class Faulty(Server):
         self._faults = list(faults)
 
     async def write(
-        self, method: str, path: str, traffic: Traffic, body: bytes, *, content_type: str = "application/json"
+        self, method: str, path: str, traffic: RequestClass, body: bytes, *, content_type: str = "application/json"
     ) -> bytes:
         if self._faults:
             raise self._faults.pop(0)
@@ -69,7 +69,7 @@ class Faulty(Server):
 
 async def test_an_event_that_cannot_be_encoded_or_is_refused_is_dropped_alone() -> None:
     server = Server()
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     posting = asyncio.create_task(sink.run())
     with capture_logs() as logs:
         sink.emit(autoscaler(), Event("Normal", "First", "one"))
@@ -92,7 +92,7 @@ class Lost(Server):
 
 
 async def test_a_queue_full_of_events_that_nobody_may_send_any_more_is_dropped_a_little_at_a_time() -> None:
-    sink, turns = KubeEvents(cast("Client", Lost()), LoopClock(), half, nobody), 0
+    sink, turns = EventRecorder(cast("RestClient", Lost()), LoopClock(), half, nobody), 0
     for number in range(QUEUED_MAX):
         sink.emit(autoscaler(name=f"web-{number}", uid=f"{number}"), Event("Normal", "First", "one"))
     posting, drained = asyncio.create_task(sink.run()), asyncio.create_task(sink.drained())
@@ -118,7 +118,7 @@ async def _posted(server: Server, count: int) -> list[str]:
 
 async def test_events_give_way_to_scale_writes_but_not_for_long() -> None:
     server = Server()
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     posting = asyncio.create_task(sink.run())
     server.writes_scales = True
     sink.emit(autoscaler(), Event("Normal", "First", "one"))
@@ -137,7 +137,7 @@ async def test_events_give_way_to_scale_writes_but_not_for_long() -> None:
 async def test_so_many_events_that_some_would_be_lost_give_no_way() -> None:
     server = Server()
     server.writes_scales = True
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     for number in range(GIVES_WAY_UP_TO + 3):
         sink.emit(autoscaler(name=f"web-{number}", uid=f"{number}"), Event("Normal", "First", f"{number}"))
     posting = asyncio.create_task(sink.run())
@@ -153,7 +153,7 @@ async def test_of_an_hpa_that_is_gone_or_made_anew_events_are_not_counted_up(
 ) -> None:
     server = Server()
     known = {"shop/web": autoscaler(uid="old")}
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, known.get)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, known.get)
     posting = asyncio.create_task(sink.run())
     for _ in range(2):
         sink.emit(autoscaler(uid="old"), Event("Normal", "First", "one"))
@@ -181,7 +181,7 @@ async def test_an_event_that_arrived_although_its_answer_was_lost_is_posted_and_
             self.names: list[str] = []
 
         async def write(
-            self, method: str, path: str, traffic: Traffic, body: bytes, *, content_type: str = "application/json"
+            self, method: str, path: str, traffic: RequestClass, body: bytes, *, content_type: str = "application/json"
         ) -> bytes:
             if method == "POST":
                 name = msgspec.json.decode(body)["metadata"]["name"]
@@ -190,11 +190,11 @@ async def test_an_event_that_arrived_although_its_answer_was_lost_is_posted_and_
                 self.names.append(name)
             await super().write(method, path, traffic, body, content_type=content_type)
             if method == "POST":
-                raise Unreachable("the connection was closed before the answer was complete")
+                raise TransportError("the connection was closed before the answer was complete")
             return b""
 
     server = Losing()
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     with capture_logs() as logs:
         async with running(sink.run()):
             for _ in range(2):
@@ -211,14 +211,14 @@ async def test_an_event_that_the_server_answers_with_an_error_holds_up_no_others
 
     class Failing(Server):
         async def write(
-            self, method: str, path: str, traffic: Traffic, body: bytes, *, content_type: str = "application/json"
+            self, method: str, path: str, traffic: RequestClass, body: bytes, *, content_type: str = "application/json"
         ) -> bytes:
             if msgspec.json.decode(body)["reason"] == "Hooked":
                 raise ServerFailure("Internal error occurred: failed calling webhook", 500, "InternalError")
             return await super().write(method, path, traffic, body, content_type=content_type)
 
     server = Failing()
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     async with running(sink.run()):
         for number in range(10):
             sink.emit(autoscaler(), Event("Warning", "Hooked", f"{number}"))
@@ -233,7 +233,7 @@ async def test_an_event_that_the_server_answers_with_an_error_holds_up_no_others
 async def test_a_server_that_is_away_for_a_moment_gets_the_event_later(status: int) -> None:
     away = ServerFailure("the server is currently unable to handle the request", status)
     server = Faulty(away, away, away)
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     async with running(sink.run()):
         sink.emit(autoscaler(), Event("Normal", "First", "one"))
         await asyncio.sleep(60.0)
@@ -242,9 +242,9 @@ async def test_a_server_that_is_away_for_a_moment_gets_the_event_later(status: i
 
 @pytest.mark.looptime
 async def test_the_first_wait_is_a_part_of_the_others_so_that_not_all_controllers_come_back_at_once() -> None:
-    away = Unreachable("connection refused")
+    away = TransportError("connection refused")
     server = Faulty(away, away)
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     async with running(sink.run()):
         sink.emit(autoscaler(), Event("Normal", "First", "one"))
         await asyncio.sleep(RETRY_S / 2 + RETRY_S - 0.1)
@@ -263,15 +263,15 @@ async def test_an_event_that_had_to_wait_is_posted_with_the_time_at_which_it_hap
             self.bodies: list[dict[str, Any]] = []
 
         async def write(
-            self, method: str, path: str, traffic: Traffic, body: bytes, *, content_type: str = "application/json"
+            self, method: str, path: str, traffic: RequestClass, body: bytes, *, content_type: str = "application/json"
         ) -> bytes:
             answer = await super().write(method, path, traffic, body, content_type=content_type)
             self.bodies.append(msgspec.json.decode(body))
             return answer
 
     clock = LoopClock()
-    server = Keeping(Unreachable("connection refused"))
-    sink = KubeEvents(cast("Client", server), clock, half, nobody)
+    server = Keeping(TransportError("connection refused"))
+    sink = EventRecorder(cast("RestClient", server), clock, half, nobody)
     async with running(sink.run()):
         sink.emit(autoscaler(), Event("Normal", "First", "one"))
         await asyncio.sleep(1.0)
@@ -290,7 +290,7 @@ async def test_an_event_that_had_to_wait_is_posted_with_the_time_at_which_it_hap
 async def test_an_event_that_was_refused_is_posted_the_next_time_and_not_counted_up() -> None:
     """There is none to count up."""
     server = Server()
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     async with running(sink.run()):
         for _ in range(2):
             sink.emit(autoscaler(), Event("Normal", "Unwanted", "one"))
@@ -300,7 +300,7 @@ async def test_an_event_that_was_refused_is_posted_the_next_time_and_not_counted
 
 async def test_a_namespace_that_is_being_deleted_refuses_events_without_a_warning() -> None:
     server = Faulty(Terminating("unable to create new content in namespace shop because it is being terminated", 403))
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     with capture_logs() as logs:
         async with running(sink.run()):
             sink.emit(autoscaler(), Event("Normal", "First", "one"))
@@ -311,7 +311,7 @@ async def test_a_namespace_that_is_being_deleted_refuses_events_without_a_warnin
 
 async def test_a_conflict_that_says_of_no_event_that_it_is_there_is_a_refusal() -> None:
     server = Faulty(Conflict('Operation cannot be fulfilled on events "web"', 409, "Conflict"))
-    sink = KubeEvents(cast("Client", server), LoopClock(), half, nobody)
+    sink = EventRecorder(cast("RestClient", server), LoopClock(), half, nobody)
     async with running(sink.run()):
         sink.emit(autoscaler(), Event("Normal", "First", "one"))
         await asyncio.wait_for(sink.drained(), 10.0)
@@ -320,7 +320,7 @@ async def test_a_conflict_that_says_of_no_event_that_it_is_there_is_a_refusal() 
 
 async def test_a_look_for_hpas_that_are_gone_has_nobody_told_of_more_of_them() -> None:
     """Of thousands that a list finds gone all would be told in one iteration of the loop, each from within the last."""
-    parts = Parts(settings(), access_to("http://127.0.0.1:9"))
+    parts = Components(settings(), access_to("http://127.0.0.1:9"))
     hpas = [autoscaler(name=f"web-{number}", uid=f"{number}") for number in range(3 * TOLD_PER_ITERATION)]
     list_anew(parts.autoscalers, hpas)
     while parts.instruments.registry.get_sample_value(KNOWN) != len(hpas):  # noqa: ASYNC110 - a few iterations

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from controller.kube.errors_base import Unreachable
+from controller.kube.errors import TransportError
 from tests.integration.kube.test_http_connections import GET, pool_to
 from tests.support.raw_server import Received, answer, serving
 
@@ -25,7 +25,7 @@ async def test_a_reset_makes_no_whole_answer_of_half_a_one() -> None:
         writer.transport.abort()
 
     async with serving(say) as server, pool_to(server) as pool:
-        with pytest.raises(Unreachable, match=r"cut off or damaged|closed before the answer was complete"):
+        with pytest.raises(TransportError, match=r"cut off or damaged|closed before the answer was complete"):
             await pool.ask(GET, resend=True)
 
 
@@ -51,7 +51,7 @@ async def test_where_an_answer_has_begun_on_a_kept_connection_nothing_is_sent_ag
 
     async with serving(say) as server, pool_to(server) as pool:
         await pool.ask(GET, resend=True)
-        with pytest.raises(Unreachable, match="closed before the answer was complete"):
+        with pytest.raises(TransportError, match="closed before the answer was complete"):
             await pool.ask(GET, resend=True)
         assert len(server.requests) == 2
 

@@ -12,11 +12,11 @@ import uvloop
 from httptools import HttpResponseParser
 from yarl import URL
 
-from controller.kube.errors_base import NotLeading, Rejected, Unreachable
+from controller.kube.errors import ClientError, NotLeading, TransportError
 from controller.kube.http_connection import BESIDE_BODY_BYTES_MAX, HttpConnection, Limits
 from controller.kube.http_pool import CONNECT_TIMEOUT_S, SILENT_S, HttpPool
 from controller.kube.rest.sessions import trust
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from tests.integration.kube.test_connection import serving_tls
 from tests.support.kube_clients import access_to, connected, connected_to
 from tests.support.raw_server import CHUNKED, WAIT_S, RawServer, Received, Say, answer, chunk, cut_after, serving
@@ -112,16 +112,16 @@ async def test_what_may_arrive_twice_is_sent_again_when_a_kept_connection_turns_
     method: str, sent: int
 ) -> None:
     async with serving(closing_after(1)) as server, connected_to(server.url) as client:
-        await client.get("/first", Traffic.LIST)
+        await client.get("/first", RequestClass.LIST)
         second = (
-            client.get("/x", Traffic.LIST)
+            client.get("/x", RequestClass.LIST)
             if method == "GET"
-            else client.write(method, "/x", Traffic.STATUS, b'{"whole":1}')
+            else client.write(method, "/x", RequestClass.STATUS, b'{"whole":1}')
         )
         if sent == 3:
             assert await second == b"{}"
         else:
-            with pytest.raises(Unreachable, match="closed before the answer was complete"):
+            with pytest.raises(TransportError, match="closed before the answer was complete"):
                 await second
         assert len(server.requests) == sent
         assert len({request.body for request in server.requests[1:]}) == 1
@@ -129,7 +129,7 @@ async def test_what_may_arrive_twice_is_sent_again_when_a_kept_connection_turns_
 
 async def test_on_a_new_connection_nothing_is_sent_twice() -> None:
     async with serving(closing_after(0)) as server, pool_to(server) as pool:
-        with pytest.raises(Unreachable, match="closed before the answer was complete"):
+        with pytest.raises(TransportError, match="closed before the answer was complete"):
             await pool.ask(GET, resend=True)
         assert len(server.requests) == 1
 
@@ -215,9 +215,9 @@ async def test_closing_ends_what_is_under_way_and_what_comes_later() -> None:
         while not server.requests:  # noqa: ASYNC110 - bounded by the pool's timeout
             await asyncio.sleep(0.01)
         await pool.close()
-        with pytest.raises(Unreachable, match="closed"):
+        with pytest.raises(TransportError, match="closed"):
             await waiting
-        with pytest.raises(Unreachable, match="the connection is closed"):
+        with pytest.raises(TransportError, match="the connection is closed"):
             await pool.ask(GET, resend=True)
 
 
@@ -230,7 +230,7 @@ async def test_closing_ends_the_wait_for_a_connection_too() -> None:
             await asyncio.sleep(0.01)
         async with asyncio.timeout(CONNECT_TIMEOUT_S / 2):
             await pool.close()
-            with pytest.raises(Unreachable, match="the connection is closed"):
+            with pytest.raises(TransportError, match="the connection is closed"):
                 await waiting
 
 
@@ -244,7 +244,7 @@ async def test_closing_makes_no_whole_answer_of_half_a_one() -> None:
             await asyncio.sleep(0.01)
         await asyncio.sleep(0.05)  # what was said has arrived, or it is the other case
         await pool.close()
-        with pytest.raises(Unreachable, match="closed"):
+        with pytest.raises(TransportError, match="closed"):
             await waiting
 
 
@@ -324,7 +324,7 @@ async def test_a_body_without_a_length_ends_with_the_connection() -> None:
 )
 async def test_what_is_too_large_is_refused(said: bytes, text: str) -> None:
     async with serving(said) as server, pool_to(server) as pool:
-        with pytest.raises(Rejected, match=text):
+        with pytest.raises(ClientError, match=text):
             await pool.ask(GET, resend=True)
 
 
@@ -360,28 +360,28 @@ async def test_of_a_long_error_the_beginning_is_enough() -> None:
 )
 async def test_what_is_no_answer_is_told(said: bytes, text: str) -> None:
     async with serving(said) as server, pool_to(server) as pool:
-        with pytest.raises(Unreachable, match=f"^the answer is no valid HTTP: {text}$"):
+        with pytest.raises(TransportError, match=f"^the answer is no valid HTTP: {text}$"):
             await pool.ask(GET, resend=True)
 
 
 async def test_addresses_may_have_a_path_and_values_no_line_breaks() -> None:
     async with serving(answer(b"{}")) as server:
         async with connected(access_to(f"{server.url}/k8s/clusters/c%20d")) as client:
-            await client.get("/version", Traffic.DISCOVERY, query={"a": "b c"})
+            await client.get("/version", RequestClass.DISCOVERY, query={"a": "b c"})
             (request,) = server.requests
             assert request.target == "/k8s/clusters/c%20d/version?a=b+c"
             assert request.header("host") == server.url.removeprefix("http://")
         headers = (("Impersonate-User", "jane\r\nImpersonate-Group: system:masters"),)
         async with connected(access_to(server.url, headers=headers)) as client:
-            with pytest.raises(Unreachable, match=r"Impersonate-User.*line break"):
-                await client.get("/version", Traffic.DISCOVERY)
+            with pytest.raises(TransportError, match=r"Impersonate-User.*line break"):
+                await client.get("/version", RequestClass.DISCOVERY)
         assert len(server.requests) == 1
 
 
 async def test_a_server_that_is_not_there_is_told() -> None:
     async with connected_to("http://127.0.0.1:1") as client:
-        with pytest.raises(Unreachable, match=r"^cannot connect to 127\.0\.0\.1:1: connection refused$"):
-            await client.get("/x", Traffic.LIST)
+        with pytest.raises(TransportError, match=r"^cannot connect to 127\.0\.0\.1:1: connection refused$"):
+            await client.get("/x", RequestClass.LIST)
 
 
 def _on_asyncio(scenario: Callable[[], object]) -> None:
@@ -395,8 +395,8 @@ def _on_uvloop(scenario: Callable[[], object]) -> None:
 @pytest.mark.parametrize("host", ["a..b", "x" * 64])
 async def test_a_name_that_is_none_is_told(host: str) -> None:
     async with connected_to(f"http://{host}:1") as client:
-        with pytest.raises(Unreachable, match="cannot connect to"):
-            await client.get("/x", Traffic.LIST)
+        with pytest.raises(TransportError, match="cannot connect to"):
+            await client.get("/x", RequestClass.LIST)
 
 
 async def test_a_name_may_have_several_addresses_of_which_one_answers() -> None:
@@ -405,7 +405,7 @@ async def test_a_name_may_have_several_addresses_of_which_one_answers() -> None:
         serving(answer(b"{}")) as server,
         connected_to(server.url.replace("127.0.0.1", "localhost")) as client,
     ):
-        assert await client.get("/x", Traffic.LIST) == b"{}"
+        assert await client.get("/x", RequestClass.LIST) == b"{}"
 
 
 async def test_connections_that_there_never_were_leave_nothing_for_the_collector() -> None:
@@ -415,7 +415,7 @@ async def test_connections_that_there_never_were_leave_nothing_for_the_collector
     gc.disable()
     try:
         for _ in range(10):
-            with pytest.raises(Unreachable):
+            with pytest.raises(TransportError):
                 await pool.ask(GET, resend=True)
         await asyncio.sleep(0.01)
         assert _left() == before

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from controller.kube.config import Access, load, of_pod
+from controller.kube.config import RestConfig, load, of_pod
 from controller.kube.credentials import FileToken, FixedCredentials, NoCredentials
 from controller.kube.exec_plugin import ExecPlugin
 from controller.kube.kubeconfig_files import ConfigurationError
@@ -31,7 +31,7 @@ def config(
     )
 
 
-def loaded(path: Path, content: str, **options: Any) -> Access:
+def loaded(path: Path, content: str, **options: Any) -> RestConfig:
     path.write_text(content)
     return load(str(path), environment={}, **options)
 

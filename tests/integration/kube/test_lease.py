@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from looptime import patch_event_loop
 from structlog.testing import capture_logs
 
-from controller.kube.errors_base import Conflict, NotFound, NotLeading, Rejected, Unreachable
-from controller.kube.leaderelection.elector import Lease, LeaseSettings
-from controller.kube.rest.client import Client
+from controller.kube.errors import ClientError, Conflict, NotFound, NotLeading, TransportError
+from controller.kube.leaderelection.elector import LeaderElector, LeaseSettings
+from controller.kube.rest.client import RestClient
 from controller.kube.retry import Random
 from tests.support.kube_clients import LoopClock, half
 
@@ -64,15 +64,15 @@ class LeaseServer:
                 await self._delay()
                 return answer
         except TimeoutError as error:
-            raise Unreachable("no answer") from error
+            raise TransportError("no answer") from error
 
     async def _delay(self) -> None:
         if self.down:
-            raise Unreachable("down")
+            raise TransportError("down")
         if self._dice is None:
             return
         if self._dice.random() < 0.15:
-            raise Unreachable("lost")
+            raise TransportError("lost")
         await asyncio.sleep(self._dice.choice((0.0, 0.1, 1.0, 4.0, 20.0)))
 
     def _read(self) -> bytes:
@@ -88,7 +88,7 @@ class LeaseServer:
         if method == "PUT" and self.stored is None:
             raise NotFound("none", 404)
         if method == "PUT" and not lease["metadata"].get("resourceVersion"):
-            raise Rejected("metadata.resourceVersion: must be specified for an update", 422)
+            raise ClientError("metadata.resourceVersion: must be specified for an update", 422)
         if method == "PUT" and lease["metadata"]["resourceVersion"] != str(self.version):
             raise Conflict("changed", 409)
         self.version += 1
@@ -101,7 +101,7 @@ class LeaseServer:
         return json.dumps(lease).encode()
 
 
-def writable(lease: Lease) -> bool:
+def writable(lease: LeaderElector) -> bool:
     try:
         lease.check()
     except NotLeading:
@@ -109,12 +109,12 @@ def writable(lease: Lease) -> bool:
     return True
 
 
-def contender(name: str) -> Lease:
-    return Lease(LeaseSettings("default", "lock", name), LoopClock(), half)
+def contender(name: str) -> LeaderElector:
+    return LeaderElector(LeaseSettings("default", "lock", name), LoopClock(), half)
 
 
-def client(server: LeaseServer) -> Client:
-    return cast("Client", server)
+def client(server: LeaseServer) -> RestClient:
+    return cast("RestClient", server)
 
 
 async def _contended(seed: int) -> None:
@@ -185,7 +185,7 @@ async def test_a_renewal_whose_answer_is_lost_costs_no_term(retry_period_s: floa
     Nor is there when it was begun as late as it may be, with the longest waits that there are.
     """
     server = LeaseServer()
-    lease = Lease(LeaseSettings("default", "lock", "a", retry_period_s=retry_period_s), LoopClock(), dice)
+    lease = LeaderElector(LeaseSettings("default", "lock", "a", retry_period_s=retry_period_s), LoopClock(), dice)
     task = asyncio.create_task(lease.run(client(server)))
     await asyncio.sleep(60)
     server.answers_lost = 1
@@ -244,7 +244,7 @@ async def test_a_released_lease_is_taken_at_once_and_a_deleted_one_made_anew() -
 @pytest.mark.looptime
 async def test_time_during_which_the_machine_slept_counts() -> None:
     clock, server = LoopClock(), LeaseServer()
-    lease = Lease(LeaseSettings("default", "lock", "a"), clock, half)
+    lease = LeaderElector(LeaseSettings("default", "lock", "a"), clock, half)
     task = asyncio.create_task(lease.run(client(server)))
     await asyncio.sleep(1)
     assert writable(lease)

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from controller.kube.errors_base import Unreachable
-from controller.kube.leaderelection.elector import Lease, LeaseSettings
+from controller.kube.errors import TransportError
+from controller.kube.leaderelection.elector import LeaderElector, LeaseSettings
 from tests.integration.kube.test_lease import LeaseServer, client, contender, writable
 from tests.support.control_loop.tasks import running
 from tests.support.kube_clients import LoopClock, half
@@ -14,7 +14,7 @@ from tests.support.kube_clients import LoopClock, half
 pytestmark = pytest.mark.looptime
 
 
-async def leads(lease: Lease) -> None:
+async def leads(lease: LeaderElector) -> None:
     """Return when it has just been acquired."""
     for _ in range(600):
         if lease.leading:
@@ -106,7 +106,7 @@ async def test_a_lease_that_somebody_else_is_given_is_no_longer_ours() -> None:
 
 async def test_a_holder_is_given_the_time_that_it_has_promised_not_the_time_that_we_would_take() -> None:
     server, second = LeaseServer(), contender("b")
-    first = Lease(LeaseSettings("default", "lock", "a", duration_s=60, renew_deadline_s=40), LoopClock(), half)
+    first = LeaderElector(LeaseSettings("default", "lock", "a", duration_s=60, renew_deadline_s=40), LoopClock(), half)
     async with running(first.run(client(server))):
         await asyncio.sleep(1)
     async with running(second.run(client(server))):
@@ -137,7 +137,7 @@ async def test_a_renewal_counts_from_before_it_was_sent() -> None:
 
 async def test_after_a_gap_a_new_term_begins() -> None:
     clock, server = LoopClock(), LeaseServer()
-    lease = Lease(LeaseSettings("default", "lock", "a"), clock, half)
+    lease = LeaderElector(LeaseSettings("default", "lock", "a"), clock, half)
     async with running(lease.run(client(server))):
         await leads(lease)
         clock.skipped_s = 11
@@ -179,7 +179,7 @@ async def test_a_lease_of_which_the_version_is_not_known_is_looked_at_before_it_
         async def get(self, *args: Any, timeout_s: float, **kwargs: Any) -> bytes:
             if self.looks_lost:
                 self.looks_lost -= 1
-                raise Unreachable("lost")
+                raise TransportError("lost")
             return await super().get(*args, timeout_s=timeout_s, **kwargs)
 
     server, lease = Forgetful(), contender("a")
@@ -219,7 +219,7 @@ async def test_who_leads_is_told_by_whoever_does_not() -> None:
 
 async def test_annotations_are_written_with_each_renewal() -> None:
     server = LeaseServer()
-    lease = Lease(LeaseSettings("default", "lock", "a", annotations={"obeys": "modes"}), LoopClock(), half)
+    lease = LeaderElector(LeaseSettings("default", "lock", "a", annotations={"obeys": "modes"}), LoopClock(), half)
     async with running(lease.run(client(server))):
         await asyncio.sleep(10)
     assert server.version > 2
@@ -230,7 +230,7 @@ async def test_annotations_are_written_with_each_renewal() -> None:
 async def test_what_others_say_of_the_lease_survives_renewals_and_release() -> None:
     server, lease = (
         LeaseServer(),
-        Lease(LeaseSettings("default", "lock", "a", annotations={"obeys": "new"}), LoopClock(), half),
+        LeaderElector(LeaseSettings("default", "lock", "a", annotations={"obeys": "new"}), LoopClock(), half),
     )
     owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": "u", "controller": True}]
     metadata = {

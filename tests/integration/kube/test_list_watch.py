@@ -10,7 +10,7 @@ from controller.api.codec.objects import decode_identity
 from controller.api.objects import StatusWrite
 from controller.api.status import Status
 from controller.informer.pods import WatchedPod
-from controller.kube.errors_base import ServerFailure
+from controller.kube.errors import ServerFailure
 from controller.kube.list_watch import KubeListWatch, decode_watched_autoscaler, decode_watched_pod
 from controller.kube.watch_events import Bookmark, Put, Removed, WatchEvent
 from controller.lab.apiserver.server import LabServer

@@ -16,9 +16,9 @@ from controller.kube.config import load
 from controller.lab.lab import Lab
 from controller.lab.scaled_loop import scaled_loop_factory
 from controller.lab.scenario.model import Scenario
-from controller.manager.manager import App
-from controller.manager.wiring import Parts
-from controller.server.observers.sync_log import Traces
+from controller.manager.manager import Manager
+from controller.manager.wiring import Components
+from controller.server.observers.sync_log import SyncLog
 from tests.unit.analysis.recording.replaying import check_recordings, check_unchanged
 
 SPEED: Final = 40.0
@@ -31,7 +31,7 @@ T = TypeVar("T")
 class Run:
     """A lab with a controller at work in it."""
 
-    def __init__(self, lab: Lab, board: Board, traces: Traces) -> None:
+    def __init__(self, lab: Lab, board: Board, traces: SyncLog) -> None:
         self.lab = lab
         self.board = board
         self.traces = traces
@@ -65,14 +65,14 @@ async def running(
     with tempfile.TemporaryDirectory() as folder:
         recordings = Path(folder) / "recordings"
         settings = settings_for(scenario, (f"--record={recordings}", *flags))
-        board, traces = Board(settings.sync_period_s), Traces(settings.decide)
+        board, traces = Board(settings.sync_period_s), SyncLog(settings.decide)
         lab = Lab(scenario, Path(folder), speed=speed, faults=faults, seed=seed, listener=board.happened)
         async with lab:
             access = load(str(lab.kubeconfig), environment={})
             settings = pointed(settings, lab.prometheus.url)
             board.sources = asked_prometheus(settings)
-            parts = Parts(settings, access, clock=LabTime(lab), observers=(board.synced, traces))
-            app, stop = App(parts), asyncio.Event()
+            parts = Components(settings, access, clock=LabTime(lab), observers=(board.synced, traces))
+            app, stop = Manager(parts), asyncio.Event()
             board.explains_at = parts.pages.explains_at
             tasks = [asyncio.create_task(app.run(stop)), asyncio.create_task(lab.run())]
             try:

@@ -13,21 +13,21 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.cli.main import Parser
-from controller.kube.config import Access, load
+from controller.kube.config import RestConfig, load
 from controller.kube.credentials import NoCredentials
 from controller.kube.reach import Unreached
 from controller.lab.apiserver.faults import Refuse, Target
 from controller.lab.apiserver.server import LabServer
 from controller.lab.metrics_feed import Sample
 from controller.manager.flags import add_flags
-from controller.manager.manager import App
-from controller.manager.options import RunSettings, SettingsError, from_arguments
-from controller.manager.wiring import Parts
+from controller.manager.manager import Manager
+from controller.manager.options import Options, OptionsError, from_arguments
+from controller.manager.wiring import Components
 from controller.server.listener import BindError
 from controller.util.timestamps import NANOSECONDS, Now
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.support.control_loop.objects import autoscaler
 from tests.support.kube_clients import access_to
 
@@ -41,7 +41,7 @@ NOWHERE = tuple(f"--{name}-bind-address=0" for name in ("metrics", "health-probe
 _PATIENCE_S = 30.0
 
 
-def settings(*flags: str) -> RunSettings:
+def settings(*flags: str) -> Options:
     parser = Parser(allow_abbrev=False)
     add_flags(parser)
     return from_arguments(parser.parse_args([*QUICK, *ELECTION, *NOWHERE, *flags]))
@@ -69,7 +69,7 @@ async def lab() -> AsyncIterator[LabServer]:
         yield server
 
 
-def access(lab: LabServer, folder: Path) -> Access:
+def access(lab: LabServer, folder: Path) -> RestConfig:
     path = folder / "kubeconfig"
     lab.write_kubeconfig(path)
     return load(str(path), environment={})
@@ -78,7 +78,7 @@ def access(lab: LabServer, folder: Path) -> Access:
 class Running:
     """A controller at work."""
 
-    def __init__(self, app: App, stop: asyncio.Event, task: asyncio.Task[None], syncs: list[Sync]) -> None:
+    def __init__(self, app: Manager, stop: asyncio.Event, task: asyncio.Task[None], syncs: list[SyncRecord]) -> None:
         self.app = app
         self.stop = stop
         self.task = task
@@ -90,9 +90,9 @@ class Running:
 
 
 @asynccontextmanager
-async def running(where: Access, *flags: str) -> AsyncIterator[Running]:
-    syncs: list[Sync] = []
-    app, stop = App(Parts(settings(*flags), where, observers=(syncs.append,))), asyncio.Event()
+async def running(where: RestConfig, *flags: str) -> AsyncIterator[Running]:
+    syncs: list[SyncRecord] = []
+    app, stop = Manager(Components(settings(*flags), where, observers=(syncs.append,))), asyncio.Event()
     task = asyncio.create_task(app.run(stop))
     try:
         yield Running(app, stop, task, syncs)
@@ -163,7 +163,7 @@ class HostClock:
 @pytest.mark.parametrize("boot_s", [1_795_000_000.0, 1_795_000_007.3, 1_795_612_345.678])
 async def test_an_hpa_is_due_in_the_same_moment_whichever_host_leads(boot_s: float) -> None:
     """So a failover does not have it synced sooner than a period after the last sync (§28.9)."""
-    parts = Parts(
+    parts = Components(
         settings("--horizontal-pod-autoscaler-sync-period=15s"),
         access_to("http://127.0.0.1:9"),
         clock=HostClock(boot_s),
@@ -172,7 +172,7 @@ async def test_an_hpa_is_due_in_the_same_moment_whichever_host_leads(boot_s: flo
     parts.autoscalers.put(replace(autoscaler(), metadata=metadata))
     due = await parts.queue.take()
     await parts.connection.close()
-    expected_s = Schedule(15.0, lambda: 1).joins_due_s(due.key, 0.0)
+    expected_s = SyncPeriodRateLimiter(15.0, lambda: 1).joins_due_s(due.key, 0.0)
     assert (boot_s + due.due_s) % 15.0 == pytest.approx(expected_s % 15.0, abs=1e-5)
 
 
@@ -192,8 +192,8 @@ async def test_without_an_api_server_it_says_so(tmp_path: Path) -> None:
 async def test_the_control_planes_own_lease_is_refused_wherever_its_namespace_comes_from() -> None:
     """In a pod it is the pod's own."""
     chosen = replace(settings("--leader-elect-resource-name=kube-controller-manager"), lease_namespace="")
-    with pytest.raises(SettingsError, match="is the control plane's own Lease"):
-        Parts(chosen, access_to("https://127.0.0.1:1", namespace="kube-system"))
+    with pytest.raises(OptionsError, match="is the control plane's own Lease"):
+        Components(chosen, access_to("https://127.0.0.1:1", namespace="kube-system"))
 
 
 @pytest.mark.parametrize("name", ["metrics", "health-probe", "introspection"])
@@ -267,7 +267,7 @@ async def test_it_can_be_stopped_at_any_moment_of_its_start(lab: LabServer, tmp_
 async def test_it_can_be_stopped_while_the_api_server_does_not_answer() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(0)
-        where = Access(f"http://127.0.0.1:{silent.getsockname()[1]}", "a server that hangs", NoCredentials())
+        where = RestConfig(f"http://127.0.0.1:{silent.getsockname()[1]}", "a server that hangs", NoCredentials())
         async with running(where) as controller:
             connection, _ = await asyncio.wait_for(asyncio.get_running_loop().sock_accept(silent), _PATIENCE_S)
             with connection:

@@ -6,7 +6,7 @@ from prometheus_client.core import Metric
 
 from controller.cli.main import Parser
 from controller.manager.flags import add_flags
-from controller.manager.observers import Witnesses
+from controller.manager.observers import SyncObservers
 from controller.manager.options import from_arguments
 from tests.support.control_loop.stage import Stage
 from tests.support.kube_clients import LoopClock
@@ -22,7 +22,7 @@ async def test_a_sync_that_ends_after_its_hpa_was_deleted_leaves_no_series(*, ma
     parser = Parser(allow_abbrev=False)
     add_flags(parser)
     stage, last = Stage(), sync(using(3, 200), bounds=(1, 3))
-    witnesses = Witnesses(from_arguments(parser.parse_args([])), stage.autoscalers, stage.company, LoopClock())
+    witnesses = SyncObservers(from_arguments(parser.parse_args([])), stage.autoscalers, stage.company, LoopClock())
 
     def tell() -> None:
         for observer in witnesses.observers:

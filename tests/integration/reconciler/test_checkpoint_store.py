@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from controller.kube.config import load
-from controller.kube.errors_base import Conflict, NotFound
-from controller.kube.rest.client import Client
+from controller.kube.errors import Conflict, NotFound
+from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.lab.apiserver.server import LabServer
-from controller.reconciler.checkpoint.interfaces import StoredShard
+from controller.reconciler.checkpoint.interfaces import StoredChunk
 from controller.reconciler.checkpoint.store import KubeHistories
 from tests.support.kube_clients import LoopClock, Recorder, SetLeadership, half
 
@@ -24,7 +24,7 @@ async def store(lab: LabServer, folder: Path) -> AsyncIterator[KubeHistories]:
     path = folder / "kubeconfig"
     lab.write_kubeconfig(path)
     connection = Connection(load(str(path), environment={}), LoopClock())
-    client = Client(
+    client = RestClient(
         connection,
         leadership=SetLeadership(),
         random=half,
@@ -42,16 +42,16 @@ def stored(lab: LabServer) -> dict[str, Any]:
 
 async def test_what_is_saved_is_loaded_and_only_what_was_read_is_replaced(tmp_path: Path) -> None:
     async with LabServer() as lab, store(lab, tmp_path) as histories:
-        assert await histories.load(3) == StoredShard(None, "")
+        assert await histories.load(3) == StoredChunk(None, "")
         first = await histories.save(3, BODY, "")
-        assert await histories.load(3) == StoredShard(BODY, first)
+        assert await histories.load(3) == StoredChunk(BODY, first)
         with pytest.raises(Conflict):
             await histories.save(3, BODY, "")
         second = await histories.save(3, b"more", first)
         assert second != first
         with pytest.raises(Conflict):
             await histories.save(3, BODY, first)
-        assert await histories.load(3) == StoredShard(b"more", second)
+        assert await histories.load(3) == StoredChunk(b"more", second)
 
 
 async def test_what_others_have_put_beside_it_stays(tmp_path: Path) -> None:

@@ -15,10 +15,10 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from controller.cli.main import Parser
-from controller.kube.errors_base import ApiError, Refused, Unreachable
+from controller.kube.errors import ApiError, AuthError, TransportError
 from controller.kube.reviews import REMEMBERED_MAX, REMEMBERED_S, Reviews
 from controller.manager.flags import add_flags
-from controller.manager.options import SettingsError, from_arguments
+from controller.manager.options import OptionsError, from_arguments
 from controller.server.auth import CHECKED_S, ServingCertificate, guarded
 from controller.server.listener import BindError, Listener
 from tests.support.kube_clients import SetLeadership, connected_to
@@ -117,7 +117,7 @@ async def test_guessing_takes_no_memory_without_bound() -> None:
 async def test_no_answer_is_no_verdict_and_is_not_remembered() -> None:
     async with reviewing() as (reviewer, reviews, _):
         reviewer.answer = web.Response(status=403, text="{}")
-        with pytest.raises(Refused):
+        with pytest.raises(AuthError):
             await reviews.admission("of-prometheus", "/metrics")
         reviewer.answer = web.Response(text="[]")
         with pytest.raises(ApiError, match="cannot be decoded"):
@@ -132,7 +132,7 @@ async def page(_: web.Request) -> web.Response:
 
 async def examine(token: str, _: str) -> Any:
     if token in LOST:
-        raise Unreachable("away")
+        raise TransportError("away")
     return {"good": "allowed", "other": "forbidden"}.get(token, "unknown")
 
 
@@ -259,5 +259,5 @@ def test_a_key_with_a_pass_phrase_is_told_at_once_and_asks_nobody(tmp_path: Path
 def test_one_flag_without_the_other_is_refused(flags: list[str], missing: str) -> None:
     parser = Parser()
     add_flags(parser)
-    with pytest.raises(SettingsError, match=f"go together: {missing} is missing"):
+    with pytest.raises(OptionsError, match=f"go together: {missing} is missing"):
         from_arguments(parser.parse_args(flags))

@@ -16,7 +16,7 @@ from controller.server.listener import Listener
 from controller.server.routes.metrics import SAMPLES_PER_ITERATION, metrics_route, parts
 from controller.telemetry.families import gauge
 from controller.telemetry.loop_lag import BUSY_LOOK_S, LOOK_S, LoopLag
-from controller.telemetry.monitor import PrometheusInstruments
+from controller.telemetry.monitor import PrometheusMonitor
 from tests.support.control_loop.tasks import LoopIterations
 from tests.support.unread import is_cut_off_unread
 
@@ -25,7 +25,7 @@ SERIES = 5 * SAMPLES_PER_ITERATION + 7
 
 def registry() -> CollectorRegistry:
     """All that needs care: many series, none, odd names, several samples per series."""
-    PrometheusInstruments(lambda: 0.0)  # switches the library's series of creation times off, as in the controller
+    PrometheusMonitor(lambda: 0.0)  # switches the library's series of creation times off, as in the controller
     built = CollectorRegistry()
     many = Gauge("many", "Many.", ("name",), registry=built)
     for number in range(SERIES):
@@ -47,7 +47,7 @@ def test_the_parts_are_the_whole_and_none_is_large() -> None:
 
 
 def test_desired_replicas_are_one_series_for_each_hpa() -> None:
-    instruments = PrometheusInstruments(lambda: 0.0)
+    instruments = PrometheusMonitor(lambda: 0.0)
     for number in range(SERIES):
         instruments.replicas_desired("shop", f"web-{number}", 1)
     instruments.replicas_desired("shop", "web-0", 7)
@@ -75,7 +75,7 @@ QUEUE = {"name": "horizontalpodautoscaler"}
 def test_the_queue_is_told_under_the_names_that_controllers_use() -> None:
     """§17.6: every add is a delayed one, and every delayed add counts as a retry upstream."""
     now_s = [10.0]
-    instruments = PrometheusInstruments(lambda: now_s[0])
+    instruments = PrometheusMonitor(lambda: now_s[0])
     value = instruments.registry.get_sample_value
     instruments.publish(lambda: instruments.work_families(depth=3, added=7))
     assert value("workqueue_longest_running_processor_seconds", QUEUE) == 0
@@ -96,7 +96,7 @@ def test_the_queue_is_told_under_the_names_that_controllers_use() -> None:
 
 def test_durations_are_counted_in_the_buckets_of_upstream() -> None:
     """§17: from a millisecond on, twice as long each time; of the queue from ten nanoseconds on, ten times."""
-    instruments = PrometheusInstruments(lambda: 0.0)
+    instruments = PrometheusMonitor(lambda: 0.0)
     instruments.reconciled("scale_up", "none", 1.0)
     instruments.sync_started("shop/web", 1.0)
     ends: dict[str, list[float]] = {}
@@ -112,7 +112,7 @@ def test_durations_are_counted_in_the_buckets_of_upstream() -> None:
 
 
 def test_what_happens_is_counted_under_its_name_and_labels() -> None:
-    instruments = PrometheusInstruments(lambda: 0.0)
+    instruments = PrometheusMonitor(lambda: 0.0)
     instruments.metric_computed("scale_up", "none", "Resource", 0.5)
     instruments.autoscalers_counted(3)
     instruments.autoscalers_counted(-1)

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 import yaml
 
-from controller.kube.errors import error_of
-from controller.kube.errors_base import Refused
+from controller.kube.errors import AuthError
 from controller.kube.permissions import advice
+from controller.kube.rest.error_mapping import error_of
 
 CHART = Path(__file__).parents[3] / "charts" / "hpa-controller"
 PERMISSIONS: dict[str, list[dict[str, Any]]] = yaml.safe_load((CHART / "files" / "permissions.yaml").read_text())
@@ -41,7 +41,7 @@ def test_a_refusal_carries_the_advice() -> None:
     text = forbidden("update", "deployments/scale", "apps")
     body = json.dumps({"kind": "Status", "code": 403, "message": text}).encode()
     error = error_of(403, {}, body, advice)
-    assert isinstance(error, Refused)
+    assert isinstance(error, AuthError)
     assert str(error) == f"{text} (the Helm chart grants it with rbac.create=true)"
     assert str(error_of(403, {}, body)) == text, "who types a command has an account of their own"
 

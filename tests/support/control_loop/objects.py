@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeVar
 
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ContainerUsage, Pod, PodRequests, PodUsage, Readiness, ResourceReading, Scale
 from controller.api.spec import (
     Behavior,
@@ -46,10 +46,10 @@ def autoscaler(
     version: str = "1",
     uid: str = "",
     problem: str | None = None,
-) -> WatchedAutoscaler:
+) -> HorizontalPodAutoscaler:
     """An HPA of the Deployment of its own name; without metrics it has one on CPU: 100 milli-units per pod."""
     target = target or Reference("Deployment", name, "apps/v1")
-    return WatchedAutoscaler(
+    return HorizontalPodAutoscaler(
         namespace,
         name,
         uid or f"uid-of-{name}",

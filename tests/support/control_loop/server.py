@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from controller.kube.errors_base import Expired, Rejected
+from controller.kube.errors import ClientError, Expired
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 from tests.support.control_loop.tasks import now_s
 
@@ -111,7 +111,7 @@ class MemoryServer:
         self.opened.append(Opened(now_s(), version, initial))
         await self._admit()
         if initial and not self.streaming:
-            raise Rejected("sendInitialEvents is forbidden", 422)
+            raise ClientError("sendInitialEvents is forbidden", 422)
         stream: asyncio.Queue[_Sent] = asyncio.Queue()
         self._streams.append(stream)
         end_s = now_s() + timeout_s

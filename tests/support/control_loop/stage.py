@@ -6,26 +6,26 @@ from collections.abc import Callable
 import msgspec
 
 from controller.algorithm.history import History
-from controller.algorithm.record import Sync, SyncObserver
+from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.api import selectors
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Reading, Scale
-from controller.api.selector_index import Rivals
+from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Settings
 from controller.api.status import Condition, Status
-from controller.informer.freshness import Liveness
+from controller.informer.freshness import Freshness
 from controller.informer.pods import PodCache
 from controller.informer.store import Cache
-from controller.metrics.client import ResourceQuestion
-from controller.reconciler.fetch import Gatherer
-from controller.reconciler.foreign_writers import Company
-from controller.reconciler.modes import Modes, Orders
+from controller.metrics.client import ResourceQuery
+from controller.reconciler.fetch import Fetcher
+from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.reconciler.modes import Modes, ModeStore
 from controller.reconciler.reconcile import Reconciler
 from controller.server.observers.shadow import Shadow
 from controller.util.precedence import Turns
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import Due
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.support.control_loop.objects import CPU, KEY, NAMESPACE, autoscaler, pods_of, scale, usage
 from tests.support.control_loop.tasks import now_s, turn_of
 from tests.support.control_loop.world import (
@@ -64,29 +64,31 @@ class Stage:
         self.metrics = MemoryMetrics()
         self.numbers = Numbers()
         self.pods = PodCache()
-        self.rivals = Rivals()
-        self.ground, other_ground = Liveness(), Liveness()
+        self.rivals = SelectorIndex()
+        self.ground, other_ground = Freshness(), Freshness()
         self.ground.listed()
         other_ground.listed()
-        self.autoscalers: Cache[WatchedAutoscaler] = Cache(lambda watched: watched.key)
-        self.schedule = Schedule(PERIOD_S, self.autoscalers.__len__)
+        self.autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda watched: watched.key)
+        self.schedule = SyncPeriodRateLimiter(PERIOD_S, self.autoscalers.__len__)
         self.turns = Turns(concurrency)
         self.yielded: list[bool] = []
         """Of each turn that a sync has asked for, whether it let others go first."""
         self.statuses.observers.append(self._stored)
-        self.orders = Orders(Modes())
+        self.orders = ModeStore(Modes())
         silence_ns = round(4 * PERIOD_S) * NANOSECONDS
-        self.company = Company(LoopClock(), self.sink, self.orders, self.election, shadow=shadow, silence_ns=silence_ns)
+        self.company = ForeignWriterDetector(
+            LoopClock(), self.sink, self.orders, self.election, shadow=shadow, silence_ns=silence_ns
+        )
         self.shadow = Shadow(settings, period_s=PERIOD_S)
         self.company.observe(self.shadow.wrote)
         self.autoscalers.observe(self.shadow)
         self.autoscalers.observe(self.company)
-        self.seen: list[Sync] = []
+        self.seen: list[SyncRecord] = []
         self.reconciler = Reconciler(
             autoscalers=self.autoscalers,
             alive=lambda _: self.ground.alive and other_ground.alive,
             scales=self.scales,
-            gatherer=Gatherer(self.pods, self.metrics, self.rivals),
+            gatherer=Fetcher(self.pods, self.metrics, self.rivals),
             statuses=self.statuses,
             sink=self.sink,
             leadership=self.election,
@@ -99,7 +101,7 @@ class Stage:
             observers=(self.shadow, self.seen.append, *observers),
         )
 
-    def add(self, watched: WatchedAutoscaler, scale: Scale | None = None) -> None:
+    def add(self, watched: HorizontalPodAutoscaler, scale: Scale | None = None) -> None:
         """Let an HPA be seen, and its target with as many ready pods."""
         self.autoscalers.put(watched)
         self.rivals.register(watched.namespace, watched.name)
@@ -115,7 +117,7 @@ class Stage:
 
     def answers(self, reading: Reading, *, name: str = "web", namespace: str = NAMESPACE) -> None:
         """What metrics.k8s.io answers about the pods of a Deployment."""
-        self.metrics.answers[ResourceQuestion(namespace, selectors.parse(f"app={name}"))] = reading
+        self.metrics.answers[ResourceQuery(namespace, selectors.parse(f"app={name}"))] = reading
 
     async def sync(self, key: str = KEY) -> float | None:
         """One sync of a key that has just become due."""
@@ -158,14 +160,14 @@ class Stage:
         history = self.history(key)
         return [entry.replicas for entry in (history.recommendations if history else None) or ()]
 
-    def _stored(self, written: WatchedAutoscaler, status: Status) -> None:
+    def _stored(self, written: HorizontalPodAutoscaler, status: Status) -> None:
         cached = self.autoscalers.get(written.key)
         if cached is not None and cached.uid == written.uid:
             version = str(int(cached.version) + 1)
             self.autoscalers.put(msgspec.structs.replace(cached, status=status, version=version))
 
 
-async def syncs_of(count: int) -> list[Sync]:
+async def syncs_of(count: int) -> list[SyncRecord]:
     """Real syncs of one HPA, with rescales among them, as the reconciler tells them."""
     stage = Stage()
     stage.add(autoscaler(CPU), scale(2))

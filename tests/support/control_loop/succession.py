@@ -8,15 +8,15 @@ from typing import Final
 
 import msgspec
 
-from controller.algorithm.record import Sync
-from controller.api.objects import WatchedAutoscaler
+from controller.algorithm.record import SyncRecord
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ExternalReading, Reading
 from controller.api.spec import Settings
-from controller.kube.errors_base import ApiError
-from controller.metrics.client import ExternalQuestion, Question
-from controller.reconciler.checkpoint.checkpointer import Keeper
-from controller.reconciler.checkpoint.interfaces import StoredShard
-from controller.reconciler.fetch import Gatherer
+from controller.kube.errors import ApiError
+from controller.metrics.client import ExternalQuery, MetricQuery
+from controller.reconciler.checkpoint.checkpointer import Checkpointer
+from controller.reconciler.checkpoint.interfaces import StoredChunk
+from controller.reconciler.fetch import Fetcher
 from controller.reconciler.reconcile import Reconciler
 from controller.util.precedence import Turns
 from controller.util.timestamps import NANOSECONDS, Now
@@ -47,14 +47,14 @@ class MemoryHistories:
         self.before_save: deque[Callable[[], None]] = deque()
         self._version = 0
 
-    async def load(self, number: int) -> StoredShard:
+    async def load(self, number: int) -> StoredChunk:
         await self._on_the_way()
         if number in self.unreadable:
             raise ApiError("it may not be read", 403)
         if number not in self.objects:
-            return StoredShard(None, "")
+            return StoredChunk(None, "")
         body, version = self.objects[number]
-        return StoredShard(body, str(version))
+        return StoredChunk(body, str(version))
 
     async def save(self, number: int, body: bytes, version: str) -> str:
         await self._on_the_way()
@@ -103,9 +103,9 @@ class Demand(MemoryMetrics):
         super().__init__()
         self.curves: dict[str, Callable[[float], int]] = {}
 
-    async def read(self, question: Question) -> Reading:
+    async def read(self, question: MetricQuery) -> Reading:
         await asyncio.sleep(0.2)
-        assert isinstance(question, ExternalQuestion)
+        assert isinstance(question, ExternalQuery)
         return ExternalReading((self.curves[question.metric.name](now_s()) * 1_000,))
 
 
@@ -127,14 +127,14 @@ class Succession:
         self.demand = Demand()
         self.asked: list[Asked] = []
         self.tenure = 0
-        self.keeper: Keeper | None = None
+        self.keeper: Checkpointer | None = None
         self.election = Election()
         self._keep = keep
         self._settings = settings
         self._tasks: list[asyncio.Task[None]] = []
         self._stopping = asyncio.Event()
 
-    def add(self, watched: WatchedAutoscaler, replicas: int, curve: Callable[[float], int]) -> None:
+    def add(self, watched: HorizontalPodAutoscaler, replicas: int, curve: Callable[[float], int]) -> None:
         """An HPA on the external metric of its own name."""
         self.stage.add(watched, scale(replicas, selector=f"app={watched.name}"))
         self.demand.curves[watched.name] = curve
@@ -148,7 +148,7 @@ class Succession:
         stage = self.stage
         keeper = None
         if self._keep:
-            keeper = Keeper(
+            keeper = Checkpointer(
                 self.histories,
                 stage.autoscalers,
                 self.election,
@@ -164,7 +164,7 @@ class Succession:
             autoscalers=stage.autoscalers,
             alive=lambda _: stage.ground.alive,
             scales=stage.scales,
-            gatherer=Gatherer(stage.pods, self.demand, stage.rivals),
+            gatherer=Fetcher(stage.pods, self.demand, stage.rivals),
             statuses=stage.statuses,
             sink=stage.sink,
             leadership=self.election,
@@ -211,7 +211,7 @@ class Succession:
                 await reconciler.reconcile(due, turn_of(turns, due_s, []))
             due_s += PERIOD_S
 
-    def _observe(self, sync: Sync) -> None:
+    def _observe(self, sync: SyncRecord) -> None:
         if sync.decision.stabilization is not None:
             self.asked.append(Asked(now_s(), sync.autoscaler.name, sync.decision.stabilization.desired))
 

@@ -12,14 +12,14 @@ from typing import Final
 
 import msgspec
 
-from controller.algorithm.result import Action, Cause
 from controller.api.events import Event
-from controller.api.objects import ScaleReading, WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler, ScaleReading
 from controller.api.observed import ReadFailure, Reading, Scale, ScaleFailure
+from controller.api.outcome import Action, Cause
 from controller.api.spec import Reference
 from controller.api.status import Status
-from controller.kube.errors_base import ApiError, Conflict, NotFound, NotLeading
-from controller.metrics.client import Question
+from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
+from controller.metrics.client import MetricQuery
 from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.control_loop.tasks import now_s
 
@@ -186,17 +186,17 @@ class MemoryStatuses:
         self.write_s = 0.0
         self.gate: Gate = nullcontext
         self.faults: deque[Exception] = deque()
-        self.observers: list[Callable[[WatchedAutoscaler, Status], None]] = []
+        self.observers: list[Callable[[HorizontalPodAutoscaler, Status], None]] = []
         self._election = election
         self._journal = journal
 
-    async def write(self, autoscaler: WatchedAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
+    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
         async with self.gate():
             self._election.check()
             may_send()
             await self._write(autoscaler, status)
 
-    async def _write(self, autoscaler: WatchedAutoscaler, status: Status) -> None:
+    async def _write(self, autoscaler: HorizontalPodAutoscaler, status: Status) -> None:
         await asyncio.sleep(self.write_s)
         if self.faults:
             raise self.faults.popleft()
@@ -214,7 +214,7 @@ class MemorySink:
         self.events: list[tuple[str, Event]] = []
         self._journal = journal
 
-    def emit(self, autoscaler: WatchedAutoscaler, event: Event) -> None:
+    def emit(self, autoscaler: HorizontalPodAutoscaler, event: Event) -> None:
         self.events.append((autoscaler.key, event))
         self._journal.write(f"event {event.reason}")
 
@@ -226,17 +226,17 @@ class MemoryMetrics:
     """The port `Metrics`: answers by question, each after `read_s`; a question without an answer fails."""
 
     def __init__(self) -> None:
-        self.answers: dict[Question, Reading] = {}
+        self.answers: dict[MetricQuery, Reading] = {}
         self.otherwise: Reading = ReadFailure("the metrics API is down")
-        self.read_s: dict[Question, float] = {}
-        self.raises: dict[Question, BaseException] = {}
+        self.read_s: dict[MetricQuery, float] = {}
+        self.raises: dict[MetricQuery, BaseException] = {}
         self.gate: Gate = nullcontext
-        self.asked: list[Question] = []
+        self.asked: list[MetricQuery] = []
         self.while_reading: deque[Hook] = deque()
         self.under_way = 0
         self.under_way_most = 0
 
-    async def read(self, question: Question) -> Reading:
+    async def read(self, question: MetricQuery) -> Reading:
         self.asked.append(question)
         self.under_way += 1
         self.under_way_most = max(self.under_way_most, self.under_way)

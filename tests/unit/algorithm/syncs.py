@@ -5,9 +5,9 @@ from typing import Final
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.replica_calculator.context import Situation
+from controller.algorithm.replica_calculator.context import MetricContext
 from controller.algorithm.replica_calculator.replicas import propose
-from controller.algorithm.result import Conclusion, Decision, MetricFailure, Proposal, Write, Written
+from controller.algorithm.result import Decision, MetricFailure, Proposal, SyncResult, Write, Written
 from controller.api.observed import Observation, Pod, Reading
 from controller.api.spec import Autoscaler, MetricSpec, Settings, Tolerance
 from controller.api.status import Status
@@ -33,7 +33,7 @@ def proposed(
     """What one metric asks for; `tolerance` is (down, up), and all pods are ready if none are listed."""
     listed = pods(replicas) if listed is None else listed
     seen = scale(replicas, status=status_replicas)
-    return propose(metric, reading, Situation(seen, listed, settings, Tolerance(*tolerance), now()))
+    return propose(metric, reading, MetricContext(seen, listed, settings, Tolerance(*tolerance), now()))
 
 
 def proposal(
@@ -79,7 +79,7 @@ class Sync:
     """A decision and what it came to."""
 
     decision: Decision
-    conclusion: Conclusion
+    conclusion: SyncResult
 
     @property
     def status(self) -> Status:

@@ -6,8 +6,9 @@ import pytest
 
 from controller.algorithm.decision import ABOVE_MAX, BELOW_MIN, path_before_metrics
 from controller.algorithm.history import History
-from controller.algorithm.result import Action, Path
+from controller.algorithm.result import Path
 from controller.api.observed import Observation, Scale, ScaleFailure
+from controller.api.outcome import Action
 from controller.api.spec import Autoscaler, Behavior
 from controller.api.status import MetricStatus, Status
 from tests.support.builders import (

@@ -5,9 +5,10 @@ from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide, rescaled
 from controller.algorithm.history import History
-from controller.algorithm.result import Action, WriteFailed, Written, direction
+from controller.algorithm.result import WriteFailed, Written, direction
 from controller.api.events import Event
 from controller.api.observed import Observation
+from controller.api.outcome import Action
 from controller.api.spec import Autoscaler, Behavior
 from tests.support.builders import (
     behavior,

@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 from aiohttp import WSMsgType, web
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Written
-from controller.api.objects import WatchedAutoscaler
-from controller.server.observers.sync_log import Traces
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.explain import Standing, explain_route
 from controller.util.timestamps import Now
 from tests.support.builders import DEFAULTS, cpu, history, hpa, now, observation, scale, usage
@@ -31,24 +31,24 @@ class Follower:
     holder = "other_1"
 
 
-def traced(replicas: int, used_milli: int, at: Now | None = None) -> Sync:
+def traced(replicas: int, used_milli: int, at: Now | None = None) -> SyncRecord:
     asked = hpa(cpu(60), namespace="shop")
     seen = observation(scale(replicas), usage(*[used_milli] * replicas), overlapping=("shop/web",))
     came = sync(asked, seen, history((3, -15)))
-    watched = WatchedAutoscaler("shop", "web", "uid", "1", asked.spec, seen.status)
+    watched = HorizontalPodAutoscaler("shop", "web", "uid", "1", asked.spec, seen.status)
     write = Written() if came.decision.rescales else None
     decided = at or now()
-    return Sync(watched, seen, history((3, -15)), decided, came.decision, write, came.conclusion, decided)
+    return SyncRecord(watched, seen, history((3, -15)), decided, came.decision, write, came.conclusion, decided)
 
 
-def remembered(*syncs: Sync) -> Traces:
-    traces = Traces(DEFAULTS)
+def remembered(*syncs: SyncRecord) -> SyncLog:
+    traces = SyncLog(DEFAULTS)
     for one in syncs:
         traces(one)
     return traces
 
 
-def known(key: str) -> WatchedAutoscaler | None:
+def known(key: str) -> HorizontalPodAutoscaler | None:
     watched = traced(3, 600).autoscaler
     return {"shop/web": watched, "shop/new": watched}.get(key)
 

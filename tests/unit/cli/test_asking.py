@@ -9,7 +9,7 @@ import pytest
 
 from controller.analysis.explain.rows import PATH, Rows
 from controller.cli.remote.client import Controller
-from controller.cli.remote.location import Whereabouts
+from controller.cli.remote.location import ControllerLocation
 from controller.cli.remote.request import Losses, answers, asked
 from controller.lab.scaled_loop import scaled_loop_factory
 from tests.unit.cli.explain_cluster import WAIT_S, Follower, fake_cluster, lease, pod
@@ -39,7 +39,7 @@ async def asked_until_another_decides(tmp_path: Path) -> None:
         asyncio.timeout(SPEED * WAIT_S),
     ):
         cluster.ports |= {8082: before.port, 9999: after.port}
-        whereabouts = Whereabouts(kubeconfig=str(cluster.kubeconfig(tmp_path)))
+        whereabouts = ControllerLocation(kubeconfig=str(cluster.kubeconfig(tmp_path)))
         found = answers(whereabouts, ask, watch=True, lost=lost.append)
         assert isinstance(found, AsyncGenerator)
         async with aclosing(found):

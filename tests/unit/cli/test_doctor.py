@@ -16,7 +16,7 @@ from controller.cli.commands.doctor.command import Report, _rows, lines
 from controller.cli.commands.doctor.facts import _replicas_from, _target
 from controller.cli.main import main
 from controller.cli.remote.client import reached
-from controller.cli.remote.location import NotReached, Whereabouts
+from controller.cli.remote.location import ControllerLocation, NotReached
 from controller.server.listener import Listener
 from tests.support.raw_server import Received, answer, serving
 from tests.unit.cli.explain_cluster import FakeCluster
@@ -98,7 +98,10 @@ async def test_what_no_controller_would_answer_is_said(body: bytes) -> None:
     async def say(_: Received, writer: asyncio.StreamWriter) -> None:
         writer.write(answer(body))
 
-    async with serving(say) as server, reached(Whereabouts(address=server.url.removeprefix("http://"))) as controller:
+    async with (
+        serving(say) as server,
+        reached(ControllerLocation(address=server.url.removeprefix("http://"))) as controller,
+    ):
         with pytest.raises(NotReached, match="answers in a form that this version does not know"):
             await _rows(controller)
 

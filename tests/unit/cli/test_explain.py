@@ -13,7 +13,7 @@ import yaml
 from aiohttp import web
 
 from controller.analysis.explain.answer import Answer
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.cli.main import main
 from controller.server.listener import Listener
 from controller.server.routes.explain import PATH, Standing, explain_route
@@ -211,7 +211,7 @@ async def test_a_leader_that_cannot_renew_its_lease_says_so(
     ],
 )
 async def test_what_is_from_before_an_hpa_was_lost_is_said_to_be(
-    cluster: FakeCluster, tmp_path: Path, capsys: Capture, now: WatchedAutoscaler | None, said: str
+    cluster: FakeCluster, tmp_path: Path, capsys: Capture, now: HorizontalPodAutoscaler | None, said: str
 ) -> None:
     say = explain_route(remembered(traced(3, 600)), Standing(lambda _: now, None))
     told = await explain(cluster, tmp_path, capsys, say=say)

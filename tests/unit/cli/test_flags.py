@@ -8,10 +8,10 @@ from controller.analysis.recording.flags import RecordSettings
 from controller.cli.main import Parser, main
 from controller.manager import options as settings
 from controller.manager.flags import add_flags
-from controller.manager.options import RunSettings
+from controller.manager.options import Options
 
 
-def parsed(*flags: str) -> RunSettings:
+def parsed(*flags: str) -> Options:
     parser = Parser(prog="hpa-controller run", allow_abbrev=False)
     add_flags(parser)
     return settings.from_arguments(parser.parse_args(flags))

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from controller.algorithm.record import ForeignWrite
 from controller.analysis.compare import Field, Judgement, Kind, differing
 from controller.analysis.explain.compared import PATH, Compared, Comparison, Difference, Differences
 from controller.api.quantity import parse
@@ -17,8 +18,8 @@ from controller.api.spec import MetricIdentifier, Reference, Settings
 from controller.api.status import MetricStatus, Status
 from controller.cli.commands.shadow import lines
 from controller.cli.main import main
-from controller.reconciler.foreign_writers import Company, ForeignWrite
-from controller.reconciler.modes import Modes, Orders
+from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.reconciler.modes import Modes, ModeStore
 from controller.server.listener import Listener
 from controller.server.observers.shadow import Difference as Found
 from controller.server.observers.shadow import Shadow
@@ -188,7 +189,9 @@ async def port() -> AsyncIterator[int]:
     shadow.by_key["shop/web"] = shadow.counts
     judgement = Judgement("logic", "it saw what we saw", (Field("desiredReplicas", "3", "2"),))
     shadow.latest.append(Found("shop/web", "kcm", 5 * SECOND_NS, judgement, "theirs", "ours"))
-    company = Company(LoopClock(), Stage().sink, Orders(Modes()), Stage().election, shadow=True, silence_ns=0)
+    company = ForeignWriterDetector(
+        LoopClock(), Stage().sink, ModeStore(Modes()), Stage().election, shadow=True, silence_ns=0
+    )
     listener = Listener("127.0.0.1:0", {PATH: shadow_route(shadow, company)})
     await listener.start()
     yield listener.port
@@ -214,7 +217,9 @@ async def test_the_page_says_whose_words_are_whose(port: int, capsys: pytest.Cap
 
 async def test_the_page_has_hpas_in_the_order_of_their_names(capsys: pytest.CaptureFixture[str]) -> None:
     shadow = Shadow(Settings(), period_s=15.0)
-    company = Company(LoopClock(), Stage().sink, Orders(Modes()), Stage().election, shadow=True, silence_ns=0)
+    company = ForeignWriterDetector(
+        LoopClock(), Stage().sink, ModeStore(Modes()), Stage().election, shadow=True, silence_ns=0
+    )
     for key in ("shop/web", "mail/web", "shop/api"):
         shadow.by_key[key] = Counter[Kind](("logic",))
     listener = Listener("127.0.0.1:0", {PATH: shadow_route(shadow, company)})

@@ -4,9 +4,9 @@ import json
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
-from controller.algorithm.record import Sync, Withheld
+from controller.algorithm.record import BlockReason, SyncRecord
 from controller.algorithm.result import Written
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.metrics.options import FAMILIES
 from controller.server.listener import Listener
 from controller.server.routes.explain import Election, Standing
@@ -18,17 +18,23 @@ from tests.unit.algorithm.syncs import sync
 
 def watched(
     namespace: str, name: str, labels: dict[str, str] | None = None, problem: str | None = None
-) -> WatchedAutoscaler:
+) -> HorizontalPodAutoscaler:
     metadata = json.dumps({"name": name, "labels": labels or {}}).encode()
     asked = hpa(cpu(60), namespace=namespace, name=name)
-    return WatchedAutoscaler(namespace, name, "uid", "1", asked.spec, observation(scale(1)).status, metadata, problem)
+    return HorizontalPodAutoscaler(
+        namespace, name, "uid", "1", asked.spec, observation(scale(1)).status, metadata, problem
+    )
 
 
-def synced(one: WatchedAutoscaler, replicas: int, used_milli: int, withheld: Withheld | None = None) -> Sync:
+def synced(
+    one: HorizontalPodAutoscaler, replicas: int, used_milli: int, withheld: BlockReason | None = None
+) -> SyncRecord:
     seen = observation(scale(replicas), usage(*[used_milli] * replicas), overlapping=(one.key,))
     came = sync(hpa(cpu(60), namespace=one.namespace, name=one.name), seen, history((replicas, -15)))
     write = Written() if came.decision.rescales and withheld is None else None
-    return Sync(one, seen, history((replicas, -15)), now(), came.decision, write, came.conclusion, now(), withheld)
+    return SyncRecord(
+        one, seen, history((replicas, -15)), now(), came.decision, write, came.conclusion, now(), withheld
+    )
 
 
 WEB, API = watched("shop", "web", {"team": "front"}), watched("shop", "api", {"team": "back"})
@@ -42,14 +48,14 @@ def topped() -> Top:
     """One of two HPAs has been scaled, the other left alone."""
     top = Top()
     top(synced(WEB, 3, 900))
-    top(synced(API, 4, 590, Withheld("shadow", "it runs with --shadow")))
+    top(synced(API, 4, 590, BlockReason("shadow", "it runs with --shadow")))
     return top
 
 
 @asynccontextmanager
 async def listening(
     top: Top,
-    autoscalers: Sequence[WatchedAutoscaler],
+    autoscalers: Sequence[HorizontalPodAutoscaler],
     port: int = 0,
     twins: Sequence[str] = (),
     election: Election | None = None,

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from controller.api import selectors
 from controller.api.observed import Pod
-from controller.api.selector_index import Rivals
+from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
 from controller.informer.pods import SELECTORS_PER_GROUP, PodCache, WatchedPod
 from controller.informer.store import Cache, NamespaceStore
@@ -122,7 +122,7 @@ def test_hpas_share_pods_exactly_if_their_stored_selectors_match_one_of_the_same
     pod_script: list[tuple[str, list[WatchedPod]]],
     asking: tuple[str, str],
 ) -> None:
-    rivals, stored = Rivals(), dict[tuple[str, str], Selector | None]()
+    rivals, stored = SelectorIndex(), dict[tuple[str, str], Selector | None]()
     for what, hpa, selector in script:
         match what:
             case "register":
@@ -196,7 +196,7 @@ def test_what_a_selector_matches_is_known_until_there_are_other_groups_and_of_fe
 
 
 def test_only_hpas_that_demand_a_label_of_the_pods_are_matched() -> None:
-    rivals = Rivals()
+    rivals = SelectorIndex()
     for app in range(1000):
         rivals.register("shop", f"hpa-{app}")
         rivals.store("shop", f"hpa-{app}", counted(f"app={app}"))
@@ -206,7 +206,7 @@ def test_only_hpas_that_demand_a_label_of_the_pods_are_matched() -> None:
 
 
 def test_pods_of_any_phase_count_and_without_pods_nothing_is_shared() -> None:
-    rivals, cache = Rivals(), PodCache()
+    rivals, cache = SelectorIndex(), PodCache()
     for name in ("api", "web"):
         rivals.register("shop", name)
         rivals.store("shop", name, selectors.parse("app=web"))
@@ -217,7 +217,7 @@ def test_pods_of_any_phase_count_and_without_pods_nothing_is_shared() -> None:
 
 
 def test_an_hpa_is_no_rival_before_its_own_sync_has_stored_a_selector() -> None:
-    rivals = Rivals()
+    rivals = SelectorIndex()
     rivals.register("shop", "api")
     rivals.register("shop", "web")
     rivals.store("shop", "web", selectors.parse("app=web"))
@@ -297,7 +297,7 @@ def all_labels() -> Iterator[dict[str, str]]:
         yield {key: value for key, value in zip(KEYS, values, strict=True) if value is not None}
 
 
-def assert_found(rivals: Rivals, stored: dict[str, str]) -> None:
+def assert_found(rivals: SelectorIndex, stored: dict[str, str]) -> None:
     """By each set of labels, and by two of them, those are found whose selectors match."""
     parsed = {name: selectors.parse(text) for name, text in stored.items()}
     for one, other in itertools.pairwise(all_labels()):
@@ -307,7 +307,7 @@ def assert_found(rivals: Rivals, stored: dict[str, str]) -> None:
 
 
 def test_rivals_are_found_by_whatever_selector_while_selectors_change_and_hpas_go() -> None:
-    rivals, stored = Rivals(), {f"hpa-{number}": text for number, text in enumerate(SELECTORS)}
+    rivals, stored = SelectorIndex(), {f"hpa-{number}": text for number, text in enumerate(SELECTORS)}
     for name, text in stored.items():
         rivals.register("shop", name)
         rivals.store("shop", name, selectors.parse(text))
@@ -324,7 +324,7 @@ def test_rivals_are_found_by_whatever_selector_while_selectors_change_and_hpas_g
 
 
 def test_of_selectors_that_changed_nothing_is_kept() -> None:
-    rivals = Rivals()
+    rivals = SelectorIndex()
     rivals.register("shop", "web")
     for number in range(100):
         rivals.store("shop", "web", selectors.parse(f"app={number}"))

@@ -9,9 +9,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.informer.freshness import REOPENED_MAX_S
-from controller.informer.reflector import Patience, Watch
+from controller.informer.reflector import Reflector, ReflectorTimeouts
 from controller.informer.store import RESYNC_SLICE, Cache, resync_forever
-from controller.kube.errors_base import ApiError, Expired, Refused, Rejected, ServerFailure, Throttled, Unreachable
+from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
 from controller.kube.watch_events import Bookmark, Put, Removed
 from tests.support.control_loop.objects import list_anew
 from tests.support.control_loop.server import MemoryServer, Opened, Thing
@@ -45,14 +45,19 @@ class Post:
     """A cache, its watch, and a server."""
 
     def __init__(
-        self, server: MemoryServer, otherwise: str = "", patience: Patience | None = None, *, relists: bool = False
+        self,
+        server: MemoryServer,
+        otherwise: str = "",
+        patience: ReflectorTimeouts | None = None,
+        *,
+        relists: bool = False,
     ) -> None:
         self.server = server
         self.cache: Cache[Thing] = Cache(lambda thing: thing.name)
         self.witness = Witness(self.cache)
         self.cache.observe(self.witness)
         self.numbers = Numbers()
-        self.watch = Watch(
+        self.watch = Reflector(
             "things",
             server,
             self.cache,
@@ -60,7 +65,7 @@ class Post:
             instruments=self.numbers,
             otherwise=otherwise,
             relists=relists,
-            patience=patience or Patience(),
+            patience=patience or ReflectorTimeouts(),
         )
 
     @property
@@ -144,7 +149,7 @@ async def test_a_server_that_asks_to_come_back_later_is_not_asked_for_a_dearer_l
 async def test_a_server_that_is_away_for_a_moment_is_not_asked_for_a_new_list(status: int) -> None:
     async with watching(MemoryServer(), A) as post:
         post.server.watch_faults.append(ServerFailure("starting", status))
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(5)
         assert (post.content, post.alive) == ({A}, True)
         assert post.openings() == [(0.0, ""), (0.8, "11"), (2.4, "11")]
@@ -154,7 +159,7 @@ async def test_a_watch_that_is_not_answered_is_lost_long_before_a_silent_one_is(
     async with watching(MemoryServer(), A) as post:
         post.server.hangs = True
         post.server.end()
-        await asyncio.sleep(Patience().open_max_s + 0.5)
+        await asyncio.sleep(ReflectorTimeouts().open_max_s + 0.5)
         assert not post.alive
         assert post.numbers.restarts == [("things", "lost")]
         post.server.hangs = False
@@ -186,7 +191,7 @@ async def test_after_a_cut_the_watch_goes_on_from_the_last_version_without_a_lis
     async with watching(MemoryServer(), A) as post:
         post.server.put(B)
         await settle()
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await settle()
         assert (post.content, post.alive) == ({A, B}, False), "the content stays"
         post.server.put(C)
@@ -201,7 +206,7 @@ async def test_after_a_cut_the_watch_goes_on_from_the_last_version_without_a_lis
 async def test_nothing_is_decided_before_an_open_watch_has_told_what_was_missed(*, is_expired: bool) -> None:
     """A server accepts the watch first, and then sends the changes, or that it has them no more."""
     async with watching(MemoryServer(), A) as post:
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await settle()
         post.server.put(B)
         if is_expired:
@@ -218,7 +223,7 @@ async def test_nothing_is_decided_before_an_open_watch_has_told_what_was_missed(
 async def test_a_watch_that_ends_before_it_has_told_what_was_missed_is_no_ground_for_decisions() -> None:
     """A server that is shut down in good order accepts it, begins, and ends it; then nobody answers for a while."""
     async with watching(MemoryServer(), A) as post:
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await settle()
         post.server.put(B)
         await asyncio.sleep(1.2)
@@ -247,7 +252,7 @@ async def test_after_a_watch_has_ended_the_next_one_has_to_be_open_soon() -> Non
 
 async def test_where_something_changes_all_the_time_it_is_decided_after_a_few_seconds() -> None:
     async with watching(MemoryServer(), A) as post:
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await settle()
         for number in range(37):
             assert not post.alive
@@ -259,7 +264,7 @@ async def test_where_something_changes_all_the_time_it_is_decided_after_a_few_se
 
 async def test_a_bookmark_says_that_nothing_more_was_missed() -> None:
     async with watching(MemoryServer(), A) as post:
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(0.9)
         assert not post.alive
         for stream in post.server._streams:
@@ -291,7 +296,7 @@ async def test_a_watch_ended_by_the_server_goes_on_at_once_and_stays_alive() -> 
 
 async def test_a_version_too_old_for_a_new_watch_leads_to_a_list_in_one_step() -> None:
     async with watching(MemoryServer(), A, B) as post:
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await settle()
         post.witness.forget()
         post.server.delete("a")
@@ -347,7 +352,7 @@ async def test_events_in_the_wrong_order_lead_to_a_list_after_a_wait() -> None:
 async def test_watches_that_expire_right_after_each_list_are_repeated_after_longer_and_longer_waits() -> None:
     async with watching(MemoryServer(streaming=False), A) as post:
         post.server.watch_faults.extend(Expired("too old", 410) for _ in range(100))
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(60)
         waits_s = sorted({round(at_s, 2) for at_s in post.server.pages_s})
         assert waits_s == [0.0, 0.8, 2.4, 5.6, 12.0, 24.8, 50.4]
@@ -359,7 +364,7 @@ async def test_that_goes_for_lists_that_take_their_time_too() -> None:
     async with watching(MemoryServer(streaming=False), A) as post:
         post.server.page_s = 5.0
         post.server.watch_faults.extend(Expired("too old", 410) for _ in range(100))
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(100)
         lists_s = [round(at_s, 2) for at_s in post.server.pages_s]
         assert lists_s == [0.0, 0.8, 7.4, 15.6, 27.0, 44.8, 75.4]
@@ -384,7 +389,7 @@ async def test_an_error_of_the_server_leads_to_a_list_after_a_wait() -> None:
         assert post.alive
 
 
-@pytest.mark.parametrize("error", [ValueError("not JSON"), Rejected("bad request", 400)])
+@pytest.mark.parametrize("error", [ValueError("not JSON"), ClientError("bad request", 400)])
 async def test_whatever_else_a_watch_raises_leads_to_a_list_after_a_wait(error: Exception) -> None:
     async with watching(MemoryServer(), A) as post:
         post.server.end(error)
@@ -397,13 +402,13 @@ async def test_whatever_else_a_watch_raises_leads_to_a_list_after_a_wait(error: 
 
 @pytest.mark.parametrize(
     "error",
-    [Throttled("too many requests"), Unreachable("connection refused"), Refused("may list, but not watch", 403)],
+    [Throttled("too many requests"), TransportError("connection refused"), AuthError("may list, but not watch", 403)],
     ids=repr,
 )
 async def test_a_watch_that_cannot_be_opened_is_retried_without_a_list(error: ApiError) -> None:
     async with watching(MemoryServer(), A) as post:
         post.server.watch_faults.extend((error, error))
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(10)
         assert post.openings() == [(0.0, ""), (0.8, "11"), (2.4, "11"), (5.6, "11")]
         assert post.server.pages_s == []
@@ -412,8 +417,8 @@ async def test_a_watch_that_cannot_be_opened_is_retried_without_a_list(error: Ap
 
 async def test_a_refusal_after_rights_were_there_for_a_while_is_told_again() -> None:
     server = MemoryServer()
-    server.watch_faults.extend(Refused("not yet", 403) for _ in range(2))
-    server.list_faults.extend(Refused("not yet", 403) for _ in range(2))
+    server.watch_faults.extend(AuthError("not yet", 403) for _ in range(2))
+    server.list_faults.extend(AuthError("not yet", 403) for _ in range(2))
     server.put(A)
     post = Post(server, otherwise="scales are read one by one")
     with capture_logs() as logs:
@@ -421,14 +426,14 @@ async def test_a_refusal_after_rights_were_there_for_a_while_is_told_again() -> 
             await asyncio.sleep(60)
             assert post.content == {A}
             assert post.alive
-            server.end(Refused("no longer", 403))
+            server.end(AuthError("no longer", 403))
             await asyncio.sleep(60)
     assert [line["event"] for line in logs].count("may not be watched") == 2
 
 
 async def test_what_is_listed_again_where_it_may_not_be_watched_is_heard_of_and_the_refusal_told_once() -> None:
     server = MemoryServer()
-    server.watch_faults.extend(Refused("may list, but not watch", 403) for _ in range(100))
+    server.watch_faults.extend(AuthError("may list, but not watch", 403) for _ in range(100))
     server.put(A)
     post = Post(server, otherwise="it is listed now and then", relists=True)
     with capture_logs() as logs:
@@ -440,7 +445,9 @@ async def test_what_is_listed_again_where_it_may_not_be_watched_is_heard_of_and_
     assert [line["event"] for line in logs].count("may not be watched") == 1
 
 
-@pytest.mark.parametrize(("otherwise", "error"), [("", Refused("no", 403)), ("read one by one", Unreachable("gone"))])
+@pytest.mark.parametrize(
+    ("otherwise", "error"), [("", AuthError("no", 403)), ("read one by one", TransportError("gone"))]
+)
 async def test_a_failure_that_is_not_expected_is_told_each_time(otherwise: str, error: Exception) -> None:
     server = MemoryServer()
     server.watch_faults.extend([error] * 5)  # the first meets the streaming list, after which pages are read
@@ -453,8 +460,8 @@ async def test_a_failure_that_is_not_expected_is_told_each_time(otherwise: str, 
 
 async def test_retries_wait_longer_and_longer() -> None:
     server = MemoryServer()
-    server.list_faults.extend(Unreachable("no route") for _ in range(8))
-    server.watch_faults.extend(Unreachable("no route") for _ in range(8))
+    server.list_faults.extend(TransportError("no route") for _ in range(8))
+    server.watch_faults.extend(TransportError("no route") for _ in range(8))
     async with watching(server, A) as post:
         await asyncio.sleep(200)
         expected = [0.0, 0.8, 2.4, 5.6, 12.0, 24.8, 50.4, 80.4, 110.4]
@@ -464,9 +471,9 @@ async def test_retries_wait_longer_and_longer() -> None:
 
 async def test_no_wait_is_longer_than_the_longest() -> None:
     server = MemoryServer()
-    server.list_faults.extend(Unreachable("no route") for _ in range(8))
-    server.watch_faults.extend(Unreachable("no route") for _ in range(8))
-    post = Post(server, patience=Patience(wait_max_s=5.0))
+    server.list_faults.extend(TransportError("no route") for _ in range(8))
+    server.watch_faults.extend(TransportError("no route") for _ in range(8))
+    post = Post(server, patience=ReflectorTimeouts(wait_max_s=5.0))
     async with running(post.watch.run()):
         await asyncio.sleep(200)
         expected = [0.0, 0.8, 2.4, 5.6, 10.6, 15.6, 20.6, 25.6, 30.6]
@@ -491,7 +498,7 @@ async def test_silence_is_taken_for_a_half_open_connection() -> None:
 async def test_a_watch_in_which_nothing_comes_at_all_leads_to_a_list() -> None:
     """A server with a restored etcd takes a version that it has not reached yet, and is silent until it has."""
     async with watching(MemoryServer(), *(Thing(f"thing-{number}") for number in range(100))) as post:
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await settle()
         post.server.restore(A)
         await asyncio.sleep(10)
@@ -527,7 +534,7 @@ async def test_bookmarks_advance_the_version_from_which_a_watch_goes_on() -> Non
     async with watching(MemoryServer(), A) as post:
         post.server._version = 5000
         await asyncio.sleep(70)
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(2)
         assert post.openings()[-1][1] == "5000"
 
@@ -551,8 +558,8 @@ async def test_a_streaming_list_cut_in_the_middle_leaves_the_cache_as_it_was() -
         server.end(ServerFailure("restart", 500))
         await settle()
         server.delete("a")
-        server.list_faults.append(Unreachable("connection reset"))
-        server.watch_faults.append(Unreachable("connection reset"))
+        server.list_faults.append(TransportError("connection reset"))
+        server.watch_faults.append(TransportError("connection reset"))
         await asyncio.sleep(1)
         assert (post.content, post.alive) == ({A, B}, False)
         await asyncio.sleep(5)
@@ -569,7 +576,7 @@ async def test_a_cache_is_synced_from_its_first_list_on_and_dead_until_then() ->
         assert (post.alive, post.watch.liveness.synced) == (False, False)
         await asyncio.sleep(2)
         assert (post.alive, post.watch.liveness.synced) == (True, True)
-        server.end(Unreachable("connection reset"))
+        server.end(TransportError("connection reset"))
         await settle()
         assert (post.alive, post.watch.liveness.synced) == (False, True)
 

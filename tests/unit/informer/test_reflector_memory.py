@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from controller.kube.errors_base import Expired, Refused, ServerFailure, Unreachable
+from controller.kube.errors import AuthError, Expired, ServerFailure, TransportError
 from controller.kube.watch_events import Page, Put
 from tests.support.control_loop.server import MemoryServer, Thing
 from tests.support.control_loop.tasks import running, settle
@@ -54,8 +54,8 @@ async def test_a_refusal_is_told_again_once_there_has_been_a_watch() -> None:
             for told in (1, 2):
                 await settle()
                 assert post.alive
-                server.watch_faults.extend(Refused("no longer", 403) for _ in range(3))
-                server.end(Refused("no longer", 403))
+                server.watch_faults.extend(AuthError("no longer", 403) for _ in range(3))
+                server.end(AuthError("no longer", 403))
                 await asyncio.sleep(60)
                 assert [line["event"] for line in logs].count("may not be watched") == told
 
@@ -66,6 +66,6 @@ async def test_an_event_without_a_version_leaves_the_one_before_to_go_on_from() 
             stream.put_nowait(Put(B, ""))
         await settle()
         assert post.content == {A, B}
-        post.server.end(Unreachable("connection reset"))
+        post.server.end(TransportError("connection reset"))
         await asyncio.sleep(2)
         assert post.openings() == [(0.0, ""), (0.8, "11")]

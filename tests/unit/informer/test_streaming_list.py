@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from controller.informer.reflector import Patience, Watch
+from controller.informer.reflector import Reflector, ReflectorTimeouts
 from controller.informer.store import Cache
 from controller.kube.watch_events import Bookmark, Page, Put, WatchEvent
 from tests.support.control_loop.server import Thing
@@ -46,13 +46,13 @@ async def streamed(lasts_s: float) -> int:
     """How many streaming lists are tried in ten minutes of which the watch fails every minute."""
     server = Unfinished(lasts_s)
     cache: Cache[Thing] = Cache(lambda thing: thing.name)
-    watch = Watch(
+    watch = Reflector(
         "things",
         server,
         cache,
         random=lambda: 0.0,
         instruments=Numbers(),
-        patience=Patience(server_timeout_s=100.0),
+        patience=ReflectorTimeouts(server_timeout_s=100.0),
     )
     async with running(watch.run()):
         await asyncio.sleep(600)

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from controller.kube.attempts import Attempts
-from controller.kube.errors_base import Throttled, Unreachable
-from controller.kube.flowcontrol import Budget, Lane
+from controller.kube.errors import Throttled, TransportError
+from controller.kube.flowcontrol import Bulkhead, TokenBucket
 from controller.kube.rest.transport import Request
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from tests.support.control_loop.tasks import now_s
 from tests.support.kube_clients import half
 
@@ -28,10 +28,10 @@ async def test_the_time_that_a_server_took_for_a_first_attempt_is_gone_for_the_s
         await asyncio.Event().wait()
         raise AssertionError("nobody answers")
 
-    lane = Lane(1, Budget(0.0, 1, asyncio.get_running_loop().time))
-    request = Attempts(Request("GET", "/x"), Traffic.EXTERNAL_METRICS, 1.5, lane=lane, once=once, random=half)
+    lane = Bulkhead(1, TokenBucket(0.0, 1, asyncio.get_running_loop().time))
+    request = Attempts(Request("GET", "/x"), RequestClass.EXTERNAL_METRICS, 1.5, lane=lane, once=once, random=half)
     began_s = now_s()
-    with pytest.raises(Unreachable, match=r"no answer within 1\.5 s"):
+    with pytest.raises(TransportError, match=r"no answer within 1\.5 s"):
         await request.answer()
     assert attempts == 2
     assert now_s() - began_s == pytest.approx(1.5, abs=0.01)

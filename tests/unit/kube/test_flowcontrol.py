@@ -5,15 +5,15 @@ import functools
 
 import pytest
 
-from controller.kube.errors_base import Unreachable
-from controller.kube.flowcontrol import SILENT_PLACES, Budget, Lane
+from controller.kube.errors import TransportError
+from controller.kube.flowcontrol import SILENT_PLACES, Bulkhead, TokenBucket
 from tests.support.control_loop.tasks import now_s
 
 pytestmark = pytest.mark.looptime
 
 
 async def test_as_many_go_at_once_as_the_burst_says_and_then_one_each_interval() -> None:
-    budget = Budget(2.0, 3, asyncio.get_running_loop().time)
+    budget = TokenBucket(2.0, 3, asyncio.get_running_loop().time)
     for _ in range(2):
         began_s, gone_s = now_s(), list[float]()
 
@@ -27,13 +27,13 @@ async def test_as_many_go_at_once_as_the_burst_says_and_then_one_each_interval()
 
 
 async def test_a_burst_of_none_is_one() -> None:
-    budget, began_s = Budget(1.0, 0, asyncio.get_running_loop().time), now_s()
+    budget, began_s = TokenBucket(1.0, 0, asyncio.get_running_loop().time), now_s()
     await budget.spend()
     assert now_s() == began_s
 
 
 async def test_who_comes_while_others_wait_does_not_pass_them() -> None:
-    budget, gone = Budget(1.0, 1, asyncio.get_running_loop().time), list[str]()
+    budget, gone = TokenBucket(1.0, 1, asyncio.get_running_loop().time), list[str]()
 
     async def go(name: str) -> None:
         await budget.spend()
@@ -51,7 +51,7 @@ async def test_who_comes_while_others_wait_does_not_pass_them() -> None:
 
 async def test_who_stops_waiting_in_the_moment_of_its_turn_gives_it_to_the_next_one() -> None:
     loop = asyncio.get_running_loop()
-    budget = Budget(1.0, 1, loop.time)
+    budget = TokenBucket(1.0, 1, loop.time)
     await budget.spend()
     began_s = now_s()
     waiting = [asyncio.create_task(budget.spend()) for _ in range(3)]
@@ -68,7 +68,7 @@ async def test_who_stops_waiting_in_the_moment_of_its_turn_gives_it_to_the_next_
 
 async def test_the_last_who_stops_waiting_in_that_moment_leaves_all_as_it_was() -> None:
     loop = asyncio.get_running_loop()
-    budget = Budget(1.0, 1, loop.time)
+    budget = TokenBucket(1.0, 1, loop.time)
     await budget.spend()
     began_s = now_s()
     waiting = asyncio.create_task(budget.spend())
@@ -83,8 +83,8 @@ async def test_the_last_who_stops_waiting_in_that_moment_leaves_all_as_it_was() 
 
 
 async def test_a_lane_is_narrow_only_until_something_is_said_and_only_if_nothing_was() -> None:
-    narrow = Lane(16, Budget(0.0, 1, asyncio.get_running_loop().time))
-    silence = functools.partial(Unreachable, "silence")
+    narrow = Bulkhead(16, TokenBucket(0.0, 1, asyncio.get_running_loop().time))
+    silence = functools.partial(TransportError, "silence")
     before = narrow.answers
     narrow.answered()
     narrow.unanswered(before, silence)

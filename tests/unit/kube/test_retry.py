@@ -3,7 +3,7 @@
 import pytest
 import tenacity
 
-from controller.kube.errors_base import ApiError, ServerFailure, Throttled, Unreachable
+from controller.kube.errors import ApiError, ServerFailure, Throttled, TransportError
 from controller.kube.retry import EvenWait, GrowingWait, retried
 
 
@@ -58,7 +58,7 @@ def test_waits_go_on_growing_within_two_minutes_and_start_again_after_more() -> 
         (Throttled("later"), 0.8),
         (ServerFailure("starting", 503, retry_after_s=5.0), 5.0),
         (Throttled("maintenance", 86_400.0), 60.0),
-        (Unreachable("cut"), 0.8),
+        (TransportError("cut"), 0.8),
     ],
 )
 def test_a_server_that_says_when_to_come_back_is_obeyed_if_that_is_later(error: ApiError, expected_s: float) -> None:
@@ -91,11 +91,11 @@ class Attempts:
         """Three attempts in all."""
         self.got_ready += 1
         return tenacity.AsyncRetrying(
-            stop=tenacity.stop_after_attempt(3), retry=tenacity.retry_if_exception_type(Unreachable), reraise=True
+            stop=tenacity.stop_after_attempt(3), retry=tenacity.retry_if_exception_type(TransportError), reraise=True
         )
 
     async def result(self) -> int:
-        return await retried(self.make, (Unreachable, Throttled), self.retrying)
+        return await retried(self.make, (TransportError, Throttled), self.retrying)
 
 
 async def test_nothing_is_made_ready_for_an_attempt_that_succeeds() -> None:
@@ -104,9 +104,9 @@ async def test_nothing_is_made_ready_for_an_attempt_that_succeeds() -> None:
 
 
 async def test_the_first_attempt_counts_as_one_of_all() -> None:
-    assert await Attempts(Unreachable("a"), Unreachable("b")).result() == 3
-    attempts = Attempts(*(Unreachable(name) for name in "abcd"))
-    with pytest.raises(Unreachable, match="c"):
+    assert await Attempts(TransportError("a"), TransportError("b")).result() == 3
+    attempts = Attempts(*(TransportError(name) for name in "abcd"))
+    with pytest.raises(TransportError, match="c"):
         await attempts.result()
     assert attempts.made == 3
 

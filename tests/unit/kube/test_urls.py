@@ -6,13 +6,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from controller.kube.errors_base import Rejected
+from controller.kube.errors import ClientError
 from controller.kube.rest.urls import path_of, query_of
 
 
 def test_paths_lead_only_where_they_should() -> None:
     assert path_of("a", "b/c?", "*") == "/a/b%2Fc%3F/*"
-    with pytest.raises(Rejected):
+    with pytest.raises(ClientError):
         path_of("a", "..")
 
 

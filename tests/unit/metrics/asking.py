@@ -12,12 +12,12 @@ from controller.api.observed import Pod, PodRequests
 from controller.api.selectors import LabelSelector, Selector, parse
 from controller.api.spec import MetricIdentifier, Reference
 from controller.kube.discovery import Discovery
-from controller.kube.rest.client import Client
-from controller.metrics.client import ExternalQuestion, ObjectQuestion, PodsQuestion
+from controller.kube.rest.client import RestClient
+from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.annotated import AnnotatedMetrics
 from controller.metrics.prometheus.server_settings import ServerSettings
-from controller.metrics.prometheus.source import PrometheusMetrics
+from controller.metrics.prometheus.source import PrometheusMetricsClient
 from controller.metrics.registry import Dependencies, OnePrometheus
 from tests.support.kube_clients import LoopClock, connected_to
 from tests.support.raw_server import Received, answer, serving
@@ -76,7 +76,7 @@ async def asking(
     server: ServerSettings | None = None,
     relist_s: float = 60.0,
     sample_times: bool = False,
-) -> AsyncIterator[PrometheusMetrics]:
+) -> AsyncIterator[PrometheusMetricsClient]:
     """The source that follows rules; answers are not shared beyond what is under way."""
     path = folder / "rules.yaml"
     path.write_text(rules)
@@ -104,7 +104,7 @@ async def asking_by_annotations(fake: FakePrometheus, *, sample_times: bool = Fa
             await source.close()
 
 
-def _around(client: Client) -> Dependencies:
+def _around(client: RestClient) -> Dependencies:
     discovery = Discovery(client, asyncio.get_running_loop().time)
     return Dependencies(
         client=client,
@@ -134,15 +134,15 @@ class CountedAges:
         self.left_out.append((family, source, count))
 
 
-def of_pods(metric: str, selector: LabelSelector | None = None) -> PodsQuestion:
-    return PodsQuestion("default", MetricIdentifier(metric, selector), parse("app=web"))
+def of_pods(metric: str, selector: LabelSelector | None = None) -> PodsQuery:
+    return PodsQuery("default", MetricIdentifier(metric, selector), parse("app=web"))
 
 
-def of_deployment(metric: str, name: str = "web") -> ObjectQuestion:
-    return ObjectQuestion(
+def of_deployment(metric: str, name: str = "web") -> ObjectQuery:
+    return ObjectQuery(
         "default", MetricIdentifier(metric, None), Reference(api_version="apps/v1", kind="Deployment", name=name)
     )
 
 
-def external(metric: str, selector: LabelSelector | None = None) -> ExternalQuestion:
-    return ExternalQuestion("default", MetricIdentifier(metric, selector))
+def external(metric: str, selector: LabelSelector | None = None) -> ExternalQuery:
+    return ExternalQuery("default", MetricIdentifier(metric, selector))

@@ -11,10 +11,10 @@ from urllib.parse import parse_qs
 from controller.api import selectors
 from controller.api.observed import Reading, ResourceReading
 from controller.metrics.cache import fresh_s
-from controller.metrics.client import Answer, ResourceQuestion
-from controller.metrics.resource.client import ResourceMetrics
+from controller.metrics.client import Answer, ResourceQuery
+from controller.metrics.resource.client import ResourceMetricsClient
 from controller.metrics.resource.cluster_usage import ClusterUsage
-from controller.metrics.resource.demand import Expected
+from controller.metrics.resource.demand import DemandTracker
 from tests.support.kube_clients import connected_to
 from tests.support.raw_server import Received, answer, serving
 
@@ -97,12 +97,12 @@ class Cluster:
 class Asking:
     """The source before a cluster."""
 
-    def __init__(self, cluster: Cluster, source: ResourceMetrics) -> None:
+    def __init__(self, cluster: Cluster, source: ResourceMetricsClient) -> None:
         self.cluster = cluster
         self._source = source
 
     async def ask(self, namespace: str, name: str) -> Answer:
-        return await self._source.read(ResourceQuestion(namespace, selectors.parse(f"app={name}")))
+        return await self._source.read(ResourceQuery(namespace, selectors.parse(f"app={name}")))
 
     async def round(self, namespaces: Iterable[str] | None = None) -> list[Answer]:
         """Every HPA asks once, and a period passes."""
@@ -120,9 +120,9 @@ async def asking(namespaces: int = 30, hpas: int = 2, pods_each: int = 2) -> Asy
         return cluster.now_s
 
     async with serving(cluster.say) as server, connected_to(server.url) as client:
-        expected, fresh = Expected(PERIOD_S), fresh_s(PERIOD_S)
+        expected, fresh = DemandTracker(PERIOD_S), fresh_s(PERIOD_S)
         whole = ClusterUsage(client, time_s, PERIOD_S, cluster, expected, fresh)
-        yield Asking(cluster, ResourceMetrics(client, time_s, fresh, expected, cluster, whole, period_s=PERIOD_S))
+        yield Asking(cluster, ResourceMetricsClient(client, time_s, fresh, expected, cluster, whole, period_s=PERIOD_S))
 
 
 def used(reading: Reading | Answer) -> list[tuple[str, int]]:

@@ -10,15 +10,15 @@ from controller.api.observed import ExternalReading, ObjectReading, PodsReading,
 from controller.api.promql.rendering import Selector
 from controller.api.selectors import LabelSelector
 from controller.metrics.ages import Ages
-from controller.metrics.client import ExternalQuestion, ObjectQuestion, PodsQuestion
+from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
 from controller.metrics.prometheus.sample_times import SELECTORS_MAX, Times
-from controller.metrics.router import CombinedMetrics
-from controller.metrics.throttled_log import Complaints
+from controller.metrics.router import MetricsRouter
+from controller.metrics.throttled_log import ThrottledLogger
 from tests.support.raw_server import answer
 from tests.unit.metrics.asking import CountedAges, asking_by_annotations, external, of_deployment, of_pods
 from tests.unit.metrics.fake_prometheus import AT_S, FakePrometheus, fake_prometheus, sample
 
-Asked = PodsQuestion | ObjectQuestion | ExternalQuestion
+Asked = PodsQuery | ObjectQuery | ExternalQuery
 UP = 'up{namespace="default"}'
 AT_NS = round(AT_S * 1000) * 10**6
 
@@ -185,13 +185,11 @@ async def test_a_question_with_a_query_reaches_no_other_source() -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake) as source:
         fake.answers = {'up{namespace="default"}': [sample("3")]}
         counted = CountedAges()
-        ages, complaints = Ages(lambda: AT_NS, counted, 0.0), Complaints("all", lambda: 0.0)
-        allowed = CombinedMetrics(
-            resource=(), custom=(), external=(), complaints=complaints, ages=ages, annotated=source
-        )
+        ages, complaints = Ages(lambda: AT_NS, counted, 0.0), ThrottledLogger("all", lambda: 0.0)
+        allowed = MetricsRouter(resource=(), custom=(), external=(), complaints=complaints, ages=ages, annotated=source)
         expected = ExternalReading((3000,), None, "annotation")
         assert await allowed.read(by(external("depth"), "up")) == expected
         assert counted.undated == [("external", "annotation", 1)]
-        forbidden = CombinedMetrics(resource=(), custom=(), external=(), complaints=complaints, ages=ages)
+        forbidden = MetricsRouter(resource=(), custom=(), external=(), complaints=complaints, ages=ages)
         assert isinstance(await forbidden.read(by(external("depth"), "up")), ReadFailure)
         assert len(fake.queries) == 1

@@ -4,7 +4,7 @@ import weakref
 
 import pytest
 
-from controller.metrics.cache import PIECES_PER_ITERATION, SharedReads, fresh_s, meanwhile_s
+from controller.metrics.cache import PIECES_PER_ITERATION, SingleFlightCache, fresh_s, meanwhile_s
 from tests.support.control_loop.tasks import LoopIterations
 
 
@@ -14,7 +14,7 @@ class Answers:
     def __init__(self, meanwhile_s: float = 0.0) -> None:
         self.asked = list[str]()
         self.failing = False
-        self.shared = SharedReads(self._read, asyncio.get_running_loop().time, 3.0, meanwhile_s=meanwhile_s)
+        self.shared = SingleFlightCache(self._read, asyncio.get_running_loop().time, 3.0, meanwhile_s=meanwhile_s)
 
     async def _read(self, question: str) -> str:
         self.asked.append(question)
@@ -122,7 +122,7 @@ async def test_a_stale_answer_is_freed_before_its_successor_is_there() -> None:
         made.append(weakref.ref(large))
         return large
 
-    shared = SharedReads(read, asyncio.get_running_loop().time, 3.0)
+    shared = SingleFlightCache(read, asyncio.get_running_loop().time, 3.0)
     await shared.get("a")
     await asyncio.sleep(5)
     next_one = asyncio.create_task(shared.get("a"))
@@ -146,7 +146,7 @@ async def test_a_large_answer_is_freed_a_few_pieces_at_a_time() -> None:
     def left() -> int:
         return sum(one() is not None for one in made)
 
-    shared = SharedReads(read, asyncio.get_running_loop().time, 3.0, pieces=list[object])
+    shared = SingleFlightCache(read, asyncio.get_running_loop().time, 3.0, pieces=list[object])
     looked_at = (await shared.get("a"))[:7]
     await asyncio.sleep(5)
     await shared.get("a")

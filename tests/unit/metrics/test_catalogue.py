@@ -7,13 +7,13 @@ from typing import cast
 import structlog
 
 from controller.api.observed import ExternalReading
-from controller.metrics.client import Unknown
+from controller.metrics.client import MetricNotFound
 from controller.metrics.prometheus.answers import Family
 from controller.metrics.prometheus.catalogue import FAMILIES_PER_ITERATION, Catalogue
 from controller.metrics.prometheus.mapper import Named, ResourceMapper, ResourceNames
 from controller.metrics.prometheus.rules import parse_rules
 from controller.metrics.prometheus.server import PrometheusServer
-from controller.metrics.throttled_log import Complaints
+from controller.metrics.throttled_log import ThrottledLogger
 from tests.unit.metrics.asking import RULES, asking, external
 from tests.unit.metrics.fake_prometheus import fake_prometheus, sample
 
@@ -45,7 +45,7 @@ async def turns_to_list(count: int) -> int:
         wall_s=lambda: 0.0,
         relist_s=60.0,
         age_max_s=600.0,
-        complaints=Complaints("Prometheus", lambda: 0.0),
+        complaints=ThrottledLogger("Prometheus", lambda: 0.0),
     )
     listing = asyncio.create_task(catalogue.contents())
     turns = 0
@@ -67,7 +67,7 @@ async def test_a_name_that_would_read_another_namespace_gets_into_no_query(tmp_p
         fake.series = [{"__name__": name, "namespace": "default"} for name in ("queue_depth", *names)]
         with structlog.testing.capture_logs() as logs:
             for name in names:
-                assert isinstance(await source.read(external(name.removeprefix("queue_"))), Unknown)
+                assert isinstance(await source.read(external(name.removeprefix("queue_"))), MetricNotFound)
         assert fake.queries == []
         assert [line["event"] for line in logs] == ["a series is passed over for its name"]
         assert repr(names[1]) in logs[0]["error"], "the first in order"

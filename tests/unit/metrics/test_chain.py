@@ -11,13 +11,13 @@ from controller.cli.main import Parser
 from controller.kube.discovery import Discovery
 from controller.manager import flags as run_flags
 from controller.manager import options as settings
-from controller.manager.options import RunSettings
+from controller.manager.options import Options
 from controller.metrics.ages import Ages
-from controller.metrics.client import Answer, MetricsSource, Question, Unknown
-from controller.metrics.custom import CustomMetrics
-from controller.metrics.external import ExternalMetrics
-from controller.metrics.router import CombinedMetrics
-from controller.metrics.throttled_log import Complaining, Complaints
+from controller.metrics.client import Answer, MetricNotFound, MetricQuery, MetricsClient
+from controller.metrics.custom import CustomMetricsClient
+from controller.metrics.external import ExternalMetricsClient
+from controller.metrics.router import MetricsRouter
+from controller.metrics.throttled_log import Complaining, ThrottledLogger
 from tests.support.kube_clients import connected_to
 from tests.support.raw_server import Received, answer, serving
 from tests.unit.metrics.asking import CountedAges, external, of_deployment, of_pods
@@ -31,7 +31,7 @@ class Says:
         self.asked = 0
         self.closed = 0
 
-    async def read(self, question: Question) -> Answer:  # noqa: ARG002 - it says the same to all
+    async def read(self, question: MetricQuery) -> Answer:  # noqa: ARG002 - it says the same to all
         self.asked += 1
         return self.said
 
@@ -39,34 +39,36 @@ class Says:
         self.closed += 1
 
 
-def combined(*sources: MetricsSource) -> CombinedMetrics:
+def combined(*sources: MetricsClient) -> MetricsRouter:
     chain = [(f"source-{number}", source) for number, source in enumerate(sources)]
     ages = Ages(lambda: 0, CountedAges(), 0.0)
-    complaints = Complaints("none", lambda: 0.0)
-    return CombinedMetrics(resource=chain, custom=chain, external=chain, complaints=complaints, ages=ages)
+    complaints = ThrottledLogger("none", lambda: 0.0)
+    return MetricsRouter(resource=chain, custom=chain, external=chain, complaints=complaints, ages=ages)
 
 
 @pytest.mark.parametrize("said", [ExternalReading(()), ExternalReading((1,)), ReadFailure("down")])
 async def test_the_next_is_asked_only_about_what_is_unknown(said: Answer) -> None:
-    first, second, third = Says(Unknown("no such metric")), Says(said), Says(ExternalReading((9,)))
+    first, second, third = Says(MetricNotFound("no such metric")), Says(said), Says(ExternalReading((9,)))
     found = await combined(first, second, third).read(external("depth"))
-    assert not isinstance(said, Unknown)
+    assert not isinstance(said, MetricNotFound)
     assert found == msgspec.structs.replace(said, origin="source-1")
     assert (first.asked, second.asked, third.asked) == (1, 1, 0)
 
 
 async def test_what_nobody_knows_fails_with_all_reasons() -> None:
-    found = await combined(Says(Unknown("not here")), Says(Unknown("nor here"))).read(external("depth"))
+    found = await combined(Says(MetricNotFound("not here")), Says(MetricNotFound("nor here"))).read(external("depth"))
     assert found == ReadFailure("source-0: not here; source-1: nor here", "source-0, source-1")
-    assert await combined(Says(Unknown("not here"))).read(external("depth")) == ReadFailure("not here", "source-0")
+    assert await combined(Says(MetricNotFound("not here"))).read(external("depth")) == ReadFailure(
+        "not here", "source-0"
+    )
 
 
-@pytest.mark.parametrize("said", [Unknown("not here"), ReadFailure("not here")])
+@pytest.mark.parametrize("said", [MetricNotFound("not here"), ReadFailure("not here")])
 async def test_what_a_metrics_api_does_not_tell_has_no_other_origin(said: Answer) -> None:
     """Whatever else was asked: advice about the API is then in place."""
-    chain = [("prometheus", Says(Unknown("no rule"))), ("api", Says(said))]
-    ages, complaints = Ages(lambda: 0, CountedAges(), 0.0), Complaints("none", lambda: 0.0)
-    port = CombinedMetrics(resource=(), custom=(), external=chain, complaints=complaints, ages=ages)
+    chain = [("prometheus", Says(MetricNotFound("no rule"))), ("api", Says(said))]
+    ages, complaints = Ages(lambda: 0, CountedAges(), 0.0), ThrottledLogger("none", lambda: 0.0)
+    port = MetricsRouter(resource=(), custom=(), external=chain, complaints=complaints, ages=ages)
     with structlog.testing.capture_logs():
         found = await port.read(external("depth"))
     assert isinstance(found, ReadFailure)
@@ -78,8 +80,8 @@ async def test_an_old_value_fails_the_metric_and_is_counted_by_source_and_never_
     counted, second = CountedAges(), Says(ExternalReading((9,), 10**12))
     chain = [("first", Says(ExternalReading((0,), 10**12 - 61 * 10**9))), ("second", second)]
     ages = Ages(lambda: 10**12, counted, 60.0)
-    complaints = Complaints("none", lambda: 0.0)
-    port = CombinedMetrics(resource=(), custom=(), external=chain, complaints=complaints, ages=ages)
+    complaints = ThrottledLogger("none", lambda: 0.0)
+    port = MetricsRouter(resource=(), custom=(), external=chain, complaints=complaints, ages=ages)
     with structlog.testing.capture_logs() as lines:
         found = await port.read(external("depth"))
     assert found == ReadFailure("the value is 1m1s old, and --max-sample-age is 1m0s", "first")
@@ -90,8 +92,8 @@ async def test_an_old_value_fails_the_metric_and_is_counted_by_source_and_never_
 
 
 async def test_what_fails_and_what_nobody_knows_is_logged_once_for_all() -> None:
-    down = Complaining(Says(ReadFailure("down")), Complaints("api", lambda: 0.0))
-    unknown = combined(Says(Unknown("not here")))
+    down = Complaining(Says(ReadFailure("down")), ThrottledLogger("api", lambda: 0.0))
+    unknown = combined(Says(MetricNotFound("not here")))
     with structlog.testing.capture_logs() as lines:
         for metric in ("depth", "rate", "depth"):
             assert await down.read(external(metric)) == ReadFailure("down")
@@ -104,7 +106,7 @@ async def test_what_fails_and_what_nobody_knows_is_logged_once_for_all() -> None
 
 
 async def test_a_source_of_several_families_is_closed_once() -> None:
-    source = Says(Unknown(""))
+    source = Says(MetricNotFound(""))
     await combined(source).close()
     assert source.closed == 1
 
@@ -136,19 +138,19 @@ async def test_a_404_about_the_object_is_no_unknown_metric(message: str, unknown
 
     time_s = asyncio.get_running_loop().time
     async with serving(say) as api, connected_to(api.url) as client:
-        source = CustomMetrics(client, Discovery(client, time_s), time_s, 0.0, 60.0)
+        source = CustomMetricsClient(client, Discovery(client, time_s), time_s, 0.0, 60.0)
         found = await source.read(of_deployment("rps"))
-        assert found == (Unknown(message) if unknown else ReadFailure(message))
+        assert found == (MetricNotFound(message) if unknown else ReadFailure(message))
 
 
 async def test_an_api_that_is_not_registered_knows_nothing_and_one_that_fails_does_not_say() -> None:
     time_s = asyncio.get_running_loop().time
     async with serving(answer(_status("no such path"), status="404 Not Found")) as api, connected_to(api.url) as client:
-        custom = CustomMetrics(client, Discovery(client, time_s), time_s, 0.0, 60.0)
-        assert isinstance(await custom.read(of_pods("rps")), Unknown)
-        assert isinstance(await ExternalMetrics(client, time_s, 0.0).read(external("depth")), Unknown)
+        custom = CustomMetricsClient(client, Discovery(client, time_s), time_s, 0.0, 60.0)
+        assert isinstance(await custom.read(of_pods("rps")), MetricNotFound)
+        assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external("depth")), MetricNotFound)
     async with serving(answer(b"", status="500 Internal Server Error")) as api, connected_to(api.url) as client:
-        assert isinstance(await ExternalMetrics(client, time_s, 0.0).read(external("depth")), ReadFailure)
+        assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external("depth")), ReadFailure)
 
 
 async def test_external_metrics_are_asked_for_in_lower_case() -> None:
@@ -160,14 +162,16 @@ async def test_external_metrics_are_asked_for_in_lower_case() -> None:
 
     time_s = asyncio.get_running_loop().time
     async with serving(say) as api, connected_to(api.url) as client:
-        assert await ExternalMetrics(client, time_s, 0.0).read(external("QueueDepth")) == ExternalReading((4_000,))
+        assert await ExternalMetricsClient(client, time_s, 0.0).read(external("QueueDepth")) == ExternalReading(
+            (4_000,)
+        )
     assert asked == ["/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queuedepth"]
 
 
 # --- flags ---
 
 
-def parsed(*flags: str) -> RunSettings:
+def parsed(*flags: str) -> Options:
     parser = Parser(prog="hpa-controller run", allow_abbrev=False)
     run_flags.add_flags(parser)
     return settings.from_arguments(parser.parse_args(flags))
@@ -231,6 +235,6 @@ def test_queries_of_hpas_and_the_age_of_samples_are_off_unless_they_are_asked_fo
 def test_flags_that_cannot_work_are_refused(
     flags: tuple[str, ...], part: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with pytest.raises((settings.SettingsError, SystemExit)) as caught:
+    with pytest.raises((settings.OptionsError, SystemExit)) as caught:
         parsed(*flags)
     assert part in str(caught.value) + capsys.readouterr().err

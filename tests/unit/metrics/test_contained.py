@@ -10,8 +10,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Sample
-from controller.metrics.client import Question, Unknown
-from controller.metrics.plugin_thread import UNDER_WAY_MAX, ContainedSource
+from controller.metrics.client import MetricNotFound, MetricQuery
+from controller.metrics.plugin_thread import UNDER_WAY_MAX, ThreadedPlugin
 from controller.metrics.plugins import PluginError, load_plugin
 from tests.unit.metrics.asking import external, of_pods
 
@@ -24,15 +24,15 @@ class Acts:
     def __init__(self, act: Callable[[], Awaitable[Any]]) -> None:
         self._act = act
 
-    async def read(self, question: Question) -> Any:  # noqa: ARG002 - it does the same for all
+    async def read(self, question: MetricQuery) -> Any:  # noqa: ARG002 - it does the same for all
         return await self._act()
 
     async def close(self) -> None:
         pass
 
 
-async def read_from(act: Callable[[], Awaitable[Any]], question: Question, timeout_s: float = 5.0) -> Any:
-    source = ContainedSource("odd", lambda: Acts(act), timeout_s)
+async def read_from(act: Callable[[], Awaitable[Any]], question: MetricQuery, timeout_s: float = 5.0) -> Any:
+    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s)
     try:
         return await source.read(question)
     finally:
@@ -46,14 +46,16 @@ def gives(value: Any) -> Callable[[], Awaitable[Any]]:
     return act
 
 
-@pytest.mark.parametrize("good", [ExternalReading((1, 2)), ExternalReading(()), Unknown("no"), ReadFailure("down")])
+@pytest.mark.parametrize(
+    "good", [ExternalReading((1, 2)), ExternalReading(()), MetricNotFound("no"), ReadFailure("down")]
+)
 async def test_good_answers_pass(good: Any) -> None:
     assert await read_from(gives(good), external("depth")) == good
 
 
-@pytest.mark.parametrize("failure", [ReadFailure, Unknown])
+@pytest.mark.parametrize("failure", [ReadFailure, MetricNotFound])
 async def test_what_it_says_of_a_failure_is_cut_and_becomes_one_line(
-    failure: type[ReadFailure] | type[Unknown],
+    failure: type[ReadFailure] | type[MetricNotFound],
 ) -> None:
     found = await read_from(gives(failure("down\nsince\x1b" + 1_000_000 * "x")), external("depth"))
     assert isinstance(found, failure)
@@ -105,7 +107,7 @@ async def test_it_cannot_end_the_controller(error: BaseException, said: str) -> 
     def make() -> Any:
         raise error
 
-    source = ContainedSource("odd", make, 5.0)
+    source = ThreadedPlugin("odd", make, 5.0)
     for _ in range(2):
         found = await source.read(external("depth"))
         assert isinstance(found, ReadFailure)
@@ -129,7 +131,7 @@ async def test_one_whose_loop_has_ended_is_made_anew_and_can_be_closed() -> None
         return made[-1]
 
     leave_running: list[asyncio.Future[None]] = []
-    source = ContainedSource("odd", make, 5.0)
+    source = ThreadedPlugin("odd", make, 5.0)
     for number in (1, 2):
         assert await source.read(external("depth")) == ExternalReading((number,))
         assert source._thread is not None
@@ -158,7 +160,7 @@ async def test_what_one_does_not_let_go_whose_loop_has_ended_counts_no_more_for_
                 await asyncio.sleep(0.01)
         raise asyncio.CancelledError
 
-    source = ContainedSource("odd", lambda: Acts(act), timeout_s=WAIT_S)
+    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s=WAIT_S)
     first = [asyncio.ensure_future(source.read(external("depth"))) for _ in range(UNDER_WAY_MAX)]
     async with asyncio.timeout(WAIT_S):
         while source._loop is not None or not asked:  # noqa: ASYNC110 - bounded by the timeout
@@ -196,7 +198,7 @@ async def test_what_one_was_asked_whose_loop_has_ended_is_over() -> None:
             closed += 1
         raise AssertionError("nobody answers")
 
-    source = ContainedSource("odd", lambda: Acts(act), timeout_s=WAIT_S)
+    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s=WAIT_S)
     first = [asyncio.ensure_future(source.read(external("depth"))) for _ in range(UNDER_WAY_MAX)]
     assert set(await asyncio.gather(*first)) == {ReadFailure("the source odd has ended its event loop")}
     healthy = True
@@ -217,7 +219,7 @@ async def test_whoever_asks_while_a_loop_ends_has_an_answer() -> None:
         return ExternalReading((7,))
 
     leave_running: list[asyncio.Future[None]] = []
-    source = ContainedSource("odd", lambda: Acts(act), timeout_s=WAIT_S)
+    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s=WAIT_S)
     ended = ReadFailure("the source odd has ended its event loop")
     for _ in range(100):
         answers = await asyncio.gather(*(source.read(external("depth")) for _ in range(3)))
@@ -231,7 +233,7 @@ async def test_who_is_cancelled_while_a_source_answers_is_cancelled() -> None:
         await asyncio.Event().wait()
         raise AssertionError("nobody answers")
 
-    source = ContainedSource("odd", lambda: Acts(act), timeout_s=WAIT_S)
+    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s=WAIT_S)
     reading = asyncio.ensure_future(source.read(external("depth")))
     await asyncio.sleep(0.01)
     reading.cancel()
@@ -253,7 +255,7 @@ async def test_a_source_that_cannot_be_made_fails_every_question() -> None:
     def make() -> Acts:
         raise ValueError("the option folder is needed")
 
-    source = ContainedSource("odd", make)
+    source = ThreadedPlugin("odd", make)
     for _ in range(2):
         found = await source.read(external("depth"))
         assert isinstance(found, ReadFailure)
@@ -282,7 +284,7 @@ async def test_one_that_blocks_its_loop_does_not_block_ours() -> None:
         release.wait(20)  # as a careless source would call something that blocks
         return ExternalReading((7,))
 
-    source = ContainedSource("odd", lambda: Acts(act), timeout_s=0.3)
+    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s=0.3)
     try:
         waiting = asyncio.gather(*(source.read(external("depth")) for _ in range(UNDER_WAY_MAX + 1)))
         while not waiting.done():
@@ -306,7 +308,7 @@ async def test_one_that_ends_its_loop_while_it_is_closed_is_closed() -> None:
             asyncio.get_running_loop().stop()
             await asyncio.sleep(WAIT_S)
 
-    source = ContainedSource("odd", lambda: Ends(gives(ExternalReading((7,)))), 5.0)
+    source = ThreadedPlugin("odd", lambda: Ends(gives(ExternalReading((7,)))), 5.0)
     assert await source.read(external("depth")) == ExternalReading((7,))
     with capture_logs() as logs:
         await source.close()

@@ -14,7 +14,7 @@ PIP_TIMEOUT_S = 120
 ASKING = """
 import asyncio, sys
 from controller.api.spec import MetricIdentifier
-from controller.metrics.client import ExternalQuestion
+from controller.metrics.client import ExternalQuery
 from controller.metrics.plugins import load_plugin
 from controller.metrics.plugins import plugin_names
 
@@ -22,10 +22,10 @@ async def main() -> None:
     print(plugin_names())
     source = load_plugin("queue-length", {"folder": sys.argv[1]})
     for name in ("orders", "mails"):
-        print(await source.read(ExternalQuestion("shop", MetricIdentifier(name, None))))
+        print(await source.read(ExternalQuery("shop", MetricIdentifier(name, None))))
     await source.close()
     wrong = load_plugin("queue-length", {"place": "here"})
-    print(await wrong.read(ExternalQuestion("shop", MetricIdentifier("orders", None))))
+    print(await wrong.read(ExternalQuery("shop", MetricIdentifier("orders", None))))
     await wrong.close()
 
 asyncio.run(main())

@@ -8,8 +8,8 @@ import pytest
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.selectors import LabelSelector
 from controller.kube.kubeconfig_files import ConfigurationError
-from controller.metrics.client import Answer, Question, Unknown
-from controller.metrics.http_json import VALUES_MAX, HttpJsonMetrics
+from controller.metrics.client import Answer, MetricNotFound, MetricQuery
+from controller.metrics.http_json import VALUES_MAX, HttpJsonMetricsClient
 from tests.support.raw_server import RawServer, answer, serving
 from tests.unit.lab.certificates import make_certificate
 from tests.unit.metrics.asking import external, of_deployment, of_pods
@@ -17,11 +17,11 @@ from tests.unit.metrics.tls import serving_tls
 
 
 async def asked(
-    said: bytes, question: Question, path: str = "$.value", url: str = "/{namespace}/{metric}", **more: str
+    said: bytes, question: MetricQuery, path: str = "$.value", url: str = "/{namespace}/{metric}", **more: str
 ) -> tuple[Answer, RawServer]:
     async with serving(said) as server:
         options = {"url": server.url + url, "value": path, **{key.replace("_", "-"): more[key] for key in more}}
-        source = HttpJsonMetrics(options, asyncio.get_running_loop().time, 0.0)
+        source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 0.0)
         try:
             return await source.read(question), server
         finally:
@@ -174,7 +174,7 @@ async def test_a_document_is_searched_once_for_all_who_share_it() -> None:
     entries = b",".join(b'{"n":%d}' % number for number in range(9000))
     async with serving(answer(b'{"q":[%b]}' % entries)) as server:
         options = {"url": f"{server.url}/all", "value": "$.q[*].n"}
-        source = HttpJsonMetrics(options, asyncio.get_running_loop().time, 60.0)
+        source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 60.0)
         try:
             found = [await source.read(external(metric)) for metric in ("a", "b")]
         finally:
@@ -187,9 +187,9 @@ async def test_a_document_is_searched_once_for_all_who_share_it() -> None:
 
 async def test_what_is_unknown() -> None:
     found, _ = await asked(answer(b"", status="404 Not Found"), external("depth"))
-    assert isinstance(found, Unknown)
+    assert isinstance(found, MetricNotFound)
     found, _ = await asked(answer(b"{}"), of_pods("rps"))
-    assert isinstance(found, Unknown)
+    assert isinstance(found, MetricNotFound)
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ async def test_what_is_unknown() -> None:
 )
 def test_options_that_cannot_work_are_refused(options: Mapping[str, Any], part: str) -> None:
     with pytest.raises(ConfigurationError, match=part):
-        HttpJsonMetrics(options, lambda: 0.0, 0.0)
+        HttpJsonMetricsClient(options, lambda: 0.0, 0.0)
 
 
 async def test_a_new_authority_is_used_at_once(tmp_path: Path) -> None:
@@ -222,7 +222,7 @@ async def test_a_new_authority_is_used_at_once(tmp_path: Path) -> None:
     authority.write_bytes(Path(other.certificate).read_bytes())  # noqa: ASYNC240 - a small file of the test
     async with serving(answer(b'{"value": 3}'), serving_tls(ours)) as server:
         options = {"url": f"{server.url}/{{metric}}", "value": "$.value", "ca-file": str(authority)}
-        source = HttpJsonMetrics(options, asyncio.get_running_loop().time, 0.0)
+        source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 0.0)
         try:
             refused = await source.read(external("depth"))
             assert isinstance(refused, ReadFailure)
@@ -233,7 +233,7 @@ async def test_a_new_authority_is_used_at_once(tmp_path: Path) -> None:
             assert await source.read(external("depth")) == ExternalReading((3000,)), "the last one that could be used"
         finally:
             await source.close()
-        source = HttpJsonMetrics(options, asyncio.get_running_loop().time, 0.0)
+        source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 0.0)
         unusable = await source.read(external("depth"))
         await source.close()
         assert isinstance(unusable, ReadFailure)

@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 from controller.api.observed import ReadFailure
 from controller.metrics.cache import FRESH_MAX_S, fresh_s, meanwhile_s
 from controller.metrics.resource.cluster_usage import fresher_s, lists_per_period, lists_spent, lists_worth
-from controller.metrics.resource.demand import Expected
-from controller.workqueue.rate_limiter import Schedule
+from controller.metrics.resource.demand import DemandTracker
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.support.raw_server import answer
 from tests.unit.metrics.pod_metrics import PERIOD_S, Asking, asking, used
 
@@ -55,7 +55,7 @@ async def test_reads_per_sync(namespaces: int, hpas: int, most: float) -> None:
         keys = [(namespace, name) for namespace in cluster.namespaces for name in cluster.names]
         due = [(number * 7.123 % PERIOD_S, *key) for number, key in enumerate(keys)]
         heapq.heapify(due)
-        schedule = Schedule(PERIOD_S, keys.__len__)
+        schedule = SyncPeriodRateLimiter(PERIOD_S, keys.__len__)
         syncs, warm_s, end_s = 0, 2 * PERIOD_S, 16 * PERIOD_S
         while due[0][0] < end_s:
             cluster.now_s, namespace, name = due[0]
@@ -206,7 +206,7 @@ async def test_what_is_asked_alone_fails_alone() -> None:
 
 
 def test_who_is_late_is_expected_and_who_has_gone_is_forgotten() -> None:
-    expected = Expected(PERIOD_S)
+    expected = DemandTracker(PERIOD_S)
     expected.answered("shop", "app=web", 0.0)
     expected.answered("shop", "app=gone", 0.0)
     for period in range(1, 5):

@@ -12,7 +12,7 @@ from controller.api.observed import ExternalReading, ObjectReading, PodsReading,
 from controller.api.quantity import INT64_MAX, INT64_MIN
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 from controller.api.spec import MetricIdentifier, Reference
-from controller.metrics.client import Answer, ObjectQuestion, ResourceQuestion, Unknown
+from controller.metrics.client import Answer, MetricNotFound, ObjectQuery, ResourceQuery
 from controller.metrics.prometheus.answers import SERIES_MAX, Family, decode_families
 from controller.metrics.prometheus.server_settings import ServerSettings, check_settings
 from tests.support.raw_server import Received, answer
@@ -58,10 +58,10 @@ async def test_pods(tmp_path: Path) -> None:
 
 async def test_only_pods_that_run_use_anything(tmp_path: Path) -> None:
     async with fake_prometheus() as fake, asking(fake, tmp_path, rules=USAGE_RULES) as source:
-        mail = ResourceQuestion("default", selectors.parse("app=mail"))
+        mail = ResourceQuery("default", selectors.parse("app=mail"))
         assert await source.read(mail) == ReadFailure("no running pod matches the selector")
         assert fake.queries == []
-        assert isinstance(await source.read(ResourceQuestion("default", selectors.parse("app=web"))), ResourceReading)
+        assert isinstance(await source.read(ResourceQuery("default", selectors.parse("app=web"))), ResourceReading)
         assert len(fake.queries) == 2
 
 
@@ -85,8 +85,10 @@ rules:
         async with asking(fake, tmp_path, rules=rule) as source:
             await source.read(of_deployment("rps"))
             assert fake.queries == ['sum(c_rps{namespace="default",deployment="web"}) by (deployment)']
-            node = ObjectQuestion("default", MetricIdentifier("rps"), Reference("Node", "a", "v1"))
-            assert isinstance(await source.read(node), Unknown), "as the adapter has it, who asks with a namespace"
+            node = ObjectQuery("default", MetricIdentifier("rps"), Reference("Node", "a", "v1"))
+            assert isinstance(await source.read(node), MetricNotFound), (
+                "as the adapter has it, who asks with a namespace"
+            )
 
 
 async def test_an_object(tmp_path: Path) -> None:
@@ -124,7 +126,7 @@ async def test_a_scalar_is_nobodys_value(tmp_path: Path) -> None:
     assert await answered(of_deployment("rps"), DEPLOYMENT, scalar, tmp_path) == told
     async with fake_prometheus() as fake, asking(fake, tmp_path, rules=USAGE_RULES) as source:
         fake.answers = {'cpu{namespace="default",pod=~"web-0|web-1"}': scalar}
-        assert await source.read(ResourceQuestion("default", selectors.parse("app=web"))) == told
+        assert await source.read(ResourceQuery("default", selectors.parse("app=web"))) == told
 
 
 async def test_selectors_of_metrics_become_matchers(tmp_path: Path) -> None:
@@ -326,7 +328,7 @@ async def test_what_no_rule_gives_is_unknown(tmp_path: Path) -> None:
         fake.series = SERIES
         async with asking(fake, tmp_path) as source:
             for question in (of_pods("other"), of_deployment("depth"), external("rps")):
-                assert isinstance(await source.read(question), Unknown)
+                assert isinstance(await source.read(question), MetricNotFound)
             assert fake.queries == []
 
 
@@ -375,7 +377,7 @@ async def test_a_server_that_goes_away_leaves_what_is_known(tmp_path: Path) -> N
             for _ in range(3):
                 await asyncio.sleep(0.05)
                 assert isinstance(await source.read(external("depth")), ReadFailure)
-                assert isinstance(await source.read(external("other")), Unknown)
+                assert isinstance(await source.read(external("other")), MetricNotFound)
             fake.instead = None
             assert isinstance(await source.read(external("depth")), ExternalReading)
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from controller.metrics.cache import Renewed
+from controller.metrics.cache import RefreshingValue
 
 pytestmark = pytest.mark.looptime
 
@@ -24,9 +24,9 @@ class Slow:
             raise self.broken
         return self.reads, 60.0
 
-    def kept(self) -> Renewed[int]:
+    def kept(self) -> RefreshingValue[int]:
         time_s = asyncio.get_running_loop().time
-        return Renewed(self.read, time_s=time_s, retry_s=10.0, failed=self.failures.append)
+        return RefreshingValue(self.read, time_s=time_s, retry_s=10.0, failed=self.failures.append)
 
 
 async def test_all_who_ask_first_wait_for_one_reading() -> None:

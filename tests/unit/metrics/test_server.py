@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 import structlog
 
-from controller.metrics.cache import SharedReads
+from controller.metrics.cache import SingleFlightCache
 from controller.metrics.prometheus.answers import PrometheusError, Vector
 from controller.metrics.prometheus.server import QUERY_BYTES_MAX, PrometheusServer
 from controller.metrics.prometheus.server_settings import ServerSettings
-from controller.metrics.throttled_log import CAUSES_MAX, PERIOD_S, Complaints
+from controller.metrics.throttled_log import CAUSES_MAX, PERIOD_S, ThrottledLogger
 from tests.support.control_loop.tasks import leaving_none
 from tests.support.raw_server import Received, answer, serving, silent
 from tests.unit.lab.certificates import make_certificate
@@ -183,7 +183,7 @@ async def test_listings_that_hang_leave_places_to_queries() -> None:
 
 def test_one_line_per_cause_and_period() -> None:
     now_s = 0.0
-    complaints = Complaints("Prometheus", lambda: now_s)
+    complaints = ThrottledLogger("Prometheus", lambda: now_s)
     with structlog.testing.capture_logs() as lines:
         for number in range(1000):
             complaints.say("no usable answer", f"timeout of query {number}", "timeout")
@@ -194,7 +194,7 @@ def test_one_line_per_cause_and_period() -> None:
 
 
 def test_causes_are_forgotten_when_there_are_too_many() -> None:
-    complaints = Complaints("Prometheus", lambda: 0.0)
+    complaints = ThrottledLogger("Prometheus", lambda: 0.0)
     with structlog.testing.capture_logs() as lines:
         for number in [*range(CAUSES_MAX), 0, CAUSES_MAX, 0]:
             complaints.say("no usable answer", str(number), str(number))
@@ -249,7 +249,7 @@ async def test_a_query_without_an_answer_leaves_nothing_for_the_collector() -> N
     """Else the task that asked, and all that it was doing, would stay until the oldest generation is collected."""
     async with serving(silent) as served:
         server = PrometheusServer(ServerSettings(served.url, timeout_s=0.05))
-        asked = SharedReads[str, Vector](server.query, asyncio.get_running_loop().time, 1.0)
+        asked = SingleFlightCache[str, Vector](server.query, asyncio.get_running_loop().time, 1.0)
         try:
             with leaving_none(PrometheusError):
                 with pytest.raises(PrometheusError, match="did not answer within"):

@@ -7,11 +7,11 @@ import msgspec
 import pytest
 
 from controller.api import selectors
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.slices import ARRAY
-from controller.metrics.client import ResourceQuestion
-from controller.metrics.resource.client import ResourceMetrics
-from controller.metrics.resource.demand import Expected
+from controller.metrics.client import ResourceQuery
+from controller.metrics.resource.client import ResourceMetricsClient
+from controller.metrics.resource.demand import DemandTracker
 from controller.metrics.resource.pod_usage import DECODED_PER_ITERATION, TEXT_BYTES_MAX, UsageGroup, Usages, usages_in
 from tests.support.control_loop.tasks import LoopIterations
 from tests.support.kube_clients import connected_to
@@ -63,7 +63,7 @@ async def test_the_loop_runs_between_groups_that_cannot_be_decoded() -> None:
         usages.add([(b"{}", ITEM)] * 99 + [(b"{}", msgspec.Raw(b'{"metadata":{"name":"web-0"},"timestamp":"noon"}'))])
         groups += usages.all()
     iterations = LoopIterations()
-    with pytest.raises(WireError, match="noon"):
+    with pytest.raises(DecodeError, match="noon"):
         await usages_in(groups)
     await iterations.stop()
     assert iterations.number >= len(groups) - 1
@@ -76,7 +76,7 @@ async def test_of_several_malformed_items_the_same_one_is_named_whatever_the_ord
         usages.add([(msgspec.json.encode({"pod": name}), msgspec.Raw(msgspec.json.encode(item)))])
     groups = list(usages.all())
     for order in (groups, groups[::-1]):
-        with pytest.raises(WireError, match="metrics of pod web-0: 'noon'"):
+        with pytest.raises(DecodeError, match="metrics of pod web-0: 'noon'"):
             await usages_in(order)
 
 
@@ -103,8 +103,8 @@ async def test_pods_are_in_the_order_of_their_names_whatever_labels_they_have() 
     ]
     listed_out_of_order = msgspec.json.encode({"items": items[::-1]})
     async with serving(answer(listed_out_of_order)) as server, connected_to(server.url) as client:
-        source = ResourceMetrics(client, lambda: 0.0, 1.0, Expected(PERIOD_S), period_s=PERIOD_S)
-        reading = await source.read(ResourceQuestion("shop", selectors.parse("app=web")))
+        source = ResourceMetricsClient(client, lambda: 0.0, 1.0, DemandTracker(PERIOD_S), period_s=PERIOD_S)
+        reading = await source.read(ResourceQuery("shop", selectors.parse("app=web")))
         assert [pod for pod, _ in used(reading)] == ["web-0", "web-1", "web-2", "web-3"]
 
 
@@ -168,6 +168,6 @@ def test_an_item_does_not_keep_the_text_that_it_came_with() -> None:
 def test_labels_that_are_none_are_refused_and_not_remembered() -> None:
     usages = Usages()
     for _ in range(2):
-        with pytest.raises(WireError, match=r"metadata\.labels"):
+        with pytest.raises(DecodeError, match=r"metadata\.labels"):
             usages.add([(b'{"app":1}', ITEM)])
     assert not usages

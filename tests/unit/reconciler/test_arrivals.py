@@ -7,13 +7,13 @@ import msgspec
 import pytest
 
 from controller.api import selectors
-from controller.api.objects import WatchedAutoscaler
-from controller.api.selector_index import Rivals
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.selector_index import SelectorIndex
 from controller.informer.store import Cache, resync_forever
 from controller.reconciler.handlers import Arrivals
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 from controller.workqueue.queue import DelayQueue
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.support.control_loop.objects import KEY, NAMESPACE, autoscaler, list_anew
 from tests.support.control_loop.tasks import now_s, running
 from tests.support.control_loop.world import LoopClock, Numbers
@@ -29,10 +29,10 @@ class Porch:
     def __init__(self) -> None:
         time_s = asyncio.get_running_loop().time
         self.queue = DelayQueue(time_s)
-        self.rivals = Rivals()
+        self.rivals = SelectorIndex()
         self.numbers = Numbers()
-        self.cache: Cache[WatchedAutoscaler] = Cache(lambda watched: watched.key)
-        self.schedule = Schedule(PERIOD_S, self.cache.__len__)
+        self.cache: Cache[HorizontalPodAutoscaler] = Cache(lambda watched: watched.key)
+        self.schedule = SyncPeriodRateLimiter(PERIOD_S, self.cache.__len__)
         self.arrivals = Arrivals(self.queue, self.rivals, self.numbers, LoopClock(), time_s, self.schedule)
         self.cache.observe(self.arrivals)
         self.taken_s: list[float] = []
@@ -65,7 +65,7 @@ async def test_a_new_hpa_is_due_one_period_after_it_was_seen() -> None:
     assert (due.key, due.due_s) == (KEY, 3 + PERIOD_S)
 
 
-def created(ago_s: float, name: str, namespace: str = NAMESPACE) -> WatchedAutoscaler:
+def created(ago_s: float, name: str, namespace: str = NAMESPACE) -> HorizontalPodAutoscaler:
     """An HPA that has been there for so long."""
     at = format_rfc3339(LoopClock().now().wall_ns - round(ago_s * NANOSECONDS))
     metadata = msgspec.json.encode({"name": name, "creationTimestamp": at})

@@ -9,8 +9,8 @@ import pytest
 
 from controller.api.objects import StatusWrite
 from controller.api.status import Status
-from controller.reconciler.foreign_writers import Company
-from controller.reconciler.modes import Modes, Orders
+from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.reconciler.modes import Modes, ModeStore
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.foreign import SILENCE_S, another_writes, overloaded
 from tests.support.control_loop.objects import KEY, autoscaler, scale
@@ -211,8 +211,10 @@ async def test_a_resync_does_not_make_our_own_echo_foreign() -> None:
 
 async def test_writes_that_come_before_the_orders_are_known_are_not_foreign() -> None:
     stage = overloaded()
-    stage.orders = Orders(None)
-    company = Company(LoopClock(), stage.sink, stage.orders, stage.election, shadow=False, silence_ns=NANOSECONDS)
+    stage.orders = ModeStore(None)
+    company = ForeignWriterDetector(
+        LoopClock(), stage.sink, stage.orders, stage.election, shadow=False, silence_ns=NANOSECONDS
+    )
     before = autoscaler()
     company.changed(before, msgspec.structs.replace(before, version="2", status=Status(2, 4, last_scale_ns=1)))
     assert company.rescales(KEY) == ()
@@ -281,8 +283,8 @@ async def test_an_hpa_that_is_deleted_is_left_to_nobody() -> None:
 
 
 async def test_foreign_writes_need_not_be_looked_for() -> None:
-    sink, orders = MemorySink(Stage().journal), Orders(Modes())
-    company = Company(LoopClock(), sink, orders, Election(), shadow=False, silence_ns=0)
+    sink, orders = MemorySink(Stage().journal), ModeStore(Modes())
+    company = ForeignWriterDetector(LoopClock(), sink, orders, Election(), shadow=False, silence_ns=0)
     before = autoscaler()
     after = msgspec.structs.replace(before, foreign_writes=(StatusWrite("kcm", "2026-01-01T00:00:00Z"),))
     company.changed(before, after)

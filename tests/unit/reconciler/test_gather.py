@@ -7,7 +7,7 @@ import pytest
 from controller.api import selectors
 from controller.api.annotations import queries_of
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Scale, ScaleFailure
-from controller.api.selector_index import Rivals
+from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 from controller.api.spec import (
     Autoscaler,
@@ -21,8 +21,8 @@ from controller.api.spec import (
 )
 from controller.api.status import Status
 from controller.informer.pods import PodCache
-from controller.metrics.client import ExternalQuestion, ObjectQuestion, PodsQuestion, Question, ResourceQuestion
-from controller.reconciler.fetch import Gathered, Gatherer
+from controller.metrics.client import ExternalQuery, MetricQuery, ObjectQuery, PodsQuery, ResourceQuery
+from controller.reconciler.fetch import Fetcher, Gathered
 from tests.support.control_loop.objects import (
     BACKLOG,
     CPU,
@@ -43,10 +43,10 @@ from tests.support.control_loop.world import MemoryMetrics
 pytestmark = pytest.mark.looptime
 
 SELECTOR = selectors.parse("app=web")
-USAGE = ResourceQuestion(NAMESPACE, SELECTOR)
-PER_POD = PodsQuestion(NAMESPACE, REQUESTS_PER_POD.metric, SELECTOR)
-OF_OBJECT = ObjectQuestion(NAMESPACE, HITS.metric, HITS.described)
-OUTSIDE = ExternalQuestion(NAMESPACE, BACKLOG.metric)
+USAGE = ResourceQuery(NAMESPACE, SELECTOR)
+PER_POD = PodsQuery(NAMESPACE, REQUESTS_PER_POD.metric, SELECTOR)
+OF_OBJECT = ObjectQuery(NAMESPACE, HITS.metric, HITS.described)
+OUTSIDE = ExternalQuery(NAMESPACE, BACKLOG.metric)
 
 
 class Field:
@@ -55,7 +55,7 @@ class Field:
     def __init__(self) -> None:
         self.pods = PodCache()
         list_anew(self.pods, pods_of("web", 3))
-        self.rivals = Rivals()
+        self.rivals = SelectorIndex()
         self.rivals.register(NAMESPACE, "web")
         self.metrics = MemoryMetrics()
         self.metrics.answers = {
@@ -65,7 +65,7 @@ class Field:
             OUTSIDE: ExternalReading((1, 2)),
         }
         self.metrics.read_s = dict.fromkeys((USAGE, PER_POD, OF_OBJECT, OUTSIDE), 1.0)
-        self.gatherer = Gatherer(self.pods, self.metrics, self.rivals)
+        self.gatherer = Fetcher(self.pods, self.metrics, self.rivals)
 
     async def gather(self, *metrics: MetricSpec, seen: Scale | ScaleFailure | None = None) -> Gathered:
         watched = autoscaler(*metrics)
@@ -170,7 +170,7 @@ async def test_what_cannot_be_asked_is_a_failure_and_the_others_are_asked() -> N
     kinds = [isinstance(reading, ReadFailure) for reading in gathered.observation.readings]
     assert kinds == [True, True, False]
     assert gathered.durations_s == pytest.approx((0.0, 0.0, 1.0))
-    asked: list[Question] = [USAGE]
+    asked: list[MetricQuery] = [USAGE]
     assert field.metrics.asked == asked
 
 
@@ -179,7 +179,7 @@ METADATA = b'{"annotations":{"hpa-controller.io/queries":"%s"}}'
 
 def annotated(field: Field) -> Field:
     """The same with annotations looked at; everything that is not known answers 99."""
-    field.gatherer = Gatherer(field.pods, field.metrics, field.rivals, queries_of)
+    field.gatherer = Fetcher(field.pods, field.metrics, field.rivals, queries_of)
     field.metrics.otherwise = ExternalReading((99,))
     return field
 

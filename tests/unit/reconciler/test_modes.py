@@ -7,7 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.kube.list_watch import decode_modes
-from controller.reconciler.modes import MODES, REMINDED_EVERY_S, Modes, Orders, parse
+from controller.reconciler.modes import MODES, REMINDED_EVERY_S, Modes, ModeStore, parse
 from tests.support.control_loop.foreign import overloaded
 from tests.support.control_loop.objects import list_anew
 from tests.support.control_loop.stage import Stage
@@ -98,7 +98,7 @@ async def test_other_namespaces_are_not_concerned() -> None:
 
 
 def test_nothing_is_written_before_the_orders_are_known() -> None:
-    orders = Orders(None)
+    orders = ModeStore(None)
     assert orders.withheld("shop") is not None
     assert orders.lines()[0].startswith("[!]modes: ")
     list_anew(orders, [])
@@ -106,7 +106,7 @@ def test_nothing_is_written_before_the_orders_are_known() -> None:
 
 
 def test_a_deleted_configmap_means_write() -> None:
-    orders = Orders(None)
+    orders = ModeStore(None)
     frozen = parse({"mode": "freeze"})
     list_anew(orders, [frozen])
     assert orders.withheld("shop") is not None
@@ -133,11 +133,11 @@ def test_a_deleted_configmap_means_write() -> None:
     ],
 )
 def test_whoever_asks_is_told(data: dict[str, str], lines: list[str]) -> None:
-    assert Orders(parse(data)).lines() == lines
+    assert ModeStore(parse(data)).lines() == lines
 
 
 def test_a_word_that_is_no_mode_is_named() -> None:
-    orders = Orders(None)
+    orders = ModeStore(None)
     with capture_logs() as logs:
         orders.put(parse({"mode.shop": "freez"}))
     assert any("mode.shop: 'freez' is none of write, shadow, freeze" in line.get("problem", "") for line in logs)
@@ -148,7 +148,7 @@ def test_a_word_that_is_no_mode_is_named() -> None:
 
 
 def test_a_word_that_is_no_mode_says_nothing_about_other_namespaces() -> None:
-    orders = Orders(parse({"mode.shop": "freeze", "mode.bank": "frozn"}))
+    orders = ModeStore(parse({"mode.shop": "freeze", "mode.bank": "frozn"}))
     shop, bank = orders.withheld("shop"), orders.withheld("bank")
     assert shop is not None
     assert "promote NAMESPACE" in shop.message
@@ -159,14 +159,14 @@ def test_a_word_that_is_no_mode_says_nothing_about_other_namespaces() -> None:
 def test_a_configmap_that_is_malformed_freezes_everything() -> None:
     modes, version = decode_modes(b'{"metadata": {"name": "modes", "resourceVersion": "7"}, "data": {"mode": null}}')
     assert (modes.of("shop"), version) == ("freeze", "7")
-    withheld = Orders(modes).withheld("shop")
+    withheld = ModeStore(modes).withheld("shop")
     assert withheld is not None
     assert "no mode" in withheld.message
 
 
 @pytest.mark.looptime
 async def test_it_is_loud_while_it_lasts_and_only_then() -> None:
-    orders = Orders(Modes())
+    orders = ModeStore(Modes())
     loud: list[Any] = []
     with capture_logs() as logs:
         task = asyncio.create_task(orders.remind())

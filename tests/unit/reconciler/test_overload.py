@@ -9,11 +9,11 @@ from typing import Final
 import pytest
 
 from controller.api.observed import ExternalReading, ReadFailure
-from controller.kube.errors_base import Unreachable
-from controller.kube.flowcontrol import Budget, Lane
+from controller.kube.errors import TransportError
+from controller.kube.flowcontrol import Bulkhead, TokenBucket
 from controller.kube.rest.client import REQUEST_TIMEOUT_S
-from controller.kube.traffic import CONCURRENT_MAX, Traffic
-from controller.metrics.client import ExternalQuestion, ResourceQuestion
+from controller.kube.traffic import CONCURRENT_MAX, RequestClass
+from controller.metrics.client import ExternalQuery, ResourceQuery
 from controller.reconciler.controller import Workers
 from controller.reconciler.handlers import Arrivals
 from controller.util import precedence
@@ -80,7 +80,7 @@ def intervals_s(times_s: dict[str, list[float]]) -> list[float]:
     return sorted(after_s - before_s for times in times_s.values() for before_s, after_s in itertools.pairwise(times))
 
 
-def behind(lane: Lane, takes_s: float = 0.0) -> Gate:
+def behind(lane: Bulkhead, takes_s: float = 0.0) -> Gate:
     """Requests pass a lane, as those of the real client do, and are then under way for a time."""
 
     @asynccontextmanager
@@ -93,8 +93,8 @@ def behind(lane: Lane, takes_s: float = 0.0) -> Gate:
     return sent
 
 
-def lane(places: int = 64, qps: float = 0.0, burst: int = 1) -> Lane:
-    return Lane(places, Budget(qps, burst, asyncio.get_running_loop().time))
+def lane(places: int = 64, qps: float = 0.0, burst: int = 1) -> Bulkhead:
+    return Bulkhead(places, TokenBucket(qps, burst, asyncio.get_running_loop().time))
 
 
 @asynccontextmanager
@@ -226,8 +226,8 @@ async def test_all_scales_are_written_before_the_first_status_that_waits() -> No
         assert "status" in lines[20:]
 
 
-def external_lane() -> Lane:
-    return lane(places=CONCURRENT_MAX[Traffic.EXTERNAL_METRICS])
+def external_lane() -> Bulkhead:
+    return lane(places=CONCURRENT_MAX[RequestClass.EXTERNAL_METRICS])
 
 
 async def test_a_hundred_and_thirty_hpas_whose_metric_takes_two_seconds_hold_up_nobody() -> None:
@@ -236,8 +236,8 @@ async def test_a_hundred_and_thirty_hpas_whose_metric_takes_two_seconds_hold_up_
         built.stage.metrics.gate = behind(external_lane())
         for key in slow:
             namespace = key.partition("/")[0]
-            built.stage.metrics.read_s[ExternalQuestion(namespace, BACKLOG.metric)] = 2.0
-            built.stage.metrics.answers[ExternalQuestion(namespace, BACKLOG.metric)] = ExternalReading((2000,), None)
+            built.stage.metrics.read_s[ExternalQuery(namespace, BACKLOG.metric)] = 2.0
+            built.stage.metrics.answers[ExternalQuery(namespace, BACKLOG.metric)] = ExternalReading((2000,), None)
         quick = await built.add(f"web-{number}" for number in range(300))
         await asyncio.sleep(150)
         for keys in (quick, slow):
@@ -253,15 +253,15 @@ async def test_a_thousand_hpas_whose_metrics_never_come_hold_up_nobody() -> None
         async def silent() -> AsyncIterator[None]:
             """The client gives up on an answer after half a minute."""
             question = built.stage.metrics.asked[-1]
-            if isinstance(question, ResourceQuestion):
+            if isinstance(question, ResourceQuery):
                 async with behind(others_lane)():
                     yield
                 return
-            with suppress(Unreachable):
+            with suppress(TransportError):
                 async with dead_lane.place():
                     answers = dead_lane.answers
                     await asyncio.sleep(REQUEST_TIMEOUT_S)
-                    dead_lane.unanswered(answers, lambda: Unreachable("not asked"))
+                    dead_lane.unanswered(answers, lambda: TransportError("not asked"))
             yield
 
         built.stage.metrics.gate = silent

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from controller.metrics.cache import SharedReads
+from controller.metrics.cache import SingleFlightCache
 from controller.util import precedence
 from controller.util.precedence import Pace, Precedence, Turns
 from tests.support.control_loop.tasks import LoopIterations, others
@@ -69,7 +69,7 @@ async def test_thousands_who_share_an_answer_do_not_all_go_on_at_once(*, fails: 
             raise ValueError
         return "answer"
 
-    shared = SharedReads(read, asyncio.get_running_loop().time, 3.0)
+    shared = SingleFlightCache(read, asyncio.get_running_loop().time, 3.0)
     loop, passed = LoopIterations(), list[int]()
 
     async def ask() -> None:

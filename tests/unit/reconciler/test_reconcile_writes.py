@@ -15,8 +15,8 @@ from structlog.testing import capture_logs
 from controller.api import selectors
 from controller.api.observed import ScaleFailure
 from controller.api.spec import Reference, Settings
-from controller.kube.errors_base import Unreachable
-from controller.metrics.client import ResourceQuestion
+from controller.kube.errors import TransportError
+from controller.metrics.client import ResourceQuery
 from controller.reconciler.reconcile import ALIVE_AGAIN_PERIODS
 from tests.support.control_loop.objects import NAMESPACE, autoscaler, pods_of, scale
 from tests.support.control_loop.stage import PERIOD_S, Stage
@@ -55,7 +55,7 @@ async def test_five_conflicts_are_the_end_of_it() -> None:
 
 async def test_another_failure_after_a_conflict_is_not_repeated() -> None:
     stage = web(2, 200, 200)
-    stage.scales.write_faults.extend([conflict(), Unreachable("connection reset"), conflict()])
+    stage.scales.write_faults.extend([conflict(), TransportError("connection reset"), conflict()])
     await stage.sync()
     assert len(stage.scales.attempted_s) == 2
     assert stage.sink.reasons() == ["FailedRescale"]
@@ -411,7 +411,7 @@ async def test_a_sync_that_outlives_its_term_decides_nothing() -> None:
     stage = web(2, 100, 100)
     await stage.sync()
     stage.uses(200, 200)
-    stage.metrics.read_s[ResourceQuestion(NAMESPACE, selectors.parse("app=web"))] = 5.0
+    stage.metrics.read_s[ResourceQuery(NAMESPACE, selectors.parse("app=web"))] = 5.0
     stage.taken_lines()
     sync = asyncio.create_task(stage.sync())
     await asyncio.sleep(1)

@@ -11,14 +11,14 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.api import selectors
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import ReadFailure
 from controller.api.status import Status
-from controller.informer.reflector import Watch
+from controller.informer.reflector import Reflector
 from controller.informer.store import resync_forever
-from controller.kube.errors_base import Rejected, Unreachable
+from controller.kube.errors import ClientError, TransportError
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
-from controller.metrics.client import ResourceQuestion
+from controller.metrics.client import ResourceQuery
 from controller.reconciler.controller import Workers
 from controller.reconciler.handlers import Arrivals
 from controller.workqueue.queue import DelayQueue
@@ -38,12 +38,12 @@ class Shelf:
     """The port `ListWatch` for HPAs: what the API server has, told to one watch at a time."""
 
     def __init__(self) -> None:
-        self.items: dict[str, WatchedAutoscaler] = {}
+        self.items: dict[str, HorizontalPodAutoscaler] = {}
         self.lists = 0
         self._version = 1
-        self._stream: asyncio.Queue[WatchEvent[WatchedAutoscaler] | Exception] = asyncio.Queue()
+        self._stream: asyncio.Queue[WatchEvent[HorizontalPodAutoscaler] | Exception] = asyncio.Queue()
 
-    def put(self, watched: WatchedAutoscaler) -> None:
+    def put(self, watched: HorizontalPodAutoscaler) -> None:
         self._version += 1
         stored = msgspec.structs.replace(watched, version=str(self._version))
         self.items[watched.key] = stored
@@ -54,22 +54,27 @@ class Shelf:
         del self.items[key]
         self._stream.put_nowait(Removed(key, str(self._version)))
 
-    def store_status(self, written: WatchedAutoscaler, status: Status) -> None:
+    def store_status(self, written: HorizontalPodAutoscaler, status: Status) -> None:
         if written.key in self.items:
             self.put(msgspec.structs.replace(self.items[written.key], status=status))
 
     def cut(self) -> None:
-        self._stream.put_nowait(Unreachable("connection reset"))
+        self._stream.put_nowait(TransportError("connection reset"))
 
-    async def list(self, limit: int, token: str) -> Page[WatchedAutoscaler]:  # noqa: ARG002 - there is one page
+    async def list(self, limit: int, token: str) -> Page[HorizontalPodAutoscaler]:  # noqa: ARG002 - there is one page
         self.lists += 1
         return Page(list(self.items.values()), str(self._version))
 
     async def watch(
-        self, version: str, timeout_s: float, take: Callable[[WatchEvent[WatchedAutoscaler]], None], *, initial: bool
+        self,
+        version: str,
+        timeout_s: float,
+        take: Callable[[WatchEvent[HorizontalPodAutoscaler]], None],
+        *,
+        initial: bool,
     ) -> None:
         if initial:
-            raise Rejected("no streaming lists here", 422)
+            raise ClientError("no streaming lists here", 422)
         take(Bookmark(version))
         while True:
             try:
@@ -98,7 +103,9 @@ class Spine:
         stage.autoscalers.observe(
             Arrivals(self.queue, stage.rivals, stage.numbers, LoopClock(), loop.time, stage.schedule)
         )
-        self.watch = Watch("autoscalers", self.shelf, stage.autoscalers, random=lambda: 0.0, instruments=stage.numbers)
+        self.watch = Reflector(
+            "autoscalers", self.shelf, stage.autoscalers, random=lambda: 0.0, instruments=stage.numbers
+        )
         self.workers = Workers(
             self.queue,
             stage.reconciler.reconcile,
@@ -126,7 +133,7 @@ class Spine:
     def read_takes(self, key: str, seconds: float) -> None:
         """Let the metrics of one HPA come late."""
         namespace, _, name = key.partition("/")
-        self.stage.metrics.read_s[ResourceQuestion(namespace, selectors.parse(f"app={name}"))] = seconds
+        self.stage.metrics.read_s[ResourceQuery(namespace, selectors.parse(f"app={name}"))] = seconds
 
 
 @asynccontextmanager

@@ -10,13 +10,13 @@ import msgspec
 import pytest
 
 from controller.api import selectors
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.informer.pods import WatchedPod
-from controller.informer.reflector import Watch
+from controller.informer.reflector import Reflector
 from controller.informer.store import resync_forever
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
-from controller.metrics.client import ResourceQuestion
+from controller.metrics.client import ResourceQuery
 from controller.reconciler.controller import Workers
 from controller.reconciler.handlers import Arrivals
 from controller.workqueue.queue import DelayQueue
@@ -68,7 +68,7 @@ class Feed(Generic[T]):
 class Spine:
     """Everything between the watches and the writes, put together as the program does it."""
 
-    def __init__(self, autoscalers: list[WatchedAutoscaler], concurrency: int = 5) -> None:
+    def __init__(self, autoscalers: list[HorizontalPodAutoscaler], concurrency: int = 5) -> None:
         loop = asyncio.get_running_loop()
         self.stage = Stage()
         self.stage.scales.read_s = self.stage.scales.write_s = READ_S
@@ -80,15 +80,15 @@ class Spine:
         self.stage.statuses.observers[:] = [self._stored]
         self.feed = Feed(autoscalers)
         pods = [pod for watched in autoscalers for pod in self._target(watched)]
-        self.watches: list[Watch[WatchedAutoscaler] | Watch[WatchedPod]] = [
-            Watch(
+        self.watches: list[Reflector[HorizontalPodAutoscaler] | Reflector[WatchedPod]] = [
+            Reflector(
                 "horizontalpodautoscalers",
                 self.feed,
                 self.stage.autoscalers,
                 random=lambda: 0.5,
                 instruments=self.stage.numbers,
             ),
-            Watch("pods", Feed(pods), self.stage.pods, random=lambda: 0.5, instruments=self.stage.numbers),
+            Reflector("pods", Feed(pods), self.stage.pods, random=lambda: 0.5, instruments=self.stage.numbers),
         ]
         self.workers = Workers(
             self.queue,
@@ -98,17 +98,17 @@ class Spine:
             instruments=self.stage.numbers,
         )
 
-    def _target(self, watched: WatchedAutoscaler) -> list[WatchedPod]:
+    def _target(self, watched: HorizontalPodAutoscaler) -> list[WatchedPod]:
         """A Deployment of ready pods that use what they should, or twice that if the HPA's number is even."""
         namespace, name = watched.namespace, watched.name
         self.stage.scales.put(namespace, name, scale(REPLICAS, selector=f"app={name}", uid=f"uid-of-{name}"))
         used = 200 if busy(watched) else 100
-        question = ResourceQuestion(namespace, selectors.parse(f"app={name}"))
+        question = ResourceQuery(namespace, selectors.parse(f"app={name}"))
         self.stage.metrics.answers[question] = usage(*[used] * REPLICAS, name=name)
         self.stage.metrics.read_s[question] = READ_S
         return [watched_pod(f"{name}-{number}", {"app": name}, namespace=namespace) for number in range(REPLICAS)]
 
-    def _stored(self, written: WatchedAutoscaler, status: Status) -> None:
+    def _stored(self, written: HorizontalPodAutoscaler, status: Status) -> None:
         version = str(int(written.version) + 1)
         stored = msgspec.structs.replace(written, status=status, version=version)
         asyncio.get_running_loop().call_later(0.01, self.feed.send, Put(stored, version))
@@ -133,11 +133,11 @@ async def under_way(spine: Spine) -> AsyncIterator[asyncio.Task[None]]:
     assert others() == before, "tasks outlive the spine"
 
 
-def busy(watched: WatchedAutoscaler) -> bool:
+def busy(watched: HorizontalPodAutoscaler) -> bool:
     return int(watched.name.removeprefix("app-")) % 2 == 0
 
 
-def many(count: int, first: int = 0) -> list[WatchedAutoscaler]:
+def many(count: int, first: int = 0) -> list[HorizontalPodAutoscaler]:
     """HPAs in twenty namespaces."""
     return [autoscaler(name=f"app-{number}", namespace=f"team-{number % 20}") for number in range(first, first + count)]
 

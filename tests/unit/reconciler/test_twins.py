@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from controller.reconciler.foreign_writers import Company
+from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.server.routes.shadow import families
 from tests.support.control_loop.foreign import SILENCE_S, overloaded
 from tests.support.control_loop.objects import KEY, autoscaler
@@ -104,7 +104,7 @@ async def test_an_hpa_that_is_made_anew_has_none() -> None:
 
 async def test_twins_need_not_be_looked_for() -> None:
     stage = overloaded()
-    company = Company(LoopClock(), stage.sink, stage.orders, stage.election, shadow=False, silence_ns=0)
+    company = ForeignWriterDetector(LoopClock(), stage.sink, stage.orders, stage.election, shadow=False, silence_ns=0)
     before = autoscaler()
     company.sending(before)
     ours = msgspec.structs.replace(

@@ -11,7 +11,7 @@ from controller.algorithm.record import SCALE_FIRST, STATUS_SECOND, Turn
 from controller.reconciler.controller import READY_PER_TURN, STATUSES_PER_TURN, Workers
 from controller.util.precedence import PER_ITERATION, current
 from controller.workqueue.queue import DelayQueue, Due
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.support.control_loop.tasks import now_s, others, settle
 from tests.support.control_loop.world import Numbers
 
@@ -32,7 +32,7 @@ class Plant:
             self.queue,
             story,
             concurrency,
-            schedule=Schedule(PERIOD_S, lambda: 1),
+            schedule=SyncPeriodRateLimiter(PERIOD_S, lambda: 1),
             instruments=self.numbers,
         )
         self.task = asyncio.create_task(self.workers.run())

@@ -7,12 +7,13 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Behavior, Gates, Policy, Rules, UnknownMetric
 from controller.api.status import Condition, MetricStatus, Status
-from controller.kube.errors_base import Unreachable
+from controller.kube.discovery import ServerInfo
+from controller.kube.errors import TransportError
 from controller.metrics.options import FAMILIES
-from controller.server.preflight import LOOKED_AT_EVERY_S, Cluster, Surroundings, findings
+from controller.server.preflight import LOOKED_AT_EVERY_S, PreflightChecks, findings
 from tests.support.control_loop.objects import BACKLOG, CPU, HITS, REQUESTS_PER_POD, autoscaler
 
 ALL_APIS = frozenset(
@@ -24,13 +25,13 @@ ALL_APIS = frozenset(
         "external.metrics.k8s.io/v1beta1",
     }
 )
-HEALTHY = Cluster("v1.36.3", ALL_APIS)
+HEALTHY = ServerInfo("v1.36.3", ALL_APIS)
 DEFAULT_GATES = Gates()
 
 
 def problems(
-    cluster: Cluster = HEALTHY,
-    autoscalers: Iterable[WatchedAutoscaler] = (),
+    cluster: ServerInfo = HEALTHY,
+    autoscalers: Iterable[HorizontalPodAutoscaler] = (),
     gates: Gates = DEFAULT_GATES,
     from_apis: Collection[str] = FAMILIES,
 ) -> dict[str, str]:
@@ -48,8 +49,8 @@ def test_what_is_not_read_from_its_api_needs_none() -> None:
     assert problems(cluster, [told]) == {}, "a query of its own, perhaps"
 
 
-def without(*served: str) -> Cluster:
-    return Cluster("v1.36.3", ALL_APIS - set(served))
+def without(*served: str) -> ServerInfo:
+    return ServerInfo("v1.36.3", ALL_APIS - set(served))
 
 
 def test_a_healthy_cluster_has_no_problem() -> None:
@@ -59,7 +60,7 @@ def test_a_healthy_cluster_has_no_problem() -> None:
 
 @pytest.mark.parametrize("version", ["v1.36.3", "v1.29.0-eks-1", "unknown", ""])
 def test_the_version_is_told(version: str) -> None:
-    [found] = findings(Cluster(version, ALL_APIS), [], Gates(), FAMILIES)
+    [found] = findings(ServerInfo(version, ALL_APIS), [], Gates(), FAMILIES)
     assert (found.name, found.problem) == ("server", False)
     assert version in found.text
     assert "1.36.3" in found.text
@@ -74,7 +75,7 @@ def test_the_version_is_told(version: str) -> None:
     ],
 )
 def test_a_server_without_autoscaling_v2_is_a_problem(version: str, words: tuple[str, ...]) -> None:
-    text = problems(Cluster(version, ALL_APIS - {"autoscaling/v2"}))["server"]
+    text = problems(ServerInfo(version, ALL_APIS - {"autoscaling/v2"}))["server"]
     assert [word for word in words if word not in text] == []
 
 
@@ -97,7 +98,7 @@ def test_a_missing_metrics_api_is_a_problem_for_those_who_ask_it(metric: object,
 
 
 def test_custom_metrics_are_served_in_either_version() -> None:
-    newer = Cluster("v1.36.3", ALL_APIS - {"custom.metrics.k8s.io/v1beta1"} | {"custom.metrics.k8s.io/v1beta2"})
+    newer = ServerInfo("v1.36.3", ALL_APIS - {"custom.metrics.k8s.io/v1beta1"} | {"custom.metrics.k8s.io/v1beta2"})
     assert problems(newer, [autoscaler(HITS)]) == {}
 
 
@@ -146,9 +147,9 @@ class Server:
         self.cluster = HEALTHY
         self.down = False
 
-    async def read(self) -> Cluster:
+    async def read(self) -> ServerInfo:
         if self.down:
-            raise Unreachable("connection refused")
+            raise TransportError("connection refused")
         return self.cluster
 
 
@@ -156,8 +157,8 @@ class Server:
 async def test_it_looks_when_it_starts_when_caches_are_filled_and_each_minute() -> None:
     server, known, filled = Server(), [autoscaler(BACKLOG)], asyncio.Event()
     server.cluster = without("external.metrics.k8s.io/v1beta1")
-    hpas: list[WatchedAutoscaler] = []
-    surroundings = Surroundings(server.read, hpas, Gates(), FAMILIES)
+    hpas: list[HorizontalPodAutoscaler] = []
+    surroundings = PreflightChecks(server.read, hpas, Gates(), FAMILIES)
 
     async def fill() -> None:
         await filled.wait()
@@ -182,24 +183,24 @@ async def test_it_looks_when_it_starts_when_caches_are_filled_and_each_minute() 
 
 @pytest.mark.looptime
 async def test_whatever_a_look_raises_ends_nothing() -> None:
-    async def read() -> Cluster:
+    async def read() -> ServerInfo:
         raise ZeroDivisionError
 
-    surroundings = Surroundings(read, [], Gates(), FAMILIES)
+    surroundings = PreflightChecks(read, [], Gates(), FAMILIES)
     await surroundings.look()
     assert surroundings.lines() == []
 
 
 @pytest.mark.looptime
 async def test_whatever_finding_raises_ends_nothing() -> None:
-    class Unreadable(list[WatchedAutoscaler]):
-        def __iter__(self) -> Iterator[WatchedAutoscaler]:
+    class Unreadable(list[HorizontalPodAutoscaler]):
+        def __iter__(self) -> Iterator[HorizontalPodAutoscaler]:
             raise ZeroDivisionError
 
-    async def read() -> Cluster:
+    async def read() -> ServerInfo:
         return HEALTHY
 
-    surroundings = Surroundings(read, Unreadable(), Gates(), FAMILIES)
+    surroundings = PreflightChecks(read, Unreadable(), Gates(), FAMILIES)
     await surroundings.look()
     assert surroundings.lines() == []
 
@@ -207,7 +208,7 @@ async def test_whatever_finding_raises_ends_nothing() -> None:
 @pytest.mark.looptime
 async def test_while_the_server_is_away_what_was_found_stays() -> None:
     server = Server()
-    surroundings = Surroundings(server.read, [], Gates(), FAMILIES)
+    surroundings = PreflightChecks(server.read, [], Gates(), FAMILIES)
     await surroundings.look()
     before = surroundings.lines()
     server.down = True

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from controller.api.objects import StatusWrite, WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler, StatusWrite
 from controller.api.spec import Behavior, Policy, Rules, Settings
 from controller.api.status import Condition, Status
 from controller.reconciler.foreign_writers import SHADOW
@@ -122,14 +122,14 @@ async def test_a_deleted_hpa_leaves_nothing_behind() -> None:
     assert stage.shadow.by_key == {}
 
 
-def _written_by_another(cached: WatchedAutoscaler) -> WatchedAutoscaler:
+def _written_by_another(cached: HorizontalPodAutoscaler) -> HorizontalPodAutoscaler:
     version = int(cached.version) + 1
     return msgspec.structs.replace(
         cached, version=str(version), foreign_writes=(StatusWrite("kcm", f"2026-01-01T00:00:{version:02}Z"),)
     )
 
 
-async def twin(*loads: int, watched: WatchedAutoscaler | None = None) -> Status:
+async def twin(*loads: int, watched: HorizontalPodAutoscaler | None = None) -> Status:
     """What a controller like ours has written after looks at two pods with these loads, of which it rescales."""
     stage = Stage()
     stage.add(watched or autoscaler(), scale(2))

@@ -7,10 +7,10 @@ import tracemalloc
 import msgspec
 import pytest
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.api.observed import ExternalReading
 from controller.api.spec import Settings
-from controller.server.observers.sync_log import BUDGET_BYTES, OVERHEAD_BYTES, PACKED_SHARE, Traces
+from controller.server.observers.sync_log import BUDGET_BYTES, OVERHEAD_BYTES, PACKED_SHARE, SyncLog
 from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.control_loop.objects import CPU, autoscaler
 from tests.support.control_loop.stage import AT_ONCE, syncs_of
@@ -23,7 +23,7 @@ BLOCK_SYNCS = 16
 
 async def test_deciding_again_gives_what_was_decided() -> None:
     told = await syncs_of(6)
-    traces = Traces(AT_ONCE)
+    traces = SyncLog(AT_ONCE)
     for sync in told:
         traces(sync)
     found = [packed.unpacked() for packed in traces.of("shop/web", 100)]
@@ -37,7 +37,7 @@ async def test_what_came_of_a_write_has_the_time_at_which_it_came() -> None:
     """A write may take seconds, and the time of scaling is that after it."""
     sync = next(sync for sync in await syncs_of(6) if sync.write is not None)
     later = Now(sync.now.wall_ns + 5 * NANOSECONDS, sync.now.monotonic_ns + 5 * NANOSECONDS)
-    traces = Traces(AT_ONCE)
+    traces = SyncLog(AT_ONCE)
     traces(msgspec.structs.replace(sync, concluded=later))
     [packed] = traces.of("shop/web", 1)
     _, conclusion = packed.unpacked().decided()
@@ -46,7 +46,7 @@ async def test_what_came_of_a_write_has_the_time_at_which_it_came() -> None:
 
 async def test_the_latest_are_given_oldest_first() -> None:
     told = await syncs_of(5)
-    traces = Traces(AT_ONCE)
+    traces = SyncLog(AT_ONCE)
     for sync in told:
         traces(sync)
     assert [packed.unpacked().inputs.now for packed in traces.of("shop/web", 2)] == [sync.now for sync in told[-2:]]
@@ -56,7 +56,7 @@ async def test_the_latest_are_given_oldest_first() -> None:
 
 async def test_the_oldest_of_all_hpas_go_first_and_the_budget_holds() -> None:
     [sync] = await syncs_of(1)
-    traces = Traces(Settings(), budget_bytes=20_000)
+    traces = SyncLog(Settings(), budget_bytes=20_000)
     sizes = []
     for number in range(500):
         traces(msgspec.structs.replace(sync, autoscaler=autoscaler(CPU, name=f"web-{number}")))
@@ -75,7 +75,7 @@ async def test_the_oldest_of_all_hpas_go_first_and_the_budget_holds() -> None:
 async def test_what_was_asked_for_stays_what_it_is_however_much_is_remembered_meanwhile() -> None:
     """It is unpacked in a thread, while syncs go on."""
     first, second = await syncs_of(2)
-    traces = Traces(AT_ONCE, budget_bytes=20_000)
+    traces = SyncLog(AT_ONCE, budget_bytes=20_000)
     traces(first)
     [packed] = traces.of("shop/web", 1)
     for _ in range(500):
@@ -85,7 +85,7 @@ async def test_what_was_asked_for_stays_what_it_is_however_much_is_remembered_me
 
 async def test_what_is_really_held_is_what_is_counted() -> None:
     [sync] = await syncs_of(1)
-    traces = Traces(AT_ONCE)
+    traces = SyncLog(AT_ONCE)
     tracemalloc.start()
     try:
         for _ in range(1000):
@@ -105,7 +105,7 @@ async def test_numbers_beyond_64_bits_are_remembered_as_well(number: int) -> Non
     """Requests are nano-units: 18 GiB of memory are more than 64 bits hold."""
     [sync] = await syncs_of(1)
     huge = msgspec.structs.replace(sync.observation, readings=(ExternalReading((number,)),))
-    traces = Traces(AT_ONCE)
+    traces = SyncLog(AT_ONCE)
     traces(msgspec.structs.replace(sync, observation=huge))
     [found] = traces.of("shop/web", 1)
     assert found.unpacked().inputs.observation == huge
@@ -114,7 +114,7 @@ async def test_numbers_beyond_64_bits_are_remembered_as_well(number: int) -> Non
 
 async def test_syncs_of_several_hpas_that_are_packed_together_stay_apart() -> None:
     told = await syncs_of(6)
-    traces = Traces(AT_ONCE)
+    traces = SyncLog(AT_ONCE)
     for number, sync in enumerate(told * 7):
         traces(msgspec.structs.replace(sync, autoscaler=autoscaler(CPU, name=f"web-{number % 5}")))
     for remainder in range(5):
@@ -122,7 +122,7 @@ async def test_syncs_of_several_hpas_that_are_packed_together_stay_apart() -> No
         assert found == [sync.now for number, sync in enumerate(told * 7) if number % 5 == remainder]
 
 
-def larger_than_all_room(sync: Sync) -> Sync:
+def larger_than_all_room(sync: SyncRecord) -> SyncRecord:
     """The same sync with more samples than 20,000 bytes have room for."""
     readings = (ExternalReading(tuple(number**9 for number in range(5_000))),)
     return msgspec.structs.replace(sync, observation=msgspec.structs.replace(sync.observation, readings=readings))
@@ -131,7 +131,7 @@ def larger_than_all_room(sync: Sync) -> Sync:
 async def test_what_is_larger_than_all_room_is_what_is_passed_over() -> None:
     [small] = await syncs_of(1)
     large = msgspec.structs.replace(larger_than_all_room(small), autoscaler=autoscaler(CPU, name="large"))
-    traces = Traces(AT_ONCE, budget_bytes=20_000)
+    traces = SyncLog(AT_ONCE, budget_bytes=20_000)
     for sync in (small, large, small):
         traces(sync)
     assert (len(traces.of("shop/web", 10)), traces.of("shop/large", 10)) == (2, [])
@@ -140,7 +140,7 @@ async def test_what_is_larger_than_all_room_is_what_is_passed_over() -> None:
 async def test_what_is_larger_than_all_room_is_passed_over_and_costs_no_other_sync() -> None:
     small, _ = await syncs_of(2)
     large = larger_than_all_room(small)
-    traces = Traces(AT_ONCE, budget_bytes=20_000)
+    traces = SyncLog(AT_ONCE, budget_bytes=20_000)
     for _ in range(3):
         traces(small)
         traces(large)

@@ -3,7 +3,7 @@
 import asyncio
 
 from controller.util import precedence
-from controller.util.aio import Background
+from controller.util.aio import BackgroundTasks
 
 
 async def test_what_a_sync_begins_is_no_sync() -> None:
@@ -13,7 +13,7 @@ async def test_what_a_sync_begins_is_no_sync() -> None:
     async def look() -> None:
         found.append(precedence.in_sync())
 
-    async with Background() as background:
+    async with BackgroundTasks() as background:
 
         async def sync() -> None:
             precedence.begin(5.0)

@@ -3,7 +3,7 @@
 import pytest
 from structlog.testing import capture_logs
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.api.spec import Settings
 from tests.support.control_loop.objects import KEY, autoscaler, scale
 from tests.support.control_loop.stage import Stage
@@ -11,12 +11,12 @@ from tests.support.control_loop.stage import Stage
 pytestmark = pytest.mark.looptime
 
 
-def broken(sync: Sync) -> None:
+def broken(sync: SyncRecord) -> None:
     raise LookupError(f"nothing is known of {sync.autoscaler.name}")
 
 
 async def test_an_observer_that_fails_costs_neither_others_nor_the_hpa_anything() -> None:
-    told: list[Sync] = []
+    told: list[SyncRecord] = []
     stage = Stage(Settings(), observers=(broken, told.append))
     stage.add(autoscaler(), scale(2))
     stage.uses(200, 200)

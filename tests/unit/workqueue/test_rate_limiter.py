@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from controller.util.beats import BEAT_S
-from controller.workqueue.rate_limiter import HPAS_PER_MOMENT_MAX, SLEW, Schedule, due_beat_s, moments
+from controller.workqueue.rate_limiter import HPAS_PER_MOMENT_MAX, SLEW, SyncPeriodRateLimiter, due_beat_s, moments
 
 PERIODS = st.sampled_from((1.0, 2.0, 15.0, 30.0, 300.0))
 NAMESPACES = st.sampled_from(("default", "shop", "kube-system", "a", "b", "team-1", "team-2"))
@@ -32,8 +32,8 @@ def apart_s(first_s: float, second_s: float, period_s: float) -> float:
     return min(difference_s, period_s - difference_s)
 
 
-def schedule(period_s: float, hpas: int = FEW) -> Schedule:
-    return Schedule(period_s, lambda: hpas)
+def schedule(period_s: float, hpas: int = FEW) -> SyncPeriodRateLimiter:
+    return SyncPeriodRateLimiter(period_s, lambda: hpas)
 
 
 def followed(
@@ -117,8 +117,8 @@ def test_whoever_leads_is_due_in_the_same_moments(
 ) -> None:
     """Two hosts were booted at different times, so their loops' times differ, and those of the wall clock's zero."""
     key, wall_s = f"{namespace}/web", 1.8e9
-    one = Schedule(period_s, lambda: hpas, one_s - wall_s)
-    other = Schedule(period_s, lambda: hpas, one_s + later_s - wall_s)
+    one = SyncPeriodRateLimiter(period_s, lambda: hpas, one_s - wall_s)
+    other = SyncPeriodRateLimiter(period_s, lambda: hpas, one_s + later_s - wall_s)
     last_s = one.joins_due_s(key, one_s)
     again_s = other.joins_due_s(key, other_s + later_s) - later_s
     assert apart_s(last_s, again_s, period_s) <= 1e-5
@@ -177,7 +177,7 @@ def test_there_are_as_many_moments_as_the_most_hpas_needed_until_half_of_these_a
 
 def test_a_number_of_hpas_that_goes_up_and_down_moves_nobody() -> None:
     count = 2_001
-    many = Schedule(15.0, lambda: count)
+    many = SyncPeriodRateLimiter(15.0, lambda: count)
     phases_s = set()
     for number in range(100):
         count = 2_001 if number % 2 == 0 else 1_500

@@ -17,7 +17,7 @@ from controller.cli.remote.flags import add_whereabouts, whereabouts_of
 if TYPE_CHECKING:
     from controller.analysis.doctor.facts import Facts
     from controller.cli.remote.client import Controller
-    from controller.cli.remote.location import Whereabouts
+    from controller.cli.remote.location import ControllerLocation
 
 USAGE: Final = "[-n NAMESPACE | -A] [--output text|json] [FLAGS]"
 _OK: Final = 200
@@ -82,7 +82,7 @@ def lines(report: Report) -> list[str]:
     return [*shown, f"{checked_hpas}: {counts}"]
 
 
-async def _facts(namespace: str, whereabouts: "Whereabouts") -> "Facts":
+async def _facts(namespace: str, whereabouts: "ControllerLocation") -> "Facts":
     from controller.cli.commands.doctor.facts import Reader  # noqa: PLC0415
     from controller.cli.remote.client import (
         connected,

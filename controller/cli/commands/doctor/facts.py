@@ -7,23 +7,23 @@ from typing import Any, Final
 import msgspec
 
 from controller.analysis.doctor.api_checks import needed
-from controller.analysis.doctor.facts import CORE_SCALABLE, Facts, Patient, Target, TargetKey, lacking
+from controller.analysis.doctor.facts import CORE_SCALABLE, CheckedHPA, Facts, Target, TargetKey, lacking
 from controller.analysis.explain.rows import Rows
 from controller.analysis.lint import names
 from controller.api import selectors
-from controller.api.codec.errors import UNDECODABLE, WireError
+from controller.api.codec.errors import UNDECODABLE, DecodeError
 from controller.api.codec.objects import decode_list
 from controller.api.codec.pods import decode_pod
 from controller.api.codec.scales import decode_workload
 from controller.api.observed import PodRequests
 from controller.api.spec import ContainerResourceMetric, ResourceMetric
 from controller.kube.discovery_documents import ResourceEntry, resources, served_group_versions
-from controller.kube.errors import decoded
-from controller.kube.errors_base import ApiError, NotFound, ServerFailure, Unreachable
+from controller.kube.errors import ApiError, NotFound, ServerFailure, TransportError
 from controller.kube.list_watch import decode_watched_autoscaler
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 
 PAGE: Final = 500
 _APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
@@ -50,7 +50,7 @@ class _Service(msgspec.Struct):
 class Reader:
     """Reads a cluster; `namespace` empty for all. `missing` says what could not be read."""
 
-    def __init__(self, client: Client, namespace: str) -> None:
+    def __init__(self, client: RestClient, namespace: str) -> None:
         self._client = client
         self._namespace = namespace
         self.missing: list[str] = []
@@ -64,7 +64,7 @@ class Reader:
         self.missing = list(missing)
         try:
             patients = [patient async for patient in self._patients()]
-        except WireError as error:
+        except DecodeError as error:
             raise ServerFailure(f"its list of HPAs cannot be understood: {error}", HTTPStatus.OK) from error
         served, unavailable = await self._served(), {}
         for version in needed(patients) if served is not None else ():
@@ -91,12 +91,12 @@ class Reader:
             tuple(self.missing),
         )
 
-    async def _patients(self) -> AsyncIterator[Patient]:
+    async def _patients(self) -> AsyncIterator[CheckedHPA]:
         async for body in self._listed("/apis/autoscaling/v2", "horizontalpodautoscalers"):
             watched, _ = decode_watched_autoscaler(body)
-            yield Patient(watched.namespace, watched.name, watched.spec, watched.status, watched.problem)
+            yield CheckedHPA(watched.namespace, watched.name, watched.spec, watched.status, watched.problem)
 
-    async def _core(self, patients: list[Patient]) -> AsyncIterator[tuple[TargetKey, Target]]:
+    async def _core(self, patients: list[CheckedHPA]) -> AsyncIterator[tuple[TargetKey, Target]]:
         """The targets of kinds that Kubernetes itself has: a list of each kind that is needed."""
         wanted = {one.target for one in patients}
         for (group, kind), resource in CORE_SCALABLE.items():
@@ -111,7 +111,7 @@ class Reader:
                     if key in keys:
                         keys.discard(key)
                         yield key, _target(body, raw, kind)
-            except (ApiError, WireError) as error:
+            except (ApiError, DecodeError) as error:
                 self._not_seen(f"{resource} cannot be listed: {error}")
                 for key in keys:
                     yield key, Target(scalable=True)
@@ -119,7 +119,7 @@ class Reader:
             for key in keys:
                 yield key, Target(exists=False, scalable=True)
 
-    async def _other(self, one: Patient, served: frozenset[str]) -> Target:
+    async def _other(self, one: CheckedHPA, served: frozenset[str]) -> Target:
         """A target of another kind: whether it can be scaled, in whatever version is served (§19), and exists."""
         reference = one.spec.target
         version = reference.api_version or "v1"
@@ -136,7 +136,7 @@ class Reader:
                 continue
             try:
                 path = prefix + path_of("namespaces", one.namespace, plural, reference.name)
-                await self._client.get(path, Traffic.DISCOVERY)
+                await self._client.get(path, RequestClass.DISCOVERY)
             except NotFound:
                 return Target(exists=False, scalable=True)
             except ApiError as error:
@@ -155,7 +155,7 @@ class Reader:
             self._not_seen(f"what {version} has cannot be read: {error}")
             return None
 
-    async def _as_admitted(self, one: Patient, target: Target) -> Target:
+    async def _as_admitted(self, one: CheckedHPA, target: Target) -> Target:
         """The requests of a real pod where the template lacks some, or a container: admission may have added them."""
         if target.requests is None or target.selector is None:
             return target
@@ -173,12 +173,12 @@ class Reader:
         query = {"labelSelector": target.selector.text, "limit": "1"}
         try:
             body = await self._client.get(
-                path_of("api", "v1", "namespaces", one.namespace, "pods"), Traffic.DISCOVERY, query=query
+                path_of("api", "v1", "namespaces", one.namespace, "pods"), RequestClass.DISCOVERY, query=query
             )
             for item in decode_list(body).items or ():
                 _, pod, _ = decode_pod(bytes(item))
                 return msgspec.structs.replace(target, requests=pod.requests)
-        except (ApiError, WireError) as error:
+        except (ApiError, DecodeError) as error:
             self._not_seen(f"pods cannot be read, so only templates tell what they request: {error}")
         return target
 
@@ -194,7 +194,7 @@ class Reader:
         group, _, number = version.partition("/")
         path = path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}")
         try:
-            service = decoded(await self._client.get(path, Traffic.DISCOVERY), _Service, "an APIService")
+            service = decoded(await self._client.get(path, RequestClass.DISCOVERY), _Service, "an APIService")
         except NotFound:
             return ""
         except ApiError as error:
@@ -208,8 +208,8 @@ class Reader:
     async def _failing(self, version: str) -> str:
         """What an API answers that claims to work, or of which nobody claims it; empty if it does work."""
         try:
-            await self._client.get(f"/apis/{version}", Traffic.DISCOVERY, timeout_s=_ANSWERS_WITHIN_S)
-        except (ServerFailure, Unreachable) as error:
+            await self._client.get(f"/apis/{version}", RequestClass.DISCOVERY, timeout_s=_ANSWERS_WITHIN_S)
+        except (ServerFailure, TransportError) as error:
             return str(error)
         except ApiError:
             pass  # a permission that is missing says nothing about who answers behind
@@ -224,7 +224,7 @@ class Reader:
         path = prefix + (path_of("namespaces", self._namespace, resource) if self._namespace else f"/{resource}")
         query = {"limit": str(PAGE)}
         while True:
-            found = decode_list(await self._client.get(path, Traffic.LIST, query=query))
+            found = decode_list(await self._client.get(path, RequestClass.LIST, query=query))
             for item in found.items or ():
                 yield bytes(item)
             token = found.metadata.continue_
@@ -243,7 +243,7 @@ def _target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
                 body, "ReplicationController" if kind == "ReplicationController" else "Deployment"
             ).scale.selector
         )
-    except (WireError, selectors.SelectorError):
+    except (DecodeError, selectors.SelectorError):
         selector = None
     return Target(
         exists=True,
@@ -260,7 +260,7 @@ def _requests(template: dict[str, Any]) -> PodRequests | None:
     pod = {"metadata": {"name": "template", "namespace": "template"}, "spec": template.get("spec") or {}, "status": {}}
     try:
         return decode_pod(msgspec.json.encode(pod))[1].requests
-    except WireError:
+    except DecodeError:
         return None
 
 

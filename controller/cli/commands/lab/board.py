@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import MetricFailure
 from controller.analysis.recording.timeline import why
 from controller.lab.lab import Happening
@@ -56,7 +56,7 @@ class Board:
         """Have every sync and happening told from now on."""
         self._listeners.append(listener)
 
-    def synced(self, sync: Sync) -> None:
+    def synced(self, sync: SyncRecord) -> None:
         """The observer of the controller's syncs."""
         seen = _seen(sync)
         self.last[seen.key] = seen
@@ -75,7 +75,7 @@ class Board:
             listener(happening)
 
 
-def _seen(sync: Sync) -> Seen:
+def _seen(sync: SyncRecord) -> Seen:
     decision, evaluation = sync.decision, sync.decision.evaluation
     metrics: list[str] = []
     for result in evaluation.results if evaluation is not None else ():

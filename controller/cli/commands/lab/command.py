@@ -101,7 +101,7 @@ def run(parsed: argparse.Namespace) -> int:
                 log.configure("info", "json", stream)
                 with asyncio.Runner(loop_factory=scaled_loop_factory(parsed.speed)) as runner:
                     runner.run(_until_signalled(lambda stop: run_lab(wanted, stop, sys.stdout)))
-        except (ScenarioError, settings.SettingsError, ConfigurationError, BindError) as error:
+        except (ScenarioError, settings.OptionsError, ConfigurationError, BindError) as error:
             return complain(str(error), BAD_INPUT)
         except OSError as error:
             if isinstance(error, BrokenPipeError) or not_taken(error):

@@ -8,7 +8,7 @@ import msgspec
 from controller.lab.scenario.model import Scenario
 from controller.manager import options as settings
 from controller.manager.flags import add_flags
-from controller.manager.options import RunSettings
+from controller.manager.options import Options
 from controller.metrics.options import FAMILIES, PROMETHEUS
 
 _FLAGS: Final = {
@@ -23,7 +23,7 @@ _OF_THE_LAB: Final = "http://prometheus.lab.invalid"
 _ELSEWHERE: Final = ("kubeconfig", "context", "master")
 
 
-def settings_for(scenario: Scenario, run_flags: tuple[str, ...]) -> RunSettings:
+def settings_for(scenario: Scenario, run_flags: tuple[str, ...]) -> Options:
     """The controller's settings: the scenario's, unless a flag says otherwise; then see `pointed`.
 
     Raises:
@@ -44,13 +44,13 @@ def settings_for(scenario: Scenario, run_flags: tuple[str, ...]) -> RunSettings:
     given = parser.parse_args(list(run_flags))
     for name in _ELSEWHERE:
         if getattr(given, name):
-            raise settings.SettingsError(f"--{name}: the controller of a lab controls the lab, and nothing else")
+            raise settings.OptionsError(f"--{name}: the controller of a lab controls the lab, and nothing else")
     sources = _of_prometheus(scenario, given)
     parsed: argparse.Namespace = parser.parse_args([*fixed, *chosen, *sources, *run_flags])
     return settings.from_arguments(parsed)
 
 
-def pointed(run_settings: RunSettings, prometheus_url: str) -> RunSettings:
+def pointed(run_settings: Options, prometheus_url: str) -> Options:
     """The settings with the address of the lab's Prometheus, where that is the one to ask."""
     server = run_settings.sources.prometheus
     if server is None or server.url != _OF_THE_LAB:
@@ -61,7 +61,7 @@ def pointed(run_settings: RunSettings, prometheus_url: str) -> RunSettings:
     return msgspec.structs.replace(run_settings, sources=sources)
 
 
-def asked_prometheus(run_settings: RunSettings) -> str:
+def asked_prometheus(run_settings: Options) -> str:
     """Which families of metrics come from which Prometheus, in words; empty if none does."""
     sources = run_settings.sources
     families = [family for family in FAMILIES if PROMETHEUS in sources.chain(family)]

@@ -18,8 +18,8 @@ from controller.kube.config import load
 from controller.lab.lab import BUILT_IN, Lab
 from controller.lab.scenario.loader import load_scenario
 from controller.manager import options as settings
-from controller.manager.manager import App
-from controller.manager.wiring import Parts
+from controller.manager.manager import Manager
+from controller.manager.wiring import Components
 from controller.server.listener import BindError
 from controller.server.observers.recorder import NotRecordableError
 from controller.util.clock import SystemClock
@@ -89,7 +89,7 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
         access = load(str(lab.kubeconfig), environment={})
         run_settings = pointed(run_settings, lab.prometheus.url)
         board.sources = asked_prometheus(run_settings)
-        app = App(Parts(run_settings, access, clock=LabTime(lab), observers=(board.synced,)))
+        app = Manager(Components(run_settings, access, clock=LabTime(lab), observers=(board.synced,)))
         board.explains_at = app.parts.pages.explains_at
         view.begin()
         app_stop = asyncio.Event()
@@ -103,7 +103,7 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
             for task in done - {stopped}:
                 error = task.exception()
                 if isinstance(error, NotRecordableError | BindError):
-                    raise settings.SettingsError(str(error)) from error
+                    raise settings.OptionsError(str(error)) from error
                 raise LabEnded(f"{type(error).__name__}: {error}" if error else "the controller ended") from error
         finally:
             app_stop.set()

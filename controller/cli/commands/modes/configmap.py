@@ -7,13 +7,13 @@ import msgspec
 
 from controller.api.codec.objects import ConfigMap
 from controller.cli.remote.client import connected
-from controller.cli.remote.location import ANSWER, Held, NotReached, Whereabouts, lease
-from controller.kube.errors import decoded
-from controller.kube.errors_base import ApiError, NotFound
+from controller.cli.remote.location import ANSWER, ControllerLocation, Held, NotReached, lease
+from controller.kube.errors import ApiError, NotFound
 from controller.kube.leaderelection.elector import AlwaysLeading
-from controller.kube.rest.client import Client
+from controller.kube.rest.client import RestClient
+from controller.kube.rest.error_mapping import decoded
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import Traffic
+from controller.kube.traffic import RequestClass
 from controller.reconciler.modes import KEY, OBEYED, Mode, Modes, parse
 
 
@@ -29,7 +29,7 @@ class Said(msgspec.Struct, frozen=True):
     unheard: str = ""
 
 
-async def read(whereabouts: Whereabouts, name: str) -> Said:
+async def read(whereabouts: ControllerLocation, name: str) -> Said:
     """What the ConfigMap of that name says. Raises ConfigurationError, NotReached or NoModes."""
     async with connected(whereabouts) as (_, client):
         namespace = await _namespace(client, whereabouts)
@@ -38,7 +38,7 @@ async def read(whereabouts: Whereabouts, name: str) -> Said:
         return Said(modes, unheard="" if held is None else _unheard(held, name))
 
 
-async def change(whereabouts: Whereabouts, name: str, mode: Mode, namespaces: tuple[str, ...]) -> Said:
+async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespaces: tuple[str, ...]) -> Said:
     """Set the mode of some namespaces, or of all if none is named, which then have none of their own any more.
 
     Freezing all leaves the modes of single namespaces for later.
@@ -55,7 +55,7 @@ async def change(whereabouts: Whereabouts, name: str, mode: Mode, namespaces: tu
             data = {KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(own))
         body = msgspec.json.encode({"data": data})
         answer = await client.write(
-            "PATCH", _path(namespace, name), Traffic.STATUS, body, content_type="application/merge-patch+json"
+            "PATCH", _path(namespace, name), RequestClass.STATUS, body, content_type="application/merge-patch+json"
         )
         modes, held = _modes(answer), await _held(client, whereabouts, namespace)
         doubts = [doubt async for doubt in _mistyped(client, namespaces)]
@@ -69,7 +69,7 @@ async def change(whereabouts: Whereabouts, name: str, mode: Mode, namespaces: tu
         return Said(modes, tuple(doubts), "" if held is None else _unheard(held, name))
 
 
-async def _held(client: Client, whereabouts: Whereabouts, beside: str) -> Held | None:
+async def _held(client: RestClient, whereabouts: ControllerLocation, beside: str) -> Held | None:
     """The Lease beside the ConfigMap; None if it cannot be looked at, which not everybody may."""
     with suppress(ApiError, NotReached):
         return await lease(client, msgspec.structs.replace(whereabouts, lease_namespace=beside))
@@ -85,11 +85,11 @@ def _unheard(held: Held, name: str) -> str:
     return f"this is not obeyed: {held.identity}, which leads, was started {started} and goes on as before"
 
 
-async def _mistyped(client: Client, namespaces: tuple[str, ...]) -> AsyncIterator[str]:
+async def _mistyped(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIterator[str]:
     """Namespaces that there are not. Before they are made that is in order."""
     for namespace in namespaces:
         try:
-            await client.get(path_of("api", "v1", "namespaces", namespace), Traffic.DISCOVERY)
+            await client.get(path_of("api", "v1", "namespaces", namespace), RequestClass.DISCOVERY)
         except NotFound:
             yield f"there is no namespace {namespace}"
         except ApiError:
@@ -104,9 +104,9 @@ def _data(body: bytes) -> Mapping[str, str]:
     return decoded(body, ConfigMap, ANSWER).data or {}
 
 
-async def _get(client: Client, namespace: str, name: str) -> bytes:
+async def _get(client: RestClient, namespace: str, name: str) -> bytes:
     try:
-        return await client.get(_path(namespace, name), Traffic.DISCOVERY)
+        return await client.get(_path(namespace, name), RequestClass.DISCOVERY)
     except NotFound as error:
         raise NoModes(
             f"there is no ConfigMap {namespace}/{name}, so no controller can be told what to write. Create it, "
@@ -115,7 +115,7 @@ async def _get(client: Client, namespace: str, name: str) -> bytes:
         ) from error
 
 
-async def _namespace(client: Client, whereabouts: Whereabouts) -> str:
+async def _namespace(client: RestClient, whereabouts: ControllerLocation) -> str:
     """Where the ConfigMap is: beside the Lease."""
     if whereabouts.lease_namespace:
         return whereabouts.lease_namespace

@@ -15,7 +15,7 @@ from controller.analysis.simulation.curve import Curve, parse_curve, parse_histo
 from controller.analysis.simulation.loop import TICK_NS
 from controller.analysis.simulation.meter import Plan, name_of
 from controller.api.codec.autoscalers import spec_from
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.spec import Autoscaler, Settings
 from controller.cli.commands.replay.manifests import Manifest, check_stdin, parted
 from controller.cli.commands.replay.views import VARIANTS_MAX, listed
@@ -160,7 +160,7 @@ def _autoscaler(key: str, manifest: Manifest, settings: Settings) -> Autoscaler:
     namespace, _, name = key.partition("/")
     try:
         spec = spec_from(manifest.spec(key, settings.gates))
-    except WireError as error:
+    except DecodeError as error:
         raise AskedError(f"{key}: {error}") from error
     if spec.replicas_max > PODS_MAX:
         raise AskedError(

@@ -19,24 +19,24 @@ import structlog
 from controller.api.objects import ScaleReading
 from controller.cli.main import Parser
 from controller.cli.output import BAD_INPUT, DONE, UNREACHED
-from controller.informer.freshness import Liveness
+from controller.informer.freshness import Freshness
 from controller.kube.config import load
 from controller.kube.kubeconfig_files import ConfigurationError
-from controller.kube.leaderelection.elector import Lease
+from controller.kube.leaderelection.elector import LeaderElector
 from controller.kube.reach import Unreached
 from controller.kube.retry import GrowingWait
 from controller.kube.scale import KubeScales, group_of
 from controller.manager import flags as run_flags
 from controller.manager import options as settings
-from controller.manager.manager import App
-from controller.manager.wiring import Parts
+from controller.manager.manager import Manager
+from controller.manager.wiring import Components
 from controller.reconciler.controller import Workers
 from controller.server.listener import BindError
 from controller.server.observers.recorder import NotRecordableError
 from controller.telemetry import log
 from controller.util.clock import SystemClock
 from controller.util.timestamps import NANOSECONDS, Now
-from controller.workqueue.rate_limiter import Schedule
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.conformance.side_by_side.broken.builds import BUILDS
 
 if TYPE_CHECKING:
@@ -71,18 +71,18 @@ class OffClock:
 
 def _write_without_lease() -> None:
     """Whoever has led once believes to lead for ever."""
-    original = Lease.check
+    original = LeaderElector.check
 
-    def check(self: Lease) -> None:
+    def check(self: LeaderElector) -> None:
         if self.term == 0:
             original(self)
 
-    Lease.check = check  # type: ignore[method-assign]  # a broken build on purpose
+    LeaderElector.check = check  # type: ignore[method-assign]  # a broken build on purpose
 
 
 def _decide_on_dead_caches() -> None:
     """A cache counts as alive from its first list on."""
-    Liveness.alive = property(lambda self: self.synced)  # type: ignore[assignment,method-assign]  # the same
+    Freshness.alive = property(lambda self: self.synced)  # type: ignore[assignment,method-assign]  # the same
 
 
 def _shrink_on_failure() -> None:
@@ -121,7 +121,7 @@ def _wait_minutes_for_watches() -> None:
 def _begin_late() -> None:
     """HPAs that a new process meets are first due after minutes, and a resync does not make them due before."""
     for name in ("first_due_s", "joins_due_s", "latest_due_s"):
-        setattr(Schedule, name, lambda *_: asyncio.get_running_loop().time() + _MINUTES_S)
+        setattr(SyncPeriodRateLimiter, name, lambda *_: asyncio.get_running_loop().time() + _MINUTES_S)
 
 
 _LEAKED: list[object] = []
@@ -150,11 +150,11 @@ BROKEN: dict[str, Callable[[], None]] = {
 }
 
 
-async def _run(chosen: settings.RunSettings, clock: OffClock) -> None:
+async def _run(chosen: settings.Options, clock: OffClock) -> None:
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    await App(Parts(chosen, load(chosen.kubeconfig, environment=os.environ), clock=clock)).run(stop)
+    await Manager(Components(chosen, load(chosen.kubeconfig, environment=os.environ), clock=clock)).run(stop)
 
 
 def main() -> int:

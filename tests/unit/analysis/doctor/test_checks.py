@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from controller.analysis.doctor.checks import checked
-from controller.analysis.doctor.facts import Facts, Patient, Target, TargetKey, lacking, target_key
+from controller.analysis.doctor.facts import CheckedHPA, Facts, Target, TargetKey, lacking, target_key
 from controller.analysis.doctor.findings import Finding, counted
 from controller.analysis.explain.rows import Row
 from controller.api import selectors
@@ -34,9 +34,9 @@ WORKING = status(
 
 def patient(
     name: str, *metrics: MetricSpec, seen: Status = WORKING, least: int = 1, kind: str = "Deployment"
-) -> Patient:
+) -> CheckedHPA:
     asked = Spec(Reference(kind, name, "apps/v1"), 10, least, metrics or (cpu(60),))
-    return Patient("shop", name, asked, seen)
+    return CheckedHPA("shop", name, asked, seen)
 
 
 def target(app: str, *, of: str = "") -> Target:
@@ -44,7 +44,7 @@ def target(app: str, *, of: str = "") -> Target:
     return Target(exists=True, scalable=True, selector=selector, labels={"app": app}, requests=requests())
 
 
-def cluster(*patients: Patient, targets: dict[TargetKey, Target] | None = None) -> Facts:
+def cluster(*patients: CheckedHPA, targets: dict[TargetKey, Target] | None = None) -> Facts:
     """All that these HPAs need, unless something else is said."""
     found = {one.target: target(one.name) for one in patients} | (targets or {})
     rows = {
@@ -66,7 +66,7 @@ def with_row(**fields: object) -> Facts:
     return replace(cluster(WEB), rows={key: replace(row, **fields)})
 
 
-def spec_of(**fields: object) -> Patient:
+def spec_of(**fields: object) -> CheckedHPA:
     return replace(WEB, spec=replace(WEB.spec, **fields))
 
 
@@ -295,7 +295,7 @@ def test_a_tolerance_for_either_direction_needs_its_gate() -> None:
     ],
 )
 def test_a_gate_that_differs_is_told_with_those_that_need_it(
-    asking: Patient, gates: Gates, about: str, said: str
+    asking: CheckedHPA, gates: Gates, about: str, said: str
 ) -> None:
     """§1.2: whatever the controller knows of its own gates."""
     facts = cluster(API, replace(asking, spec=replace(asking.spec, target=Reference("Deployment", "queue", "apps/v1"))))
@@ -343,7 +343,7 @@ def test_an_api_is_found_missing_only_by_those_who_need_it() -> None:
     assert "2 HPAs (shop/api, shop/mail) scale on it" in finding.text
 
 
-def failing(name: str, message: str) -> Patient:
+def failing(name: str, message: str) -> CheckedHPA:
     broken = condition("ScalingActive", "False", reason="FailedGetResourceMetric", message=message)
     return patient(name, seen=status(broken))
 

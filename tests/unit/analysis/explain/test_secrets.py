@@ -6,13 +6,13 @@ import msgspec
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.record import Sync
+from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.answer import Answer
 from controller.analysis.explain.rows import row
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
 from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
-from controller.server.observers.sync_log import Traces
+from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.explain import told
 from controller.server.routes.top import Top
 from tests.support.builders import DEFAULTS, now, scale, usage
@@ -73,8 +73,8 @@ def test_neither_explanations_nor_rows_nor_traces_tell_a_secret() -> None:
     seen = Observation(scale(1), watched.status, (watched_pod.pod,), (usage(900),), ("shop/web",))
     decision = decide(autoscaler, seen, History(), now())
     came = conclude(autoscaler, watched.status, decision, None, now())
-    sync = Sync(watched, seen, History(), now(), decision, None, came, now())
-    traces, top = Traces(DEFAULTS), Top()
+    sync = SyncRecord(watched, seen, History(), now(), decision, None, came, now())
+    traces, top = SyncLog(DEFAULTS), Top()
     traces(sync)
     top(sync)
     [packed] = traces.of("shop/web", 1)

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from controller.api.codec.autoscalers import decode_autoscaler
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.objects import (
     SAID_CHARACTERS_MAX,
     Status,
@@ -48,14 +48,14 @@ def test_a_bookmark(annotations: dict[str, str] | None, ends: bool) -> None:  # 
 
 
 def test_a_bookmark_without_version() -> None:
-    with pytest.raises(WireError, match="a bookmark without resourceVersion"):
+    with pytest.raises(DecodeError, match="a bookmark without resourceVersion"):
         decode_bookmark(b'{"metadata":{}}')
 
 
 @pytest.mark.parametrize("decode", [decode_list, decode_watch_line, decode_bookmark, decode_autoscaler])
 @pytest.mark.parametrize("body", [b"", b"[]", b"{}", b"{", b"\xff", b'{"metadata":5,"items":5,"type":5}'])
 def test_what_is_none(decode: Any, body: bytes) -> None:
-    with pytest.raises(WireError):
+    with pytest.raises(DecodeError):
         decode(body)
 
 

@@ -5,7 +5,7 @@ import weakref
 import msgspec
 import pytest
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.pods import decode_pod
 from controller.api.codec.schemas import labels_from
 from controller.api.observed import Container, Pod, PodRequests, Readiness
@@ -112,7 +112,7 @@ REFUSED: dict[str, tuple[bytes, str]] = {
 
 @pytest.mark.parametrize(("body", "message"), REFUSED.values(), ids=REFUSED)
 def test_refused(body: bytes, message: str) -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         decode_pod(body)
     assert str(raised.value) == message
 

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.samples import decode_external_values, decode_metric_values, labels_as_written, placed_in
 from controller.api.codec.schemas import labels_from
 from controller.api.observed import ContainerUsage, ExternalReading, PodUsage, Sample
@@ -76,13 +76,13 @@ def test_of_an_item_only_whose_it_is_is_decoded_at_first() -> None:
     assert placed_in({"shop"}, items) == [("shop", written[0], items[0]), ("shop", written[1], items[1])]
     assert placed_in({"bazaar"}, items) == []
     nowhere = msgspec.Raw(msgspec.json.encode(pod_metrics(metadata={"name": "a"})))
-    with pytest.raises(WireError, match=r"an item has no namespace - at `\$\.metadata\.namespace`"):
+    with pytest.raises(DecodeError, match=r"an item has no namespace - at `\$\.metadata\.namespace`"):
         placed_in({"bazaar"}, [*items, nowhere])
 
 
 def test_labels_that_are_none_spoil_all() -> None:
     """Whose item it is cannot be said then."""
-    with pytest.raises(WireError, match=r"metadata\.labels"):
+    with pytest.raises(DecodeError, match=r"metadata\.labels"):
         all_pod_metrics(listed(pod_metrics(), pod_metrics(metadata={"name": "web-1", "labels": {"app": 1}})))
 
 
@@ -133,7 +133,7 @@ def test_one_bad_item_spoils_no_other(item: dict[str, object], problem: str) -> 
 
 def test_an_item_without_metadata_spoils_all() -> None:
     """Labels decide whose it is."""
-    with pytest.raises(WireError):
+    with pytest.raises(DecodeError):
         all_pod_metrics(listed(pod_metrics(), {"containers": []}))
 
 
@@ -195,7 +195,7 @@ def test_no_items(decode: Any, body: bytes) -> None:
     [b"", b"[]", b'{"items":{}}', b'{"items":[5]}', b'{"items":[{"metadata":5,"value":{}}]}', b"\xff", b"{"],
 )
 def test_what_is_no_list(decode: Any, body: bytes) -> None:
-    with pytest.raises(WireError):
+    with pytest.raises(DecodeError):
         decode(body)
 
 
@@ -204,7 +204,7 @@ def test_what_is_no_list(decode: Any, body: bytes) -> None:
     [(decode_metric_values, value("a", "lots")), (decode_external_values, {"value": "lots"})],
 )
 def test_a_bad_value_spoils_the_answer(decode: Any, item: dict[str, object]) -> None:
-    with pytest.raises(WireError, match="'lots' is not a quantity"):
+    with pytest.raises(DecodeError, match="'lots' is not a quantity"):
         decode(listed(item))
 
 
@@ -220,19 +220,19 @@ def test_a_bad_sample_is_named(item: dict[str, str], place: str) -> None:
     items = [
         {"describedObject": {"name": f"web-{number}"}, "value": "1"} | (item if number else {}) for number in (0, 1)
     ]
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         decode_metric_values(msgspec.json.encode({"items": items}))
     assert raised.value.path == place
 
 
 def test_a_bad_series_is_named() -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         decode_external_values(b'{"items":[{"value":"1"},{"value":"x"}]}')
     assert raised.value.path == "items[1].value"
 
 
 def test_an_item_with_a_bad_name_spoils_no_line() -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         all_pod_metrics(msgspec.json.encode({"items": [pod_metrics("a\n" * 10**6, window="x")]}))
     assert str(raised.value).isprintable()
     assert len(str(raised.value)) < 1000

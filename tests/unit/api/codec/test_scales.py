@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 import pytest
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, scale_to
 from controller.api.observed import Scale
 
@@ -59,7 +59,7 @@ def test_the_selector_of_a_scale_means_what_an_object_can_say(said: str, read: s
     ],
 )
 def test_a_scale_whose_selector_has_no_form_as_an_object_cannot_be_read(said: str, problem: str) -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         decode_scale(encoded(status={"selector": said}))
     assert (raised.value.path, raised.value.problem) == ("status.selector", problem)
 
@@ -108,14 +108,14 @@ REFUSED: dict[str, tuple[bytes, str]] = {
 @pytest.mark.parametrize(("body", "message"), REFUSED.values(), ids=REFUSED)
 def test_refused(body: bytes, message: str) -> None:
     for decode in (decode_scale, lambda text: decode_workload(text, "Deployment")):
-        with pytest.raises(WireError) as raised:
+        with pytest.raises(DecodeError) as raised:
             decode(body)
         assert str(raised.value) == message
 
 
 def test_a_selector_that_is_none() -> None:
     broken = {"matchExpressions": [{"key": "x", "operator": "Near"}]}
-    with pytest.raises(WireError, match="'Near' is not a valid label selector operator"):
+    with pytest.raises(DecodeError, match="'Near' is not a valid label selector operator"):
         decode_workload(encoded(spec={"selector": broken}), "Deployment")
 
 
@@ -137,6 +137,6 @@ def test_written() -> None:
     [("Deployment", {"matchExpressions": [{"key": "a", "operator": "Near"}]}), ("ReplicationController", {"a b": "c"})],
 )
 def test_a_bad_selector_is_named(kind: Literal["Deployment", "ReplicationController"], selector: object) -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         decode_workload(encoded(spec={"selector": selector}), kind)
     assert raised.value.path == "spec.selector"

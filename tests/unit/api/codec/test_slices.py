@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.slices import SLICE_BYTES, ItemSlices
 
 TRICKY = '},{"metadata":{"name":"'
@@ -80,5 +80,5 @@ def test_a_list_may_be_empty(body: bytes) -> None:
 def test_what_is_cut_off_or_no_list_is_an_error() -> None:
     body = json.dumps({"items": plain(5_000)}).encode()
     for damaged in (body[:-1], body[:-2], body[: len(body) // 2], body + b"}", b"[]", b"", b"<html>", b'{"items":{}}'):
-        with pytest.raises(WireError):
+        with pytest.raises(DecodeError):
             taken_apart(damaged, SLICE_BYTES)

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from controller.api.codec.autoscalers import decode_autoscaler, spec_from
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.selectors import LabelSelectorRequirement
 from controller.api.spec import (
     DEFAULT_METRICS,
@@ -263,7 +263,7 @@ REFUSED: dict[str, tuple[object, str]] = {
 
 @pytest.mark.parametrize(("wire", "message"), REFUSED.values(), ids=REFUSED)
 def test_refused(wire: Any, message: str) -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         spec_from(wire)
     assert str(raised.value) == message
 
@@ -322,12 +322,12 @@ REFUSED_OBJECTS: dict[str, tuple[dict[str, object], str]] = {
 @pytest.mark.parametrize(("fields", "message"), REFUSED_OBJECTS.values(), ids=REFUSED_OBJECTS)
 def test_refused_object(fields: dict[str, object], message: str) -> None:
     """The place begins at the object's top."""
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         decode_autoscaler(msgspec.json.encode(fields)).decoded()
     assert str(raised.value) == message
 
 
 @pytest.mark.parametrize("text", [b"", b"{", b"[]", b"null", b"{}x", b"\xff", b'{"metadata":' * 50_000])
 def test_what_is_no_object(text: bytes) -> None:
-    with pytest.raises(WireError):
+    with pytest.raises(DecodeError):
         decode_autoscaler(text)

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from controller.api.codec.autoscalers import status_from
-from controller.api.codec.errors import WireError
+from controller.api.codec.errors import DecodeError
 from controller.api.codec.status import status_to
 from controller.api.quantity import INT64_MAX, INT64_MIN, Format, of_milli, parse
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
@@ -226,7 +226,7 @@ REFUSED: dict[str, tuple[object, str]] = {
 
 @pytest.mark.parametrize(("wire", "message"), REFUSED.values(), ids=REFUSED)
 def test_refused(wire: Any, message: str) -> None:
-    with pytest.raises(WireError) as raised:
+    with pytest.raises(DecodeError) as raised:
         status_from(wire)
     assert str(raised.value) == message
 

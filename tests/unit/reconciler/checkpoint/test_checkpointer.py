@@ -7,11 +7,11 @@ import msgspec
 import pytest
 
 from controller.algorithm.history import History, Recommendation
-from controller.api.objects import WatchedAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Behavior, ExternalMetric, MetricIdentifier, Policy, Rules, Target
-from controller.kube.errors_base import ServerFailure
-from controller.reconciler.checkpoint.checkpointer import Keeper
-from controller.reconciler.checkpoint.chunks import Shard, digest, shard_of
+from controller.kube.errors import ServerFailure
+from controller.reconciler.checkpoint.checkpointer import Checkpointer
+from controller.reconciler.checkpoint.chunks import Chunk, digest, shard_of
 from controller.reconciler.checkpoint.loader import LOAD_MAX_S
 from controller.reconciler.checkpoint.monitor import families
 from controller.reconciler.checkpoint.records import Record
@@ -27,7 +27,7 @@ METRIC = ExternalMetric(MetricIdentifier("web"), Target("AverageValue", average_
 FOUR_A_MINUTE = Behavior(Rules(0, (Policy("Pods", 4, 60),)), Rules(300, (Policy("Pods", 4, 60),)))
 
 
-def web(uid: str = "", name: str = "web") -> WatchedAutoscaler:
+def web(uid: str = "", name: str = "web") -> HorizontalPodAutoscaler:
     return autoscaler(METRIC, name=name, behavior=FOUR_A_MINUTE, uid=uid)
 
 
@@ -46,7 +46,7 @@ def replicas(succession: Succession, name: str = "web") -> int:
     return succession.stage.scales.replicas("shop", name)
 
 
-def keeper_of(succession: Succession) -> Keeper:
+def keeper_of(succession: Succession) -> Checkpointer:
     assert succession.keeper is not None
     return succession.keeper
 
@@ -170,7 +170,7 @@ async def of_many() -> Succession:
         key = digest(watched.uid)
         shards[shard_of(key, 4)][key] = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     for number, records in enumerate(shards):
-        succession.histories.put(number, encode(Shard(WALL_NS, "run", 0, whole=True, shards=4, records=records)))
+        succession.histories.put(number, encode(Chunk(WALL_NS, "run", 0, whole=True, shards=4, records=records)))
     return succession
 
 
@@ -220,7 +220,7 @@ async def test_what_is_read_late_is_in_some_object_whatever_happens_then(then: s
     for watched in list(succession.stage.autoscalers)[:200]:
         kept.add(digest(watched.uid))
     record = Record(WALL_NS, 3, History((Recommendation(3, WALL_NS),)), partial=False)
-    histories.put(0, encode(Shard(WALL_NS, "run", 0, whole=True, shards=1, records=dict.fromkeys(kept, record))))
+    histories.put(0, encode(Chunk(WALL_NS, "run", 0, whole=True, shards=1, records=dict.fromkeys(kept, record))))
     histories.unreadable.add(0)
     succession.start(first_s=1_000)
     await asyncio.sleep(LOAD_MAX_S + 4)

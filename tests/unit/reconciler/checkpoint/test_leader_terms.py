@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
-from controller.kube.errors_base import ServerFailure
+from controller.kube.errors import ServerFailure
 from controller.reconciler.checkpoint.checkpointer import UNCHANGED_EVERY_S
 from tests.support.control_loop.stage import PERIOD_S
 from tests.support.control_loop.succession import KEEP_INTERVAL_S

@@ -3,9 +3,9 @@
 import pytest
 
 from controller.algorithm.history import History, Recommendation
-from controller.reconciler.checkpoint.chunks import HPAS_PER_SHARD, Shard, digest, shard_of
+from controller.reconciler.checkpoint.chunks import HPAS_PER_SHARD, Chunk, digest, shard_of
 from controller.reconciler.checkpoint.records import Record
-from controller.reconciler.checkpoint.state import Latest, Part, Parts
+from controller.reconciler.checkpoint.state import ChunkState, ChunkStates, Latest
 from controller.util.timestamps import NANOSECONDS
 from tests.support.builders import monotonic_ns, now, wall_ns
 
@@ -22,16 +22,16 @@ def latest(replicas: int = 5, asked: int = 5) -> Latest:
     return Latest(recommended, replicas, monotonic_ns(), asked)
 
 
-def taken(*records: Record, known: set[bytes] | None = None, parts: Parts | None = None) -> Record | None:
+def taken(*records: Record, known: set[bytes] | None = None, parts: ChunkStates | None = None) -> Record | None:
     """What is taken up of the HPA, of objects whose writer has said that they are whole."""
-    parts = parts or Parts()
+    parts = parts or ChunkStates()
     for each in records:
         take(parts, each, known)
     return parts.of(KEY).left.get(KEY)
 
 
 def take(
-    parts: Parts,
+    parts: ChunkStates,
     each: Record,
     known: set[bytes] | None = None,
     *,
@@ -40,7 +40,7 @@ def take(
 ) -> None:
     """`tenures`: of who has written it, and of who reads it."""
     written, read = tenures
-    shard = Shard(wall_ns(), "run", written, whole, shards=1, records={KEY: each})
+    shard = Chunk(wall_ns(), "run", written, whole, shards=1, records={KEY: each})
     parts.take(shard, known, tenure=read, now=now(), window_ns=WINDOW_S * NANOSECONDS)
 
 
@@ -63,7 +63,7 @@ def test_what_no_window_looks_back_to_is_not_taken_up() -> None:
 
 
 def test_who_has_been_synced_goes_on_with_that() -> None:
-    parts = Parts()
+    parts = ChunkStates()
     parts.of(KEY).put(KEY, latest())
     assert taken(record(), parts=parts) is None
 
@@ -91,13 +91,13 @@ def test_what_was_partial_once_stays_so() -> None:
 def test_whole_is_only_what_the_last_holder_of_the_lease_has_said_so_of(
     *, whole: bool, tenures: tuple[int | None, int | None], partial: bool
 ) -> None:
-    parts = Parts()
+    parts = ChunkStates()
     take(parts, record(), whole=whole, tenures=tenures)
     assert parts.of(KEY).left[KEY].partial == partial
 
 
 def test_what_is_taken_up_has_to_be_saved_again() -> None:
-    parts = Parts()
+    parts = ChunkStates()
     parts.of(KEY).changed = False
     take(parts, record(WINDOW_S + 1))
     assert not parts.of(KEY).changed
@@ -106,7 +106,7 @@ def test_what_is_taken_up_has_to_be_saved_again() -> None:
 
 
 def test_a_sync_takes_the_place_of_what_an_earlier_term_has_left() -> None:
-    parts = Parts()
+    parts = ChunkStates()
     take(parts, record())
     assert parts.left == 1
     assert parts.of(KEY).put(KEY, latest())
@@ -115,7 +115,7 @@ def test_a_sync_takes_the_place_of_what_an_earlier_term_has_left() -> None:
 
 
 def test_who_is_gone_is_forgotten() -> None:
-    part = Part()
+    part = ChunkState()
     part.left[KEY], part.latest[KEY], part.changed = record(), latest(), False
     part.forget("b")
     assert not part.changed
@@ -124,7 +124,7 @@ def test_who_is_gone_is_forgotten() -> None:
 
 
 def test_more_parts_hold_what_fewer_held() -> None:
-    parts, keys = Parts(), [digest(str(number)) for number in range(8)]
+    parts, keys = ChunkStates(), [digest(str(number)) for number in range(8)]
     for key in keys[:4]:
         parts.of(key).left[key] = record()
     for key in keys[4:]:
@@ -140,7 +140,7 @@ def test_more_parts_hold_what_fewer_held() -> None:
 
 @pytest.mark.parametrize("count", [2, 4])
 def test_parts_that_are_enough_stay_as_they_are(count: int) -> None:
-    parts = Parts(4)
+    parts = ChunkStates(4)
     for number in range(4):
         parts[number].changed = False
     parts.extend(count)
@@ -148,7 +148,7 @@ def test_parts_that_are_enough_stay_as_they_are(count: int) -> None:
 
 
 def test_parts_become_as_many_as_hpas_need_and_never_fewer() -> None:
-    parts = Parts()
+    parts = ChunkStates()
     counts = []
     for hpas in (1, HPAS_PER_SHARD, HPAS_PER_SHARD + 1, 1):
         parts.grow(hpas)
@@ -157,7 +157,7 @@ def test_parts_become_as_many_as_hpas_need_and_never_fewer() -> None:
 
 
 def test_of_a_term_that_has_ended_nobody_knows_whether_more_was_done() -> None:
-    parts = Parts()
+    parts = ChunkStates()
     parts.of(KEY).put(KEY, latest())
     parts.of(KEY).changed = False
     parts.begin_term(now(), WINDOW_S * NANOSECONDS)
@@ -167,7 +167,7 @@ def test_of_a_term_that_has_ended_nobody_knows_whether_more_was_done() -> None:
 
 
 def test_only_another_count_or_recommendation_is_worth_saving_at_once() -> None:
-    part = Part()
+    part = ChunkState()
     part.put(KEY, latest())
     part.changed = False
     part.put(KEY, latest())

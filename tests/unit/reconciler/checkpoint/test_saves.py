@@ -7,10 +7,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.algorithm.history import History, Recommendation
-from controller.api.objects import WatchedAutoscaler
-from controller.kube.errors_base import ServerFailure
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.kube.errors import ServerFailure
 from controller.reconciler.checkpoint.checkpointer import UNCHANGED_EVERY_S
-from controller.reconciler.checkpoint.chunks import Shard, digest
+from controller.reconciler.checkpoint.chunks import Chunk, digest
 from controller.reconciler.checkpoint.records import WINDOW_LONGEST_NS, Record
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.stage import PERIOD_S
@@ -43,7 +43,9 @@ async def test_an_hpa_that_is_gone_is_not_kept() -> None:
 
 
 @pytest.mark.parametrize("successor", [None, web(uid="another")])
-async def test_an_hpa_that_goes_while_its_sync_is_in_hand_is_not_kept(successor: WatchedAutoscaler | None) -> None:
+async def test_an_hpa_that_goes_while_its_sync_is_in_hand_is_not_kept(
+    successor: HorizontalPodAutoscaler | None,
+) -> None:
     succession = Succession(keep=True)
     succession.add(web(uid="first"), 5, lambda _: 20)
     succession.start(first_s=1)
@@ -162,7 +164,7 @@ async def test_the_object_that_says_how_many_there_are_is_not_saved_before_all_o
     kept = {digest(watched.uid) for watched in succession.stage.autoscalers}
     record = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     histories.objects.clear()
-    histories.put(0, encode(Shard(WALL_NS, "run", 0, whole=True, shards=1, records=dict.fromkeys(kept, record))))
+    histories.put(0, encode(Chunk(WALL_NS, "run", 0, whole=True, shards=1, records=dict.fromkeys(kept, record))))
     faulty = histories.unreadable if refused == "read" else histories.unwritable
     faulty.add(3)
     succession.start(first_s=1_000)

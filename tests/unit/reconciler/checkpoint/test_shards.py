@@ -13,8 +13,8 @@ from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
 from controller.reconciler.checkpoint import chunks as shards
 from controller.reconciler.checkpoint.chunks import (
+    Chunk,
     DamagedError,
-    Shard,
     decoding,
     digest,
     encoding,
@@ -28,7 +28,7 @@ from tests.unit.reconciler.checkpoint.past import RECORDS
 from tests.unit.reconciler.checkpoint.whole import decode, encode
 
 SHARDS = st.builds(
-    Shard,
+    Chunk,
     saved_ns=st.integers(0, 86_400_000).map(lambda ms: wall_ns() + ms * 1_000_000),
     run=st.text("0123456789abcdef", max_size=16),
     tenure=st.none() | st.integers(0, 2**62 - 1),
@@ -51,13 +51,13 @@ def falling(entries: int, period_s: int = 15) -> Record:
     return Record(wall_ns(entries * period_s), 5, History(recommendations, (), events))
 
 
-def shard_of_records(records: dict[bytes, Record]) -> Shard:
-    return Shard(wall_ns(3_600), "run", 3, whole=False, shards=32, records=records)
+def shard_of_records(records: dict[bytes, Record]) -> Chunk:
+    return Chunk(wall_ns(3_600), "run", 3, whole=False, shards=32, records=records)
 
 
 @profile(150)
 @given(SHARDS)
-def test_what_is_written_is_read(shard: Shard) -> None:
+def test_what_is_written_is_read(shard: Chunk) -> None:
     assert decode(encode(shard)) == shard
 
 
@@ -73,7 +73,7 @@ def test_instants_between_milliseconds_are_rounded_towards_the_present(record: R
 
 @profile(300)
 @given(SHARDS, st.data())
-def test_damage_gives_one_kind_of_error_or_a_sound_shard(shard: Shard, data: st.DataObject) -> None:
+def test_damage_gives_one_kind_of_error_or_a_sound_shard(shard: Chunk, data: st.DataObject) -> None:
     packed = bytearray(encode(shard))
     for _ in range(data.draw(st.integers(1, 3))):
         packed[data.draw(st.integers(0, len(packed) - 1))] = data.draw(st.integers(0, 255))
@@ -83,7 +83,7 @@ def test_damage_gives_one_kind_of_error_or_a_sound_shard(shard: Shard, data: st.
         assert decoded(damaged) in (shard, None)
 
 
-def decoded(packed: bytes) -> Shard | None:
+def decoded(packed: bytes) -> Chunk | None:
     try:
         return decode(packed)
     except DamagedError:

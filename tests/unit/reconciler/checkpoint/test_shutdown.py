@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from controller.api.observed import ScaleFailure
-from controller.kube.errors_base import NotLeading, ServerFailure
+from controller.kube.errors import NotLeading, ServerFailure
 from controller.reconciler.checkpoint.checkpointer import HAND_OVER_MAX_S, UNCHANGED_EVERY_S
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.stage import PERIOD_S
