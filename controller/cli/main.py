@@ -23,7 +23,7 @@ from controller.cli.output import (
     open_what_is_closed,
     program,
 )
-from controller.util.files import why
+from controller.util.files import describe_error
 from controller.util.version import __version__
 
 COMMANDS: Final = {
@@ -94,7 +94,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if not not_taken(error):
             raise
         nobody_reads()
-        return complain(f"standard output: {why(error)}", BAD_INPUT)
+        return complain(f"standard output: {describe_error(error)}", BAD_INPUT)
     except KeyboardInterrupt:
         return INTERRUPTED
     return code

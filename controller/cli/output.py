@@ -12,7 +12,7 @@ from typing import Final, NoReturn, TextIO
 import rich.console
 
 from controller.api.codec.errors import escaped
-from controller.util.files import why
+from controller.util.files import describe_error
 
 DONE: Final = 0
 NO: Final = 1
@@ -118,5 +118,5 @@ def stored(path: Path, page: str) -> int:
         if is_new:
             with suppress(OSError):
                 path.unlink(missing_ok=True)
-        return complain(f"--report: {path}: {why(error)}", BAD_INPUT)
+        return complain(f"--report: {path}: {describe_error(error)}", BAD_INPUT)
     return DONE

@@ -11,7 +11,7 @@ import msgspec
 import structlog
 
 from controller.util.clock import Clock
-from controller.util.files import why
+from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS
 
 REREAD_S: Final = 60.0
@@ -115,7 +115,7 @@ class FileToken:
         try:
             token = self._path.read_text().strip()
         except OSError as error:
-            raise CredentialsError(f"the token file {self._path} cannot be read: {why(error)}") from error
+            raise CredentialsError(f"the token file {self._path} cannot be read: {describe_error(error)}") from error
         except ValueError as error:
             raise CredentialsError(f"the token file {self._path} holds no text") from error
         if not token:

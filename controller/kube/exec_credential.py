@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.kube.credentials import Credentials, CredentialsError, bearer
-from controller.util.files import why
+from controller.util.files import describe_error
 from controller.util.timestamps import parse_rfc3339
 
 OUTPUT_BYTES_MAX: Final = 1024 * 1024
@@ -77,7 +77,7 @@ def cluster_info(cluster: dict[str, Any]) -> dict[str, Any]:
         try:
             authority = base64.b64encode(Path(cluster["certificate-authority"]).read_bytes()).decode()
         except OSError as error:
-            raise ValueError(f"{cluster['certificate-authority']}: {why(error)}") from error
+            raise ValueError(f"{cluster['certificate-authority']}: {describe_error(error)}") from error
     info = {
         "server": cluster.get("server"),
         "tls-server-name": cluster.get("tls-server-name"),

@@ -14,7 +14,7 @@ from controller.kube.credentials import Credentials, CredentialsError
 from controller.kube.exec_credential import API_VERSIONS, OUTPUT_BYTES_MAX, Printed, cluster_info, decode_credential
 from controller.kube.rest.error_mapping import untraced
 from controller.util.clock import Clock
-from controller.util.files import why
+from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS, Now
 
 EXPIRY_MARGIN_S: Final = 60.0
@@ -181,7 +181,7 @@ class ExecPlugin:
         except (OSError, ValueError) as error:
             hint = f" ({self._hint})" if self._hint else ""
             raise CredentialsError(
-                f"the exec plug-in {self._command[0]!r} cannot be started: {why(error)}{hint}"
+                f"the exec plug-in {self._command[0]!r} cannot be started: {describe_error(error)}{hint}"
             ) from error
 
     async def _printed(self) -> Printed:

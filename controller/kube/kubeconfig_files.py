@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 import yaml
 
-from controller.util.files import why
+from controller.util.files import describe_error
 
 _LISTS: Final = {"clusters": "cluster", "contexts": "context", "users": "user"}
 _FILE_KEYS: Final = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
@@ -92,7 +92,7 @@ def _read(path: Path) -> dict[str, Any]:
     try:
         config = yaml.load(path.read_bytes(), Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))  # noqa: S506 - it is a safe loader
     except OSError as error:
-        raise ConfigurationError(f"{path}: {why(error)}") from error
+        raise ConfigurationError(f"{path}: {describe_error(error)}") from error
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark is not None else 0
         raise ConfigurationError(f"{path}: not YAML: line {line}: {error.problem or error.context}") from error

@@ -10,18 +10,18 @@ from controller.api.gates import GATES
 from controller.metrics.options import add_source_flags
 from controller.telemetry import log
 from controller.util.flags import (
-    Added,
+    AppendList,
     add_flag,
     add_switch,
-    at_least_one,
     bind_address,
     count,
     duration,
     json_only,
     leases_only,
     namespaces,
-    not_negative,
+    non_negative_number,
     positive_duration,
+    positive_int,
     ratio,
 )
 
@@ -77,7 +77,7 @@ def _add_algorithm_flags(parser: argparse.ArgumentParser) -> None:
     add_flag(
         algorithm,
         "--concurrent-horizontal-pod-autoscaler-syncs",
-        at_least_one,
+        positive_int,
         "5",
         "how many HPAs are decided and scaled at once; those that wait for metrics are not counted, twelve status "
         "writes as one",
@@ -89,7 +89,7 @@ def _add_algorithm_flags(parser: argparse.ArgumentParser) -> None:
         "",
         f"known are {', '.join(GATES)}, AllAlpha and AllBeta; may be repeated",
         "GATE=BOOL,…",
-        Added,
+        AppendList,
     )
 
 
@@ -108,12 +108,12 @@ def _add_cluster_flags(parser: argparse.ArgumentParser) -> None:
     add_flag(
         cluster,
         "--kube-api-qps",
-        not_negative,
+        non_negative_number,
         "0",
         "requests per second for each kind of traffic (scales, status, events, each metrics API); 0: as many as the "
         "server takes. Leases, lists, watches, discovery, reviews and kept histories are never limited",
     )
-    add_flag(cluster, "--kube-api-burst", at_least_one, "30", "requests at once beyond --kube-api-qps")
+    add_flag(cluster, "--kube-api-burst", positive_int, "30", "requests at once beyond --kube-api-qps")
     add_flag(
         cluster,
         "--kube-api-content-type",
@@ -135,7 +135,7 @@ def _add_cluster_flags(parser: argparse.ArgumentParser) -> None:
         "",
         "the namespaces whose HPAs are scaled, separated by commas; else those of the whole cluster, which takes "
         "permissions in all of it; may be repeated",
-        action=Added,
+        action=AppendList,
     )
     _add_company_flags(parser)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import aiohttp
 
 from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, trust
-from controller.util.files import no_pass_phrase, why
+from controller.util.files import describe_error, reject_passphrase
 
 
 def sessions_to(
@@ -22,9 +22,9 @@ def sessions_to(
         try:
             made = trust(ca_file or None)
             if certificate_file:
-                made.load_cert_chain(certificate_file, key_file, no_pass_phrase(key_file))
+                made.load_cert_chain(certificate_file, key_file, reject_passphrase(key_file))
         except (OSError, ValueError) as error:
-            raise CertificatesError(f"{named} cannot be used: {why(error)}") from error
+            raise CertificatesError(f"{named} cannot be used: {describe_error(error)}") from error
         return made
 
     return Sessions(
@@ -59,7 +59,7 @@ def read_secret(path: str, place: str) -> str:
     try:
         text = Path(path).read_text().strip()
     except (OSError, UnicodeDecodeError) as error:
-        raise SecretError(f"the file {path} for {place} cannot be read: {why(error)}") from error
+        raise SecretError(f"the file {path} for {place} cannot be read: {describe_error(error)}") from error
     if not text or not text.isprintable():
         raise SecretError(f"the file {path} for {place} holds no secret on one line")
     return text

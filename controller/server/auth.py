@@ -11,7 +11,7 @@ from aiohttp import web
 
 from controller.kube.errors import ApiError
 from controller.server.listener import BindError
-from controller.util.files import Stamp, no_pass_phrase, stamp_of, why
+from controller.util.files import FileVersions, describe_error, file_versions, reject_passphrase
 
 CHECKED_S: Final = 10.0
 """How often the certificate's files are looked at."""
@@ -44,7 +44,7 @@ class ServingCertificate:
             self._load(self.context)
         except (OSError, ValueError) as error:
             raise BindError(
-                f"--metrics-cert-dir: the certificate {self._certificate} and its key cannot be used: {why(error)}"
+                f"--metrics-cert-dir: the certificate {self._certificate} and its key cannot be used: {describe_error(error)}"
             ) from error
 
     async def follow(self) -> None:
@@ -67,16 +67,16 @@ class ServingCertificate:
             _log.warning(
                 "the new certificate cannot be used, going on with the one from before",
                 file=str(self._certificate),
-                error=why(error),
+                error=describe_error(error),
             )
             return
         _log.info("the certificate has changed, new connections use the new one", file=str(self._certificate))
 
     def _load(self, context: ssl.SSLContext) -> None:
-        context.load_cert_chain(self._certificate, self._key, no_pass_phrase(str(self._key)))
+        context.load_cert_chain(self._certificate, self._key, reject_passphrase(str(self._key)))
 
-    def _stamps(self) -> Stamp:
-        return stamp_of((self._certificate, self._key))
+    def _stamps(self) -> FileVersions:
+        return file_versions((self._certificate, self._key))
 
 
 def guarded(

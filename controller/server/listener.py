@@ -9,8 +9,8 @@ from typing import Final
 import structlog
 from aiohttp import web
 
-from controller.util.files import why
-from controller.util.flags import host_and_port
+from controller.util.files import describe_error
+from controller.util.flags import split_host_port
 
 Check = Callable[[], str | None]
 """Gives None when all is well, else what is wrong in a few words."""
@@ -56,7 +56,7 @@ class Listener:
             ValueError: it is no address.
         """
         self._address = address
-        self._host, self._port = host_and_port(address)
+        self._host, self._port = split_host_port(address)
         self._routes = routes
         self._flag = flag or " ".join(routes)
         self._context = context
@@ -91,7 +91,7 @@ class Listener:
             await site.start()
         except OSError as error:
             await self.stop()
-            raise BindError(f"cannot listen on {self._address} ({self._flag}): {why(error)}") from error
+            raise BindError(f"cannot listen on {self._address} ({self._flag}): {describe_error(error)}") from error
         self.port = self._runner.addresses[0][1]
         _log.info("listening", address=self.address, paths=sorted(self._routes))
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 
-def why(error: OSError | ValueError) -> str:
+def describe_error(error: OSError | ValueError) -> str:
     """What went wrong, as `no such file or directory`: without the number and whatever libraries put around it.
 
     An error that has no number of the operating system's, a TLS library's for instance, speaks for itself.
@@ -20,7 +20,7 @@ def why(error: OSError | ValueError) -> str:
     return error.strerror or str(error)
 
 
-def no_pass_phrase(key: str) -> Callable[[], str]:
+def reject_passphrase(key: str) -> Callable[[], str]:
     """What a TLS library calls for the pass phrase of a key; `key` names it in the ValueError that this raises.
 
     Left to itself OpenSSL would ask the terminal, and wait.
@@ -32,7 +32,7 @@ def no_pass_phrase(key: str) -> Callable[[], str]:
     return refuse
 
 
-def is_folder(path: Path) -> bool:
+def is_directory(path: Path) -> bool:
     """Whether it is a folder. Raises OSError where it is not there, or cannot be looked at.
 
     `Path.is_dir` tells neither from a file, on newer Pythons.
@@ -40,15 +40,15 @@ def is_folder(path: Path) -> bool:
     return stat.S_ISDIR(path.stat().st_mode)
 
 
-Stamp = tuple[tuple[int, int, int] | None, ...]
+FileVersions = tuple[tuple[int, int, int] | None, ...]
 
 
-def stamp_of(paths: Iterable[Path | str | None]) -> Stamp:
+def file_versions(paths: Iterable[Path | str | None]) -> FileVersions:
     """What differs once any of the files was written, replaced, made or removed; empty paths never do."""
-    return tuple(_stamp(path) for path in paths)
+    return tuple(_file_version(path) for path in paths)
 
 
-def _stamp(path: Path | str | None) -> tuple[int, int, int] | None:
+def _file_version(path: Path | str | None) -> tuple[int, int, int] | None:
     if not path:
         return None
     try:

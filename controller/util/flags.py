@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from controller.util.duration import format_duration, parse_duration
-from controller.util.files import is_folder, why
+from controller.util.files import describe_error, is_directory
 from controller.util.timestamps import NANOSECONDS
 
 _TRUE: Final = ("1", "t", "true")
@@ -65,13 +65,13 @@ def add_switch(group: argparse._ArgumentGroup, name: str, text: str, *, default:
 def bind_address(text: str) -> str:
     """An address to listen on, as it was written; empty or 0 for none. See `host_and_port`."""
     try:
-        host_and_port(text)
+        split_host_port(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     return text
 
 
-def host_and_port(address: str) -> tuple[str, int]:
+def split_host_port(address: str) -> tuple[str, int]:
     """Host (empty: all) and port of an address such as `:8080`; an empty one and port 0 where it is empty or 0.
 
     Raises:
@@ -80,7 +80,7 @@ def host_and_port(address: str) -> tuple[str, int]:
     if not address or address == "0":
         return "", 0
     host, separator, port = address.rpartition(":")
-    if not separator or whole(port, 0, 2**16 - 1) is None:
+    if not separator or parse_int_in_range(port, 0, 2**16 - 1) is None:
         raise ValueError(f"{address!r} is no address such as :8080 or 127.0.0.1:8080")
     return host.strip("[]"), int(port)
 
@@ -131,7 +131,7 @@ def ratio(text: str) -> float:
     return number(text)
 
 
-def not_negative(text: str) -> float:
+def non_negative_number(text: str) -> float:
     """A finite number from 0 on."""
     value = number(text)
     if value < 0:
@@ -139,7 +139,7 @@ def not_negative(text: str) -> float:
     return value
 
 
-def share(text: str) -> float:
+def fraction(text: str) -> float:
     """A number from 0 to below 1."""
     value = number(text)
     if not 0 <= value < 1:
@@ -147,25 +147,25 @@ def share(text: str) -> float:
     return value
 
 
-def whole(text: str, least: int, most: int) -> int | None:
+def parse_int_in_range(text: str, least: int, most: int) -> int | None:
     """The whole number that the text is, None where it is none from `least`, which is not below 0, to `most`."""
     if not text.isascii() or not text.isdigit() or len(text) > _DIGITS_MAX:
         return None
     return int(text) if least <= int(text) <= most else None
 
 
-def at_least_one(text: str) -> int:
+def positive_int(text: str) -> int:
     """A whole number from 1 on."""
-    return _from(text, 1)
+    return _int_at_least(text, 1)
 
 
 def count(text: str) -> int:
     """A whole number from 0 on."""
-    return _from(text, 0)
+    return _int_at_least(text, 0)
 
 
-def _from(text: str, least: int) -> int:
-    number = whole(text, least, 2**31 - 1)
+def _int_at_least(text: str, least: int) -> int:
+    number = parse_int_in_range(text, least, 2**31 - 1)
     if number is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from {least} on")
     return number
@@ -183,7 +183,7 @@ def file_path(text: str) -> Path:
     return Path(file_name(text))
 
 
-class Added(argparse.Action):
+class AppendList(argparse.Action):
     """A flag with a list that may be given again, as the built-in controller's: all of it holds, in its order."""
 
     def __call__(self, _: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, __: Any = None) -> None:
@@ -195,7 +195,7 @@ class Added(argparse.Action):
             setattr(namespace, self.dest, tuple(dict.fromkeys((*before, *values))))
 
 
-class Once(argparse.Action):
+class StoreOnce(argparse.Action):
     """A flag with one value that may not be given twice, since others of its name take several."""
 
     def __call__(
@@ -207,7 +207,7 @@ class Once(argparse.Action):
         setattr(namespace, self.dest, values)
 
 
-def new_file(text: str) -> Path:
+def output_file(text: str) -> Path:
     """The name of a file that is written at the end; that it cannot be is better said before."""
     path = file_path(text)
     if text == "-":
@@ -215,10 +215,10 @@ def new_file(text: str) -> Path:
     in_folder = itself = False
     try:
         with suppress(FileNotFoundError):
-            in_folder = is_folder(path.parent)
-            itself = is_folder(path)
+            in_folder = is_directory(path.parent)
+            itself = is_directory(path)
     except OSError as error:
-        raise argparse.ArgumentTypeError(f"{error.filename}: {why(error)}") from error
+        raise argparse.ArgumentTypeError(f"{error.filename}: {describe_error(error)}") from error
     if not in_folder:
         raise argparse.ArgumentTypeError(f"no such folder: {path.parent}")
     if itself:
@@ -270,9 +270,9 @@ _METAVARS: Final[dict[Callable[[str], Any], str]] = {
     positive_duration: "DURATION",
     seconds: "DURATION",
     ratio: "RATIO",
-    not_negative: "NUMBER",
-    share: "SHARE",
-    at_least_one: "NUMBER",
+    non_negative_number: "NUMBER",
+    fraction: "SHARE",
+    positive_int: "NUMBER",
     count: "NUMBER",
     namespaces: "NAME,…",
     bind_address: "ADDRESS",

@@ -11,7 +11,7 @@ import msgspec
 from controller.analysis.lint import json_text, yaml_text
 from controller.analysis.lint.schema import AUTOSCALERS, KIND
 from controller.analysis.lint.tree import Node, TextError, describe, find, text_at
-from controller.util.files import why
+from controller.util.files import describe_error
 
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 """Larger files are refused: the API server takes no request of more than 3 MiB, and a List of many is better split."""
@@ -98,7 +98,7 @@ def load(paths: Sequence[str], stdin: BinaryIO, *, recursive: bool = False) -> l
         except OSError as error:
             if _URL.match(path):
                 raise UnreadableError(f"{path}: URLs are not read; pipe it in: curl … | … -f -") from error
-            raise UnreadableError(f"{error.filename or path}: {why(error)}") from error
+            raise UnreadableError(f"{error.filename or path}: {describe_error(error)}") from error
     return found
 
 

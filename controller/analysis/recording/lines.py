@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.api.codec.errors import printable
-from controller.util.files import is_folder, why
+from controller.util.files import describe_error, is_directory
 
 FORMAT_V1: Final = "hpa-recording/1"
 FORMAT_V2: Final = "hpa-recording/2"
@@ -39,7 +39,7 @@ def find(paths: list[Path]) -> list[Path]:
     found: list[Path] = []
     for path in paths:
         try:
-            folder = is_folder(path)
+            folder = is_directory(path)
             if folder:
                 next(path.iterdir(), None)  # `rglob` passes over what may not be read
             candidates = sorted((*path.rglob("*.jsonl"), *path.rglob("*.jsonl.gz"))) if folder else []
@@ -47,7 +47,7 @@ def find(paths: list[Path]) -> list[Path]:
             piped = "; standard input is not read, store it in a file first" if str(path) == "-" else ""
             raise RecordingError(f"{path}: no such file or folder{piped}") from error
         except OSError as error:
-            raise RecordingError(f"{path}: {why(error)}") from error
+            raise RecordingError(f"{path}: {describe_error(error)}") from error
         if folder:
             recordings = [each for each in candidates if each.is_file() and _looks_like_recording(each)]
             if not recordings:
@@ -83,7 +83,7 @@ def read_lines(path: Path) -> Generator[tuple[int, bytes], None, None]:
     except (zlib.error, gzip.BadGzipFile) as error:
         raise RecordingError(f"{path}:{number + 1}: it is not gzip, or damaged here or later: {error}") from error
     except OSError as error:
-        raise RecordingError(f"{path}: {why(error)}") from error
+        raise RecordingError(f"{path}: {describe_error(error)}") from error
 
 
 def first_line(path: Path, lines: Iterator[tuple[int, bytes]]) -> tuple[int, bytes]:

@@ -25,7 +25,7 @@ from controller.api.spec import Settings
 from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, UNREAD, complain, nobody_reads, say
 from controller.cli.remote.flags import add_hpa, add_whereabouts, hpa_of, misnamed, whereabouts_of
 from controller.util.clock import SystemClock
-from controller.util.files import why
+from controller.util.files import describe_error
 from controller.util.flags import seconds
 from controller.util.timestamps import format_rfc3339
 
@@ -81,7 +81,7 @@ def run(parsed: argparse.Namespace) -> int:
             nobody_reads()  # `record -o - | head` has what it wants
             return UNREAD
         # Closing a file that is full fails once more.
-        reason = str(error) if isinstance(error, _UnwritableError) else why(error)
+        reason = str(error) if isinstance(error, _UnwritableError) else describe_error(error)
         kept = "" if taken.header is None else f"; {_are_recorded(taken.syncs)}"
         return complain(f"{taken.name}: {reason}{kept}", BAD_INPUT)
     if taken.header is None:
@@ -157,7 +157,7 @@ class _Taken:
                 with suppress(OSError):
                     Path(self.name).unlink(missing_ok=True)  # what has no header is no recording
             # Who speaks to the controller takes an OSError for one of the connection.
-            raise _UnwritableError(why(error)) from error
+            raise _UnwritableError(describe_error(error)) from error
         self.header = header
         if begun is not None:
             self.syncs += 1

@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from controller.util.flags import namespace, whole
+from controller.util.flags import namespace, parse_int_in_range
 
 if TYPE_CHECKING:
     from controller.cli.remote.location import ControllerLocation
@@ -55,7 +55,7 @@ def count_between(least: int, most: int) -> Callable[[str], int]:
     """An argparse type: a whole number between these, themselves included."""
 
     def count(text: str) -> int:
-        found = whole(text, least, most)
+        found = parse_int_in_range(text, least, most)
         if found is None:
             raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from {least} to {most}")
         return found
@@ -106,6 +106,6 @@ def _namespace(text: str) -> str:
 def _address(text: str) -> str:
     host, separator, port = text.rpartition(":")
     bare = ":" in host and not (host.startswith("[") and host.endswith("]"))
-    if not separator or bare or "/" in host or whole(port, 1, 2**16 - 1) is None:
+    if not separator or bare or "/" in host or parse_int_in_range(port, 1, 2**16 - 1) is None:
         raise argparse.ArgumentTypeError(f"{text!r} is no address such as 127.0.0.1:8082 or [::1]:8082")
     return f"{host or '127.0.0.1'}:{port}"

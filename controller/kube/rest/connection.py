@@ -19,7 +19,7 @@ from controller.kube.http_connection import Limits
 from controller.kube.http_pool import CONNECT_TIMEOUT_S, KEEP_ALIVE_S, HttpPool
 from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, trust
 from controller.util.clock import Clock
-from controller.util.files import no_pass_phrase, why
+from controller.util.files import describe_error, reject_passphrase
 from controller.util.timestamps import NANOSECONDS
 
 CERTIFICATES_CHECKED_S: Final = 10.0
@@ -145,7 +145,9 @@ def _context(access: RestConfig, certificate: Certificate | None) -> ssl.SSLCont
     try:
         context = trust(access.ca_file, access.ca_text)
     except (OSError, ValueError) as error:
-        raise CertificatesError(f"{access.source}: the certificate authority cannot be used: {why(error)}") from error
+        raise CertificatesError(
+            f"{access.source}: the certificate authority cannot be used: {describe_error(error)}"
+        ) from error
     if not access.verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -153,13 +155,13 @@ def _context(access: RestConfig, certificate: Certificate | None) -> ssl.SSLCont
         if certificate is not None:
             # A key lies on the disk only while the TLS library, which takes nothing but files, reads it.
             with tempfile.TemporaryDirectory(prefix="hpa-controller-") as folder:
-                context.load_cert_chain(*_written(certificate, folder), no_pass_phrase("the key"))
+                context.load_cert_chain(*_written(certificate, folder), reject_passphrase("the key"))
         elif access.certificate_file is not None:
-            phrase = no_pass_phrase(str(access.key_file))
+            phrase = reject_passphrase(str(access.key_file))
             context.load_cert_chain(access.certificate_file, access.key_file, phrase)
     except (OSError, ValueError) as error:
         raise CertificatesError(
-            f"{access.source}: the client certificate and its key cannot be used: {why(error)}"
+            f"{access.source}: the client certificate and its key cannot be used: {describe_error(error)}"
         ) from error
     return context
 

@@ -24,7 +24,7 @@ from controller.kube.errors import (
     TransportError,
 )
 from controller.kube.permissions import no_advice
-from controller.util.files import why
+from controller.util.files import describe_error
 
 T = TypeVar("T")
 
@@ -156,7 +156,9 @@ def reason_of(error: BaseException) -> str:
     """Why there was no answer, in few words."""
     if isinstance(error, aiohttp.ClientResponseError):
         return f"the answer is no valid HTTP: {_one_line(error.message)}"
-    return (why(error) if isinstance(error, OSError) else str(error)) or _UNSAID.get(type(error), type(error).__name__)
+    return (describe_error(error) if isinstance(error, OSError) else str(error)) or _UNSAID.get(
+        type(error), type(error).__name__
+    )
 
 
 def _message(status: int, headers: Mapping[str, str], said: Status) -> str:

@@ -13,7 +13,7 @@ from weakref import WeakSet
 
 import structlog
 
-from controller.util.files import Stamp, stamp_of
+from controller.util.files import FileVersions, file_versions
 
 RETRY_S: Final = 10.0
 """How long certificates that cannot be used are left alone, unless they change."""
@@ -102,8 +102,8 @@ class Sessions(Generic[S]):
         self._building = asyncio.Lock()
         self._certificate: Certificate | None = None
         self._due_s = 0.0
-        self._in_use: tuple[Stamp, Certificate | None] | None = None
-        self._unusable: tuple[Stamp, Certificate | None] | None = None
+        self._in_use: tuple[FileVersions, Certificate | None] | None = None
+        self._unusable: tuple[FileVersions, Certificate | None] | None = None
         self._retry_s = 0.0
         self._closed = False
 
@@ -146,7 +146,7 @@ class Sessions(Generic[S]):
             return
         now_s = self._time_s()
         self._certificate, self._due_s = certificate, now_s + self._looked_at_s
-        found = (stamp_of(self._files), certificate)
+        found = (file_versions(self._files), certificate)
         put_off = found == self._unusable and now_s < self._retry_s
         if self._session is not None and (found == self._in_use or put_off):
             return

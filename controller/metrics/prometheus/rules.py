@@ -12,7 +12,7 @@ from controller.kube.kubeconfig_files import ConfigurationError
 from controller.metrics.prometheus.go_regex import GoRegex, RegexError
 from controller.metrics.prometheus.template_tokens import TemplateError
 from controller.metrics.prometheus.templates import Template
-from controller.util.files import why
+from controller.util.files import describe_error
 
 QUERY_FIELDS: Final = ("Series", "LabelMatchers", "LabelValuesByName", "GroupBy", "GroupBySlice")
 LABEL_FIELDS: Final = ("Group", "Resource")
@@ -110,7 +110,7 @@ def read_rules(path: str) -> Rules:
             content = file.read(FILE_BYTES_MAX + 1)
         text = content.decode()
     except (OSError, UnicodeDecodeError) as error:
-        raise RulesError(f"{path}: the rules cannot be read: {why(error)}") from error
+        raise RulesError(f"{path}: the rules cannot be read: {describe_error(error)}") from error
     if len(content) > FILE_BYTES_MAX:
         raise RulesError(f"{path}: the file is larger than {FILE_BYTES_MAX} bytes")
     return parse_rules(text, path)

@@ -15,7 +15,7 @@ from controller.analysis.recording import format_v2
 from controller.analysis.recording.flags import RecordSettings
 from controller.analysis.recording.segments import Segments
 from controller.api.spec import Settings
-from controller.util.files import why
+from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS, Now
 from controller.util.version import PROGRAM, __version__
 
@@ -126,7 +126,7 @@ class Recorder:
         try:
             self._segments.open()
         except OSError as error:
-            reason = "not a folder" if isinstance(error, FileExistsError) else why(error)
+            reason = "not a folder" if isinstance(error, FileExistsError) else describe_error(error)
             raise NotRecordableError(f"--record: cannot write to {self._folder}: {reason}") from error
         _log.info("recording", file=str(self._segments.path))
         self._thread.start()
@@ -154,7 +154,7 @@ class Recorder:
         try:
             self._segments.close()
         except OSError as error:
-            self._drop("disk", 0, why(error))
+            self._drop("disk", 0, describe_error(error))
 
     def _write_pending(self) -> None:
         while self._pending:
@@ -171,7 +171,7 @@ class Recorder:
                 self._segments.append(batch)
                 self.written += len(batch)
             except OSError as error:
-                self._drop("disk", len(batch), why(error))
+                self._drop("disk", len(batch), describe_error(error))
 
     def _drop(self, reason: str, count: int, error: str) -> None:
         """Count what is lost, and say so once in a while."""

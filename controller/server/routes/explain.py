@@ -13,7 +13,7 @@ from controller.analysis.explain.report import explained
 from controller.analysis.recording.timeline import why
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.server.observers.sync_log import Packed, SyncLog, Traced
-from controller.util.flags import whole
+from controller.util.flags import parse_int_in_range
 from controller.util.timestamps import format_rfc3339_ms
 from controller.util.version import __version__
 
@@ -143,7 +143,7 @@ def explain_route(
 
     async def explain(request: web.Request) -> web.StreamResponse:
         text = request.query.get("last", str(LAST_DEFAULT))
-        last = whole(text, 1, LAST_MAX)
+        last = parse_int_in_range(text, 1, LAST_MAX)
         if last is None:
             return _refused(400, f"last: {text!r} is not a whole number from 1 to {LAST_MAX}")
         key = f"{request.match_info['namespace']}/{request.match_info['name']}"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from controller.util.files import why
+from controller.util.files import describe_error
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     ],
 )
 def test_the_reason_without_numbers_and_names(error: OSError | ValueError, said: str) -> None:
-    assert why(error) == said
+    assert describe_error(error) == said
 
 
 def test_openssl_has_numbers_of_its_own(tmp_path: Path) -> None:
@@ -36,5 +36,5 @@ def test_openssl_has_numbers_of_its_own(tmp_path: Path) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with pytest.raises(ssl.SSLError) as caught:
         context.load_cert_chain(nothing)
-    assert why(caught.value) == str(caught.value)
-    assert "not permitted" not in why(caught.value)
+    assert describe_error(caught.value) == str(caught.value)
+    assert "not permitted" not in describe_error(caught.value)

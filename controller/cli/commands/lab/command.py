@@ -14,8 +14,8 @@ from controller.cli.output import BAD_INPUT, DONE, complain, not_taken
 from controller.lab.durations import parse_duration
 from controller.lab.scenario.faults import NAMED
 from controller.manager import options as settings
-from controller.util.files import why
-from controller.util.flags import count, file_path, whole
+from controller.util.files import describe_error
+from controller.util.flags import count, file_path, parse_int_in_range
 
 USAGE = "[-f FILE...] [FLAGS] [-- RUN_FLAGS]"
 SPEED_MAX: Final = 100.0
@@ -107,7 +107,7 @@ def run(parsed: argparse.Namespace) -> int:
             if isinstance(error, BrokenPipeError) or not_taken(error):
                 raise  # standard output's, which all commands have
             where = error.filename or f"127.0.0.1:{parsed.port}"
-            return complain(f"{where}: {why(error)}", BAD_INPUT)
+            return complain(f"{where}: {describe_error(error)}", BAD_INPUT)
         except LabEnded as error:
             return complain(str(error), 1)
     return DONE
@@ -159,7 +159,7 @@ def _speed(text: str) -> float:
 
 
 def _port(text: str) -> int:
-    port = whole(text, 0, 2**16 - 1)
+    port = parse_int_in_range(text, 0, 2**16 - 1)
     if port is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a port")
     return port

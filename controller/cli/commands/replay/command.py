@@ -18,7 +18,7 @@ from controller.api.spec import Settings
 from controller.cli.commands.replay.manifests import Asked, Manifest, ManifestError, check_stdin, parted
 from controller.cli.commands.replay.views import VARIANTS_MAX, comparison_lines, json_lines, listed, timeline_lines
 from controller.cli.output import BAD_INPUT, DONE, NO, complain, say, stored
-from controller.util.flags import file_name, file_path, new_file
+from controller.util.flags import file_name, file_path, output_file
 
 USAGE = "PATH... [--check] [FLAGS]"
 NAMED_MAX = 3
@@ -43,7 +43,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help="a line per sync, for people or as JSON (default text)",
     )
     parser.add_argument(
-        "--report", type=new_file, metavar="FILE.html", help="draw all of it into a page that needs no network"
+        "--report", type=output_file, metavar="FILE.html", help="draw all of it into a page that needs no network"
     )
     variants = parser.add_argument_group(
         "what if", "Other settings, or another HPA, held against what was recorded. The recorded load does not react."

@@ -33,15 +33,15 @@ from controller.cli.commands.simulate.views import (
 )
 from controller.cli.output import BAD_INPUT, DONE, complain, say, stored
 from controller.util.flags import (
-    Once,
+    StoreOnce,
     add_flag,
     count,
     duration,
     file_name,
-    new_file,
-    not_negative,
+    fraction,
+    non_negative_number,
+    output_file,
     positive_duration,
-    share,
 )
 
 USAGE = "-f FILE [--load CURVE] [FLAGS]"
@@ -52,7 +52,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-f",
         "--filename",
-        action=Once,
+        action=StoreOnce,
         type=file_name,
         required=True,
         metavar="FILE",
@@ -67,7 +67,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help="lines for people, or JSON per sync and a summary (default text)",
     )
     parser.add_argument(
-        "--report", type=new_file, metavar="FILE.html", help="draw it into a page that needs no network"
+        "--report", type=output_file, metavar="FILE.html", help="draw it into a page that needs no network"
     )
     _add_load(parser)
     _add_pods(parser)
@@ -107,7 +107,7 @@ def _add_load(parser: argparse.ArgumentParser) -> None:
         metavar="[METRIC=]CURVE",
         help="the load, or that of one metric by its name (repeatable; default a wave within the HPA's replicas)",
     )
-    add_flag(load, "--noise", share, "0", "the share by which a measurement differs from the load at most")
+    add_flag(load, "--noise", fraction, "0", "the share by which a measurement differs from the load at most")
     add_flag(load, "--seed", count, "1", "another number is another noise")
     load.add_argument(
         "--duration",
@@ -151,7 +151,7 @@ def _add_pods(parser: argparse.ArgumentParser) -> None:
 
 def _times(text: str) -> float:
     """So many times the target."""
-    times = not_negative(text)
+    times = non_negative_number(text)
     if times > VALUE_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {VALUE_MAX:,}")
     return times

@@ -20,7 +20,7 @@ from controller.api.spec import Autoscaler, Settings
 from controller.cli.commands.replay.manifests import Manifest, check_stdin, parted
 from controller.cli.commands.replay.views import VARIANTS_MAX, listed
 from controller.util.duration import format_duration
-from controller.util.files import why
+from controller.util.files import describe_error
 
 AS_GIVEN: Final = "as given"
 NAMESPACE: Final = "default"
@@ -187,7 +187,7 @@ def _read(path: Path) -> str:
         with path.open("rb") as opened:
             text = opened.read(FILE_BYTES_MAX + 1)
     except OSError as error:
-        raise ValueError(why(error)) from error
+        raise ValueError(describe_error(error)) from error
     if len(text) > FILE_BYTES_MAX:
         raise ValueError(f"it is larger than {FILE_BYTES_MAX // 2**20} MiB")
     return text.decode("utf-8-sig", "backslashreplace")
