@@ -57,7 +57,7 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
     ours to write. `previous` is the status that the decision was made from; `now` the moment after the write.
     """
     if isinstance(write, WriteFailed):
-        return _write_failed(previous, decision, write, now)
+        return _write_failed(autoscaler, previous, decision, write, now)
     changes: tuple[Change, ...] = ()
     emitted, history = decision.events, decision.history
     last_scale_ns, scaled_to = previous.last_scale_ns, None
@@ -67,7 +67,7 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
         emitted = (*emitted, events.rescaled(desired, decision.rescale_reason))
         history = rescaled(autoscaler, history, desired - replicas, now.monotonic_ns)
         last_scale_ns, scaled_to = now.wall_ns, desired
-    status = _status(previous, decision, applied(decision.conditions, changes, now.wall_ns), last_scale_ns)
+    status = _status(autoscaler, previous, decision, applied(decision.conditions, changes, now.wall_ns), last_scale_ns)
     reached_end = desired is not None
     return SyncResult(
         status=status,
@@ -219,11 +219,14 @@ def _decided(autoscaler: Autoscaler, replicas: int, status: Status, evaluated: D
     )
 
 
-def _write_failed(previous: Status, decision: Decision, write: WriteFailed, now: Now) -> SyncResult:
+def _write_failed(
+    autoscaler: Autoscaler, previous: Status, decision: Decision, write: WriteFailed, now: Now
+) -> SyncResult:
     """§13.2: nothing is remembered as scaled, and the desired count of the status stays."""
     assert decision.desired is not None  # noqa: S101 - only a decided count is written
     changes = (conditions.rescale_failed(write.message),)
     status = _status(
+        autoscaler,
         previous,
         replace(decision, desired=None),
         applied(decision.conditions, changes, now.wall_ns),
@@ -246,7 +249,11 @@ def _write_failed(previous: Status, decision: Decision, write: WriteFailed, now:
 
 
 def _status(
-    previous: Status, decision: Decision, new_conditions: tuple[Condition, ...], last_scale_ns: int | None
+    autoscaler: Autoscaler,
+    previous: Status,
+    decision: Decision,
+    new_conditions: tuple[Condition, ...],
+    last_scale_ns: int | None,
 ) -> Status:
     """§14.1; where no count was decided, desiredReplicas stays, and without a scale everything but conditions does.
 
@@ -263,7 +270,8 @@ def _status(
         )
     else:
         desired = previous.replicas_desired if decision.desired is None else decision.desired
-        status = Status(decision.replicas, desired, last_scale_ns, decision.metrics, new_conditions)
+        generation = autoscaler.generation if autoscaler.settings.gates.generation else None
+        status = Status(decision.replicas, desired, last_scale_ns, decision.metrics, new_conditions, generation)
     return previous if status == previous else status
 
 

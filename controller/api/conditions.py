@@ -38,7 +38,8 @@ def applied(conditions: tuple[Condition, ...], changes: Iterable[Change], wall_n
             continue
         old = result[index] if index is not None else None
         since_ns = old.changed_ns if old is not None and old.status == change.status else wall_ns
-        condition = Condition(change.type, change.status, change.reason, change.message, since_ns)
+        generation = None if old is None else old.observed_generation
+        condition = Condition(change.type, change.status, change.reason, change.message, since_ns, generation)
         if index is None:
             result.append(condition)
         else:

@@ -40,6 +40,7 @@ class HorizontalPodAutoscaler(msgspec.Struct, frozen=True, gc=False):
     foreign_writes: tuple[StatusWrite, ...] = ()
     key: str = ""
     spec_text: bytes = b""
+    generation: int = 0
 
     def __post_init__(self) -> None:
         # Once, since a sync asks for it two dozen times.

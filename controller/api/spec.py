@@ -12,11 +12,18 @@ DEFAULT_SCALE_UP_WINDOW_S: Final = 0
 
 
 class Gates(msgspec.Struct, frozen=True, gc=False):
-    """The feature gates that change decisions, at their 1.36 defaults (§1.2)."""
+    """The emulated Kubernetes version and its feature gates. Build one with `gates.resolve_gates`.
+
+    The field defaults are those of 1.36, which recordings without these fields were made with.
+    """
 
     scale_to_zero: bool = False
     configurable_tolerance: bool = True
     pod_level_resources: bool = True
+    generation: bool = False
+    stale_consistency: bool = False
+    optimized_selector_store: bool = False
+    version: str = "1.36"
 
 
 class Settings(msgspec.Struct, frozen=True, gc=False):
@@ -165,6 +172,7 @@ class Autoscaler(msgspec.Struct, frozen=True, gc=False):
     name: str
     spec: Spec
     settings: Settings = Settings()
+    generation: int = 0
 
     @property
     def key(self) -> str:

@@ -14,6 +14,7 @@ class Condition(msgspec.Struct, frozen=True, gc=False):
     reason: str
     message: str
     changed_ns: int
+    observed_generation: int | None = None
 
 
 class MetricStatus(msgspec.Struct, frozen=True, gc=False):

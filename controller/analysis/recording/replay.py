@@ -11,7 +11,7 @@ from controller.api import selectors
 from controller.api.codec.autoscalers import spec_from, status_from
 from controller.api.codec.errors import DecodeError, located
 from controller.api.codec.status import status_to
-from controller.api.gates import gates_of
+from controller.api.gates import resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, Settings
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339, parse_rfc3339
@@ -108,7 +108,7 @@ def settings_of(recorded: form.Settings) -> Settings:
         downscale_stabilization_ns=recorded.downscale_stabilization * NANOSECONDS,
         cpu_initialization_period_ns=recorded.cpu_initialization_period * NANOSECONDS,
         initial_readiness_delay_ns=recorded.initial_readiness_delay * NANOSECONDS,
-        gates=gates_of(recorded.feature_gates or {}),
+        gates=resolve_gates("1.36", recorded.feature_gates or {}),
     )
 
 

@@ -107,6 +107,7 @@ class Condition(Camel):
     last_transition_time: str | None = None
     reason: str = ""
     message: str = ""
+    observed_generation: int | None = None
 
 
 class Status(Camel):

@@ -152,7 +152,7 @@ def _condition(wire: shape.Condition) -> Condition:
     changed_ns = located("lastTransitionTime", parse_rfc3339, changed) if changed else ZERO_TIME_NS
     # The same few texts stand in thousands of HPAs.
     type_, status, reason, message = map(sys.intern, (wire.type, wire.status, wire.reason, wire.message))
-    return Condition(type_, status, reason, message, changed_ns)
+    return Condition(type_, status, reason, message, changed_ns, wire.observed_generation)
 
 
 def _metric_status(wire: shape.Metric) -> MetricStatus:

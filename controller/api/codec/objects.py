@@ -70,6 +70,7 @@ class Identity(msgspec.Struct, rename="camel", gc=False):
     namespace: str = ""
     uid: str = ""
     resource_version: str = ""
+    generation: int = 0
 
     @property
     def key(self) -> str:

@@ -35,6 +35,8 @@ def _condition_to(condition: Condition) -> dict[str, Any]:
         body["reason"] = condition.reason
     if condition.message:
         body["message"] = condition.message
+    if condition.observed_generation is not None:
+        body["observedGeneration"] = condition.observed_generation
     return body
 
 

@@ -1,49 +1,64 @@
-"""Feature gates by name (§1.2)."""
+"""Emulated versions and feature gates."""
+
+import argparse
 
 import pytest
 
-from controller.api.gates import GATES, GateError, gates_of, parse_gates
+from controller.api import gates
 from controller.api.spec import Gates
 
-READ = {
-    "": Gates(),
-    "HPAScaleToZero=true": Gates(scale_to_zero=True),
-    "HPAScaleToZero=1,PodLevelResources=F": Gates(scale_to_zero=True, pod_level_resources=False),
-    " HPAScaleToZero=True , ,HPAConfigurableTolerance=0 ": Gates(scale_to_zero=True, configurable_tolerance=False),
-    "HPAScaleToZero=true,HPAScaleToZero=false": Gates(),
-    "AllAlpha=true": Gates(scale_to_zero=True),
-    "AllBeta=false": Gates(configurable_tolerance=False, pod_level_resources=False),
-    "HPAScaleToZero=false,AllAlpha=true": Gates(),
-    "AllBeta=false,PodLevelResources=true": Gates(configurable_tolerance=False),
-}
+
+@pytest.mark.parametrize(
+    ("version", "flag", "expected"),
+    [
+        ("1.36", "", "configurable_tolerance pod_level_resources"),
+        ("1.36", "AllAlpha=true,AllBeta=false", "scale_to_zero"),
+        ("1.36", "kube:PodLevelResources=T, AllBeta=0,", "pod_level_resources"),
+        ("1.37", "AllAlpha=false", " ".join(gates.GATES.values())),
+        ("1.37", "AllBeta=false", "configurable_tolerance"),
+        ("1.37", "HPAGeneration=false,HPAGeneration=true,AllBeta=false", "configurable_tolerance generation"),
+    ],
+)
+def test_parse_gates_applies_flag_to_version_defaults(version: str, flag: str, expected: str) -> None:
+    parsed = gates.parse_gates(flag, version)
+    assert {field for field in gates.GATES.values() if getattr(parsed, field)} == set(expected.split())
 
 
-@pytest.mark.parametrize("text", READ)
-def test_read(text: str) -> None:
-    """Later entries win; single gates win over groups wherever they stand."""
-    assert parse_gates(text) == READ[text]
+@pytest.mark.parametrize(
+    ("version", "flag", "error"),
+    [
+        ("1.37", "HPAConfigurableTolerance=false", "cannot be disabled"),
+        ("1.36", "HPAGeneration=true", "does not exist"),
+        ("1.37", "Typo=true", "unknown"),
+        ("1.37", "HPAScaleToZero", "GATE=true"),
+    ],
+)
+def test_parse_gates_rejects_invalid_flag(version: str, flag: str, error: str) -> None:
+    with pytest.raises(gates.GateError, match=error):
+        gates.parse_gates(flag, version)
 
 
-REFUSED = {
-    "HPAScaleToZero": "'HPAScaleToZero' is not GATE=true or GATE=false",
-    "HPAScaleToZero=": "'HPAScaleToZero=' is not GATE=true or GATE=false",
-    "HPAScaleToZero=on": "'HPAScaleToZero=on' is not GATE=true or GATE=false",
-    "hpaScaleToZero=true": "'hpaScaleToZero' is unknown; known are HPAScaleToZero, HPAConfigurableTolerance",
-    "=true": "'' is unknown; known are HPAScaleToZero",
-}
+def test_resolve_gates_ignores_inapplicable_overrides() -> None:
+    assert gates.resolve_gates("1.37", {"HPAConfigurableTolerance": False}).configurable_tolerance
+    assert gates.resolve_gates("1.36", {"HPAGeneration": True}) == Gates()
 
 
-@pytest.mark.parametrize("text", REFUSED)
-def test_refused(text: str) -> None:
-    with pytest.raises(GateError) as raised:
-        parse_gates(text)
-    assert str(raised.value).startswith(REFUSED[text])
+@pytest.mark.parametrize(
+    ("server", "version", "is_newer"),
+    [
+        ("v1.9.1", "1.36", False),
+        ("v1.36.3-eks-1", "1.36", False),
+        ("v1.37.0", "1.37", False),
+        ("v1.100.0", "1.37", True),
+        ("unknown", "1.37", False),
+    ],
+)
+def test_closest_version(server: str, version: str, *, is_newer: bool) -> None:
+    assert gates.closest_version(server) == version
+    assert gates.is_newer_than_supported(server) == is_newer
 
 
-def test_names_that_decide_nothing_are_passed_over() -> None:
-    assert gates_of({"HPAScaleToZero": True, "Other": True}) == Gates(scale_to_zero=True)
-    assert gates_of({}) == Gates()
-
-
-def test_every_gate_has_a_name() -> None:
-    assert set(GATES.values()) == set(Gates.__struct_fields__)
+def test_parse_emulated_version() -> None:
+    assert gates.parse_emulated_version("kube=1.36") == "1.36"
+    with pytest.raises(argparse.ArgumentTypeError, match=r"1\.36 or 1\.37"):
+        gates.parse_emulated_version("1.35")
