@@ -11,7 +11,7 @@ import tenacity
 from controller.informer.freshness import Freshness
 from controller.informer.store import Listing, Store
 from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
-from controller.kube.retry import WATCH_MAX_S, GrowingWait, Random
+from controller.kube.retry import WATCH_MAX_S, ExponentialBackoff, Random
 from controller.kube.watch_events import Bookmark, ListWatch, Put, Removed, WatchEvent
 from controller.telemetry.interface import Monitor
 
@@ -97,7 +97,7 @@ class Reflector(Generic[T]):
         """Keep the store in step until cancelled; every failure is logged, counted and retried."""
         loop = asyncio.get_running_loop()
         retrying = tenacity.AsyncRetrying(
-            wait=GrowingWait(self._random, loop.time, max_s=self._patience.wait_max_s),
+            wait=ExponentialBackoff(self._random, loop.time, max_s=self._patience.wait_max_s),
             retry=tenacity.retry_if_exception_type(Exception),
             before_sleep=self._failed,
         )

@@ -8,10 +8,9 @@ from typing import Final
 import tenacity
 
 from controller.kube.errors import ServerFailure, Throttled, TransportError
-from controller.kube.flowcontrol import Bulkhead
+from controller.kube.flowcontrol import METRICS, PATIENT_READS, Bulkhead, RequestClass
 from controller.kube.rest.transport import Request
 from controller.kube.retry import AskedWait, Random, asked_s, retried
-from controller.kube.traffic import METRICS, PATIENT_READS, RequestClass
 
 ATTEMPTS_MAX: Final = 5
 _RETRY_JITTER: Final = 0.1

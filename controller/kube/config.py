@@ -13,7 +13,8 @@ import msgspec
 from yarl import URL
 
 from controller.kube.credentials import FileToken, NoCredentials, TokenSource
-from controller.kube.kubeconfig_files import ConfigurationError, may_be_there, merged
+from controller.kube.errors import ConfigurationError
+from controller.kube.kubeconfig_files import may_be_there, merged
 from controller.kube.kubeconfig_user import (
     Material,
     client_certificate_of,

@@ -10,6 +10,7 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
+from controller.kube.errors import CredentialsError
 from controller.util.clock import Clock
 from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS
@@ -18,10 +19,6 @@ REREAD_S: Final = 60.0
 """How long a token file's content is used before the file is read again; kubelet rotates it well before it expires."""
 
 _log = structlog.get_logger(__name__)
-
-
-class CredentialsError(Exception):
-    """No credentials can be had; the message names the file or plug-in."""
 
 
 class Credentials(msgspec.Struct, frozen=True):

@@ -1,22 +1,34 @@
 """From kinds to resources, asked of the API server group by group so that a broken group harms no other (§19.1)."""
 
+from __future__ import annotations
+
 import asyncio
 import math
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
+import structlog
+import tenacity
 
-from controller.kube.discovery_documents import (
-    ResourceEntry,
-    core_versions,
-    group_named,
-    group_version_path,
-    resources,
+from controller.api.codec.objects import git_version
+from controller.kube.config import RestConfig
+from controller.kube.errors import (
+    ApiError,
+    AuthError,
+    ClusterUnreachable,
+    ConfigurationError,
+    CredentialsError,
+    NotFound,
+    ServerFailure,
+    Throttled,
+    TransportError,
 )
-from controller.kube.errors import ApiError, NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import untraced
+from controller.kube.rest.error_mapping import UntrustedCertificate, clear_tracebacks, decode_response
+from controller.kube.rest.sessions import CertificatesError
+from controller.kube.rest.urls import path_of
 
 VALID_S: Final = 30.0
 """How long an answer is used before it is asked for again."""
@@ -89,7 +101,7 @@ class Discovery:
         if found:
             return found
         if known.problem is not None:
-            raise untraced(known.problem)
+            raise clear_tracebacks(known.problem)
         raise NoMatch(f"no matches for kind {kind!r} in group {group!r}")
 
     async def versions(self, group: str) -> list[str]:
@@ -112,7 +124,7 @@ class Discovery:
             known = asked.known
             if known is None or known.read_s < read_after_s:
                 if asked.failure is not None and asked.failed_s > asked_s:
-                    raise untraced(asked.failure)
+                    raise clear_tracebacks(asked.failure)
                 began_s = self._time_s()
                 try:
                     by_kind, problem = await self._read(group)
@@ -137,7 +149,7 @@ class Discovery:
         problem: ApiError | None = None
         for version in await self._versions(group):
             try:
-                listed = await resources(self._client, group_version_path(group, version))
+                listed = await get_resources(self._client, group_version_path(group, version))
             except ApiError as error:
                 problem = problem or error
                 continue
@@ -152,7 +164,7 @@ class Discovery:
     async def _versions(self, group: str) -> list[str]:
         """A group's versions, the preferred one first; none if there is no such group."""
         if not group:
-            return await core_versions(self._client)
+            return await get_core_versions(self._client)
         try:
             return await self.versions(group)
         except NotFound:
@@ -179,3 +191,167 @@ class ServerInfo(msgspec.Struct, frozen=True):
 
     version: str
     served: frozenset[str]
+
+
+class _Shape(msgspec.Struct, rename="camel"):
+    """Fields in camelCase."""
+
+
+class GroupVersion(_Shape):
+    """`group_version` is both, as in `apps/v1`."""
+
+    version: str = ""
+    group_version: str = ""
+
+
+class Group(_Shape):
+    """An API group that is not the core's; see `preferred_first`."""
+
+    name: str = ""
+    versions: list[GroupVersion] = []
+    preferred_version: GroupVersion = msgspec.field(default_factory=GroupVersion)
+
+    @property
+    def preferred_first(self) -> list[str]:
+        """Its versions, the preferred one first."""
+        preferred = self.preferred_version.version
+        return sorted((entry.version for entry in self.versions), key=lambda version: version != preferred)
+
+
+class _Groups(_Shape):
+    groups: list[Group] | None = None
+
+
+class _CoreVersions(_Shape):
+    versions: list[str] = []
+
+
+class ResourceEntry(_Shape):
+    """A resource, or a subresource, which has a slash in its name.
+
+    Group and version are those of a subresource's objects, empty where they are those of the document.
+    """
+
+    name: str
+    singular_name: str = ""
+    kind: str = ""
+    group: str = ""
+    version: str = ""
+
+
+class _Resources(_Shape):
+    resources: list[ResourceEntry] | None = None
+
+
+T = TypeVar("T", bound=_Shape)
+
+
+def group_version_path(group: str, version: str) -> str:
+    """The path that all requests for it begin with; the group is empty for the core."""
+    return path_of("apis", group, version) if group else path_of("api", version)
+
+
+async def get_core_versions(client: RestClient) -> list[str]:
+    """The versions of the core group. Raises ApiError."""
+    return (await _document(client, "/api", _CoreVersions)).versions
+
+
+async def get_groups(client: RestClient) -> list[Group]:
+    """All other groups, in the server's order. Raises ApiError."""
+    return (await _document(client, "/apis", _Groups)).groups or []
+
+
+async def group_named(client: RestClient, name: str) -> Group:
+    """One of them. Raises ApiError; NotFound if there is no such group."""
+    return await _document(client, path_of("apis", name), Group)
+
+
+async def get_resources(client: RestClient, path: str) -> list[ResourceEntry]:
+    """What is served in a version, by its path. Raises ApiError; NotFound if there is no such version."""
+    return (await _document(client, path, _Resources)).resources or []
+
+
+async def get_group_versions(client: RestClient) -> frozenset[str]:
+    """`group/version` of everything but the core. Raises ApiError."""
+    return frozenset(entry.group_version for group in await get_groups(client) for entry in group.versions)
+
+
+async def _document(client: RestClient, path: str, shape: type[T]) -> T:
+    return decode_response(await client.get(path, RequestClass.DISCOVERY), shape, f"the discovery document {path}")
+
+
+REACHED_WITHIN_S: Final = 10.0
+_FORBIDDEN: Final = 403
+
+_log = structlog.get_logger(__name__)
+
+
+async def wait_for_server(client: RestClient, access: RestConfig) -> dict[str, str]:
+    """Ask the API server for its version, a few times if need be; gives what is worth a log line.
+
+    Raises:
+        ConfigurationError: credentials cannot be had or used.
+        Unreached: it does not answer, or not to us.
+    """
+    retrying = tenacity.AsyncRetrying(
+        stop=tenacity.stop_after_delay(REACHED_WITHIN_S),
+        wait=tenacity.wait_fixed(1.0),
+        retry=tenacity.retry_if_exception(_may_pass),
+        before_sleep=_waiting,
+        reraise=True,
+    )
+    where = f"the API server {access.server} ({access.source})"
+    try:
+        version: str = await retrying(ServerInfoReader(client).version)
+    except AuthError as error:
+        raise ClusterUnreachable(f"{where} does not accept our credentials: {error}") from error
+    except ApiError as error:
+        if _unusable(error):
+            raise ConfigurationError(str(error)) from error
+        raise ClusterUnreachable(f"{where} cannot be reached: {error}") from error
+    return {"server": access.server, "server_version": version, "access": access.source}
+
+
+class ServerInfoReader:
+    """Asks the API server what it is and what it serves."""
+
+    def __init__(self, client: RestClient) -> None:
+        self._client = client
+        self._tells = True
+
+    async def __call__(self) -> ServerInfo:
+        """Both. Raises ApiError."""
+        return ServerInfo(await self.version(), await get_group_versions(self._client))
+
+    async def version(self) -> str:
+        """What it calls itself, `unknown` where it does not tell, as hardened ones do not; those are not asked again.
+
+        Raises:
+            ApiError: it cannot be asked, or does not accept our credentials.
+        """
+        said = b""
+        if self._tells:
+            try:
+                said = await self._client.get("/version", RequestClass.DISCOVERY, timeout_s=REACHED_WITHIN_S)
+            except AuthError as error:
+                if error.status != _FORBIDDEN:
+                    raise
+                self._tells = False
+        return git_version(said)
+
+
+def _may_pass(error: BaseException) -> bool:
+    """Whether it may be another failure, or none, in a second."""
+    passing = isinstance(error, TransportError | ServerFailure | Throttled)
+    return passing and not isinstance(error, UntrustedCertificate) and not _unusable(error)
+
+
+def _unusable(error: BaseException) -> bool:
+    """Whether nothing was sent for want of credentials: at the start that is a mistake, later it may pass."""
+    return isinstance(error.__cause__, CredentialsError | CertificatesError)
+
+
+def _waiting(state: tenacity.RetryCallState) -> None:
+    if state.attempt_number == 1:
+        error = state.outcome.exception() if state.outcome is not None else None
+        _log.warning("the API server does not answer yet", error=str(error), waiting_s=REACHED_WITHIN_S)

@@ -80,3 +80,15 @@ class NotLeading(NotSent):
 
 class WriteBlocked(NotSent):
     """The HPA is not, or no longer, ours to write; see WriteGate."""
+
+
+class ConfigurationError(Exception):
+    """The kubeconfig or the pod's service account cannot be used; the message says which file and what to do."""
+
+
+class CredentialsError(Exception):
+    """No credentials can be had; the message names the file or plug-in."""
+
+
+class ClusterUnreachable(Exception):
+    """The API server could not be reached at the start; the message names it and says why."""

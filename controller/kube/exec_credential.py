@@ -6,7 +6,8 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.kube.credentials import Credentials, CredentialsError, bearer
+from controller.kube.credentials import Credentials, bearer
+from controller.kube.errors import CredentialsError
 from controller.util.files import describe_error
 from controller.util.timestamps import parse_rfc3339
 

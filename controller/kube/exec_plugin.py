@@ -10,9 +10,10 @@ from typing import Any, Final
 import msgspec
 import structlog
 
-from controller.kube.credentials import Credentials, CredentialsError
+from controller.kube.credentials import Credentials
+from controller.kube.errors import CredentialsError
 from controller.kube.exec_credential import API_VERSIONS, OUTPUT_BYTES_MAX, Printed, cluster_info, decode_credential
-from controller.kube.rest.error_mapping import untraced
+from controller.kube.rest.error_mapping import clear_tracebacks
 from controller.util.clock import Clock
 from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS, Now
@@ -120,7 +121,7 @@ class ExecPlugin:
                 self._begin(clock)
             return known.credentials
         if self._failure is not None and failed_lately and self._running is None:
-            raise untraced(self._failure.error)
+            raise clear_tracebacks(self._failure.error)
         running = self._begin(clock)
         # Not `shield`: whoever waits for a run that close() ends has not been cancelled.
         await asyncio.wait([running])

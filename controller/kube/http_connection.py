@@ -12,7 +12,7 @@ import msgspec
 from multidict import CIMultiDict
 
 from controller.kube.errors import ClientError, TransportError
-from controller.kube.rest.error_mapping import reason_of
+from controller.kube.rest.error_mapping import describe_failure
 
 BESIDE_BODY_BYTES_MAX: Final = 256 * 1024
 """How much may come beside an answer's body: before it, between its chunks and behind it."""
@@ -144,7 +144,7 @@ class HttpConnection(asyncio.Protocol):
             self._fail(TransportError(f"the answer was cut off or damaged: after {self._body_bytes} bytes of its body"))
         else:
             kind = TransportError if self._came_bytes else Unanswered
-            why = "" if exc is None else f": {reason_of(exc)}"
+            why = "" if exc is None else f": {describe_failure(exc)}"
             self._fail(kind(f"the connection was closed before the answer was complete{why}"))
         self._ended(self)
 

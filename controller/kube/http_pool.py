@@ -11,7 +11,7 @@ from yarl import URL
 
 from controller.kube.errors import TransportError
 from controller.kube.http_connection import Answer, HttpConnection, Limits, Unanswered
-from controller.kube.rest.error_mapping import Untrusted, connect_failure
+from controller.kube.rest.error_mapping import UntrustedCertificate, connect_failure
 
 CONNECT_TIMEOUT_S: Final = 10.0
 KEEP_ALIVE_S: Final = 60.0
@@ -151,7 +151,7 @@ class HttpPool:
                 finally:
                     self._connecting.discard(patience)
         except ssl.SSLCertVerificationError as error:
-            raise Untrusted(f"its certificate is not trusted: {error.verify_message}") from error
+            raise UntrustedCertificate(f"its certificate is not trusted: {error.verify_message}") from error
         except TimeoutError as error:
             if self._closed:
                 raise TransportError(_CLOSED) from error

@@ -7,14 +7,11 @@ from typing import Any, Final
 import msgspec
 import yaml
 
+from controller.kube.errors import ConfigurationError
 from controller.util.files import describe_error
 
 _LISTS: Final = {"clusters": "cluster", "contexts": "context", "users": "user"}
 _FILE_KEYS: Final = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
-
-
-class ConfigurationError(Exception):
-    """The kubeconfig or the pod's service account cannot be used; the message says which file and what to do."""
 
 
 class Merged(msgspec.Struct, frozen=True):

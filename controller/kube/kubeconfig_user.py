@@ -10,17 +10,9 @@ from urllib.parse import quote
 
 import msgspec
 
-from controller.kube.credentials import (
-    CredentialsError,
-    FileToken,
-    FixedCredentials,
-    NoCredentials,
-    TokenSource,
-    basic,
-    bearer,
-)
+from controller.kube.credentials import FileToken, FixedCredentials, NoCredentials, TokenSource, basic, bearer
+from controller.kube.errors import ConfigurationError, CredentialsError
 from controller.kube.exec_plugin import ExecPlugin
-from controller.kube.kubeconfig_files import ConfigurationError
 
 _PATH_SHOWN_MAX: Final = 200
 

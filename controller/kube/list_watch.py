@@ -23,10 +23,10 @@ from controller.api.spec import Reference, Spec
 from controller.api.status import Status
 from controller.informer.pods import WatchedPod
 from controller.kube.errors import ServerFailure
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import error_of_event
+from controller.kube.rest.error_mapping import error_from_watch_event
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 from controller.reconciler import modes
 from controller.reconciler.modes import Modes
@@ -111,7 +111,7 @@ class KubeListWatch(Generic[T]):
                         raise ServerFailure(f"{self._path}: it is not said which object was deleted", 200)
                     return None
                 case "ERROR":
-                    raise error_of_event(body)
+                    raise error_from_watch_event(body)
                 case unknown:
                     raise ServerFailure(f"{self._path}: a watch event of the unknown type {unknown[:40]!r}", 200)
         except DecodeError as error:

@@ -37,7 +37,7 @@ def granting(verb: str, group: str, resource: str) -> str:
     return _VALUES.get((group, resource)) or _VALUES.get((group, "*")) or _ALWAYS
 
 
-def advice(message: str) -> str:
+def rbac_hint(message: str) -> str:
     """What to add to the server's refusal of the controller's account; empty if it is about nothing known.
 
     The refusal names verb and resource.

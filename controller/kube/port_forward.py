@@ -13,10 +13,9 @@ import aiohttp
 import msgspec
 from yarl import URL
 
-from controller.kube.credentials import CredentialsError
-from controller.kube.errors import ServerFailure, TransportError
+from controller.kube.errors import CredentialsError, ServerFailure, TransportError
 from controller.kube.rest.connection import Connection
-from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_of, unreachable
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_from_response, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
 from controller.kube.rest.urls import path_of
 
@@ -112,13 +111,13 @@ async def _opened(connection: Connection, door: PodPort) -> AsyncIterator[aiohtt
                         max_msg_size=ANSWER_BYTES_MAX,
                     )
             except aiohttp.WSServerHandshakeError as error:
-                raise error_of(error.status, error.headers or {}, b"") from error
+                raise error_from_response(error.status, error.headers or {}, b"") from error
             async with socket:
                 yield socket
     except (CredentialsError, CertificatesError) as error:
         raise TransportError(str(error)) from error
     except TRANSPORT_ERRORS as error:
-        raise unreachable(error) from error
+        raise to_transport_error(error) from error
 
 
 async def _asked(socket: aiohttp.ClientWebSocketResponse, door: PodPort, path: str) -> aiohttp.ClientWebSocketResponse:

@@ -45,7 +45,7 @@ class AskedWait(wait_base):
         return _asked_last_s(retry_state) * (1.0 + self._jitter * self._random())
 
 
-class GrowingWait(wait_base):
+class ExponentialBackoff(wait_base):
     """Doubling waits with jitter that start again after a quiet time (§20.5).
 
     `jitter` 1.0 stretches each wait by a factor between 1 and 2. A server that says when to come back is obeyed if that

@@ -7,15 +7,15 @@ from typing import Any, Final, Literal
 import msgspec
 
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import decoded
+from controller.kube.rest.error_mapping import decode_response
 
 Admission = Literal["allowed", "unknown", "forbidden"]
 """`unknown`: the token is nobody's; `forbidden`: its user may not."""
 
-REMEMBERED_S: Final = 60.0
+CACHE_TTL_S: Final = 60.0
 """How long an answer holds; a token that is withdrawn works for so long."""
 
-REMEMBERED_MAX: Final = 1000
+CACHE_SIZE: Final = 1000
 
 _WHO: Final = "/apis/authentication.k8s.io/v1/tokenreviews"
 _WHETHER: Final = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
@@ -45,7 +45,7 @@ class _AccessReview(msgspec.Struct):
     status: _AccessStatus
 
 
-class Reviews:
+class DelegatingAuthorizer:
     """Asks the API server about bearer tokens, and remembers its answers by the tokens' digests."""
 
     def __init__(self, client: RestClient, time_s: Callable[[], float]) -> None:
@@ -68,10 +68,10 @@ class Reviews:
         if known is not None and now_s < known[0]:
             return known[1]
         found = await self._ask(token, path)
-        if len(self._known) >= REMEMBERED_MAX:
+        if len(self._known) >= CACHE_SIZE:
             # Only somebody who guesses brings so many tokens.
             self._known.clear()
-        self._known[key] = (now_s + REMEMBERED_S, found)
+        self._known[key] = (now_s + CACHE_TTL_S, found)
         return found
 
     async def _ask(self, token: str, path: str) -> Admission:
@@ -92,4 +92,4 @@ class Reviews:
 
     async def _review(self, path: str, version: str, kind: str, spec: dict[str, Any], shape: type[Any]) -> Any:
         body = msgspec.json.encode({"apiVersion": version, "kind": kind, "metadata": {}, "spec": spec})
-        return decoded(await self._client.review(path, body), shape, f"the {kind}")
+        return decode_response(await self._client.review(path, body), shape, f"the {kind}")

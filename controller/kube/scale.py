@@ -16,10 +16,10 @@ from controller.informer.reflector import Reflector
 from controller.informer.store import Cache
 from controller.kube.discovery import Discovery, Resource
 from controller.kube.errors import ApiError, NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import KubeListWatch, list_path, watch_name
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 
 _log = structlog.get_logger(__name__)
 

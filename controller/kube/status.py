@@ -12,9 +12,9 @@ from controller.api.codec.echoes import Echoes
 from controller.api.codec.status import status_to
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 
 _NAMESPACES: Final = path_of("apis", "autoscaling", "v2", "namespaces")
 

@@ -9,7 +9,7 @@ import structlog
 
 from controller.informer.store import resync_forever
 from controller.kube.config import load
-from controller.kube.reach import reach
+from controller.kube.discovery import wait_for_server
 from controller.manager.options import Options
 from controller.manager.wiring import Components
 from controller.telemetry.loop_lag import LoopLag
@@ -47,7 +47,7 @@ class Manager:
         try:
             if recorder is not None:
                 recorder.start()
-            server = await run_until_stopped(stop, reach(parts.client, parts.access))
+            server = await run_until_stopped(stop, wait_for_server(parts.client, parts.access))
             if server is not None:
                 _log.info("starting", version=__version__, **server, shadow=parts.settings.shadow)
                 await self._control(stop)

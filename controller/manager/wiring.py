@@ -17,12 +17,11 @@ from controller.informer.factory import SOCKET_SILENCE_S, InformerFactory
 from controller.informer.pods import PodCache
 from controller.informer.store import Cache
 from controller.kube.config import RestConfig
-from controller.kube.discovery import Discovery
+from controller.kube.discovery import Discovery, ServerInfoReader
 from controller.kube.events.recorder import EventRecorder
 from controller.kube.leaderelection.elector import AlwaysLeading, LeaderElector, LeaseSettings, ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
-from controller.kube.permissions import advice
-from controller.kube.reach import Look
+from controller.kube.permissions import rbac_hint
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.kube.retry import Random
@@ -102,7 +101,7 @@ class Components:
         self.pods = PodCache()
         self._follow()
         self.surroundings = PreflightChecks(
-            Look(client), self.autoscalers, settings.decide.gates, settings.sources.from_apis
+            ServerInfoReader(client), self.autoscalers, settings.decide.gates, settings.sources.from_apis
         )
         self.witnesses = SyncObservers(settings, self.autoscalers, self._company, clock)
         self.keeper = self._keeping(clock, dice)
@@ -124,7 +123,7 @@ class Components:
             answered=self.instruments.answered,
             qps=self.settings.kube_api_qps,
             burst=self.settings.kube_api_burst,
-            advise=advice,
+            advise=rbac_hint,
         )
 
     def _follow(self) -> None:

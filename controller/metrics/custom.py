@@ -10,10 +10,10 @@ from controller.api.observed import ObjectReading, PodsReading, ReadFailure, Rea
 from controller.api.spec import MetricIdentifier
 from controller.kube.discovery import Discovery
 from controller.kube.errors import ApiError, NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.kube.scale import group_of
-from controller.kube.traffic import RequestClass
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import Answer, MetricNotFound, MetricQuery, ObjectQuery, PodsQuery
 

@@ -8,9 +8,9 @@ from controller.api.codec.errors import DecodeError
 from controller.api.codec.samples import decode_external_values
 from controller.api.observed import ExternalReading, ReadFailure
 from controller.kube.errors import ApiError, NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import aiohttp
 
-from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, trust
+from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, create_tls_context
 from controller.util.files import describe_error, reject_passphrase
 
 
@@ -20,7 +20,7 @@ def sessions_to(
 
     def context(_: Certificate | None) -> ssl.SSLContext:
         try:
-            made = trust(ca_file or None)
+            made = create_tls_context(ca_file or None)
             if certificate_file:
                 made.load_cert_chain(certificate_file, key_file, reject_passphrase(key_file))
         except (OSError, ValueError) as error:

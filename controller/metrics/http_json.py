@@ -14,8 +14,8 @@ from yarl import URL
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.quantity import QuantityError, milli
-from controller.kube.kubeconfig_files import ConfigurationError
-from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, unreachable, untraced
+from controller.kube.errors import ConfigurationError
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery, ObjectQuery
@@ -148,13 +148,13 @@ class HttpJsonMetricsClient:
                 while len(body) <= BODY_BYTES_MAX and (more := await answer.content.read(BODY_BYTES_MAX)):
                     body += more
         except TimeoutError as error:
-            raise _Failed(f"{self._host} did not answer within {TIMEOUT_S:g} s") from untraced(error)
+            raise _Failed(f"{self._host} did not answer within {TIMEOUT_S:g} s") from clear_tracebacks(error)
         except SecretError as error:
             raise _Failed(str(error)) from error
         except CertificatesError as error:
             raise _Failed(f"{self._host}: {error}") from error
         except TRANSPORT_ERRORS as error:
-            raise _Failed(f"{self._host}: {unreachable(error)}") from untraced(error)
+            raise _Failed(f"{self._host}: {to_transport_error(error)}") from clear_tracebacks(error)
         if len(body) > BODY_BYTES_MAX:
             raise _Failed(f"the answer of {self._host} is larger than {BODY_BYTES_MAX} bytes")
         return body

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from importlib.metadata import EntryPoint, entry_points
 from typing import Final, Protocol
 
-from controller.kube.kubeconfig_files import ConfigurationError
+from controller.kube.errors import ConfigurationError
 from controller.metrics.client import MetricsClient
 from controller.metrics.plugin_thread import ThreadedPlugin
 

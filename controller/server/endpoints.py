@@ -8,7 +8,7 @@ from aiohttp import web
 from prometheus_client import CollectorRegistry
 
 from controller.kube.rest.client import RestClient
-from controller.kube.reviews import Reviews
+from controller.kube.reviews import DelegatingAuthorizer
 from controller.manager.options import Options
 from controller.server.auth import ServingCertificate, guarded
 from controller.server.listener import Check, Listener, health_route
@@ -87,6 +87,6 @@ class Pages:
         page = metrics_route(registry)
         if self._certificate is None:
             return Listener(address, {"/metrics": page}, flag=_METRICS_FLAG)
-        reviews = Reviews(client, asyncio.get_running_loop().time)
+        reviews = DelegatingAuthorizer(client, asyncio.get_running_loop().time)
         guarded_page = {"/metrics": guarded(page, reviews.admission)}
         return Listener(address, guarded_page, self._certificate.context, flag=_METRICS_FLAG)

@@ -17,7 +17,7 @@ from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier, Reference
 from controller.api.status import Condition, MetricStatus, Status
 from controller.kube.errors import Terminating
-from controller.kube.rest.error_mapping import error_of
+from controller.kube.rest.error_mapping import error_from_response
 from controller.util.timestamps import NANOSECONDS
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
@@ -106,7 +106,7 @@ async def test_a_namespace_that_is_being_deleted_refuses_new_events_with_a_cause
     event = {"metadata": {"name": "web.1"}, "involvedObject": {"namespace": namespace}}
     with pytest.raises(ApiError) as refusal:
         await admin.create(f"/api/v1/namespaces/{namespace}/events", event)
-    assert isinstance(error_of(refusal.value.status, {}, refusal.value.body), Terminating)
+    assert isinstance(error_from_response(refusal.value.status, {}, refusal.value.body), Terminating)
 
 
 async def test_tolerances_are_stored_as_we_say(control_plane: ControlPlane, namespace: str) -> None:

@@ -24,7 +24,7 @@ from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import confined
 from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
-from controller.kube.rest.error_mapping import error_of
+from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.framing import Lines, LineTooLong
 from tests.fuzz import corpus
 from tests.fuzz.damage import encoded
@@ -139,7 +139,7 @@ def _fed(lines: Lines, *chunks: bytes) -> Iterator[bytes]:
 
 def _failure(data: bytes) -> Said:
     git_version(data)
-    return Said(taken=True, messages=(str(error_of(503, {"Retry-After": "1"}, data)),), placed=False)
+    return Said(taken=True, messages=(str(error_from_response(503, {"Retry-After": "1"}, data)),), placed=False)
 
 
 def _queries(data: bytes) -> Said:

@@ -10,9 +10,9 @@ from aiohttp import web
 
 from controller.api.observed import PodUsage
 from controller.kube.errors import ApiError, ClientError, TransportError
-from controller.kube.rest.connection import ANSWER_BYTES_MAX
+from controller.kube.flowcontrol import RequestClass
+from controller.kube.rest.connection import RESPONSE_BYTES_MAX
 from controller.kube.rest.framing import LINE_BYTES_MAX, Lines, LineTooLong
-from controller.kube.traffic import RequestClass
 from controller.lab.apiserver.server import LabServer
 from tests.fuzz import corpus
 from tests.fuzz.bad_answers import endless
@@ -26,10 +26,10 @@ MEBIBYTE = 1024 * 1024
 
 async def test_a_body_without_end_is_left(tmp_path: Path) -> None:
     async with LabServer() as lab, Proxy(lab.url) as proxy, connected(proxy.url, tmp_path) as client:
-        proxy.answers["/endless"] = endless(2 * ANSWER_BYTES_MAX)
+        proxy.answers["/endless"] = endless(2 * RESPONSE_BYTES_MAX)
         with pytest.raises(ClientError) as raised:
             await client.get("/endless", RequestClass.CUSTOM_METRICS)
-        assert str(raised.value) == f"the answer is larger than {ANSWER_BYTES_MAX} bytes"
+        assert str(raised.value) == f"the answer is larger than {RESPONSE_BYTES_MAX} bytes"
         assert await client.get("/version", RequestClass.DISCOVERY)
 
 
@@ -80,7 +80,7 @@ def test_a_hundred_thousand_pods_are_legitimate() -> None:
     parts = [b'%s"web-%d"%s' % (before, number, after) for number in range(count)]
     parts[damaged] = parts[damaged].replace(b'"64Mi"', b'"NaN"')
     body = b'{"items":[' + b",".join(parts) + b"]}"
-    assert len(body) < ANSWER_BYTES_MAX
+    assert len(body) < RESPONSE_BYTES_MAX
     found = each_pod_metrics(body)
     assert len(found) == count
     sound = [usage for usage in found if isinstance(usage, PodUsage)]

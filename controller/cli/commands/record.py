@@ -98,7 +98,7 @@ def _ended(parsed: argparse.Namespace, taken: "_Taken") -> Unrecordable | None:
     """Record; gives why it ended before its time. Raises OSError or _UnwritableError for the file."""
     # These libraries take half a second, which `--help` and bad flags need not wait for.
     from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
+    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
 
     with taken:
         try:

@@ -27,8 +27,10 @@ def run(parsed: argparse.Namespace) -> int:
     # These libraries take half a second, which `run --help` and bad flags need not wait for.
     import uvloop  # noqa: PLC0415
 
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
-    from controller.kube.reach import Unreached  # noqa: PLC0415
+    from controller.kube.errors import (
+        ClusterUnreachable,
+        ConfigurationError,
+    )
     from controller.manager import manager as app  # noqa: PLC0415
     from controller.server.listener import BindError  # noqa: PLC0415
     from controller.server.observers.recorder import NotRecordableError  # noqa: PLC0415
@@ -41,7 +43,7 @@ def run(parsed: argparse.Namespace) -> int:
             runner.run(_until_signalled(lambda stop: app.run(chosen, stop, os.environ)))
     except (settings.OptionsError, ConfigurationError, BindError, NotRecordableError) as error:
         return complain(str(error), BAD_INPUT)
-    except Unreached as error:
+    except ClusterUnreachable as error:
         return complain(str(error), UNREACHED)
     return DONE
 

@@ -19,7 +19,7 @@ from controller.kube.leaderelection.elector import ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
-from controller.kube.rest.error_mapping import reason_of
+from controller.kube.rest.error_mapping import describe_failure
 from controller.util.clock import SystemClock
 
 TIMEOUT_S: Final = 30.0
@@ -82,7 +82,7 @@ class Controller:
             raise NotReached(f"{self.where} cannot be asked: {error}") from error
         except (aiohttp.ClientError, TimeoutError, OSError, UnicodeError) as error:
             raise NotReached(
-                f"no controller answers at {self.where}: {reason_of(error)}; is it running with "
+                f"no controller answers at {self.where}: {describe_failure(error)}; is it running with "
                 "--introspection-bind-address?"
             ) from error
 

@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 from controller.kube.errors import ApiError, AuthError, NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.port_forward import PodPort
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import decoded
+from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 
 PORT_DEFAULT: Final = 8082
 _LEASES: Final = "/apis/coordination.k8s.io/v1/leases"
@@ -115,7 +115,7 @@ async def find(client: RestClient, whereabouts: ControllerLocation) -> PodPort:
                 f"the controller runs outside of the cluster, or is gone; {DIRECT}"
             ) from error
         return _door(pod)
-    return _door(decoded(body, _Pod, ANSWER))
+    return _door(decode_response(body, _Pod, ANSWER))
 
 
 async def lease(client: RestClient, whereabouts: ControllerLocation) -> Held:
@@ -132,7 +132,7 @@ async def lease(client: RestClient, whereabouts: ControllerLocation) -> Held:
     except AuthError as error:
         narrower = "" if namespace else "; name the Lease's namespace with --lease-namespace"
         raise AuthError(f"{error}{narrower}", error.status, error.reason) from error
-    leases = [one for one in decoded(body, _Leases, ANSWER).items or () if one.metadata.name == name]
+    leases = [one for one in decode_response(body, _Leases, ANSWER).items or () if one.metadata.name == name]
     # One that was given up is left behind where a controller was installed before.
     leases = [one for one in leases if one.spec.holder_identity] or leases
     if len(leases) > 1:
@@ -179,7 +179,7 @@ async def _pods(client: RestClient, namespace: str) -> list[_Pod]:
     """All pods of the chart, of a namespace if that is not empty."""
     segments = ("namespaces", namespace, "pods") if namespace else ("pods",)
     body = await client.get(path_of("api", "v1", *segments), RequestClass.DISCOVERY, query=_OWN)
-    return decoded(body, _Pods, ANSWER).items or []
+    return decode_response(body, _Pods, ANSWER).items or []
 
 
 def _door(pod: _Pod) -> PodPort:

@@ -39,7 +39,7 @@ def finished(asking: Coroutine[Any, Any, None]) -> int:
     """The exit code of a command that asks a controller; what went wrong is said in one line."""
     # These libraries take half a second, which `--help` and bad flags need not wait for.
     from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
+    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
 
     try:
         asyncio.run(asking)
@@ -91,7 +91,7 @@ async def answers(
     """
     from controller.cli.remote.client import reached  # noqa: PLC0415
     from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
+    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
 
     answered = False
     while True:

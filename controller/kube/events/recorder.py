@@ -23,10 +23,10 @@ from controller.kube.errors import (
     TransportError,
 )
 from controller.kube.events.correlator import Correlator, Posting, Subject
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.kube.retry import Random, retried
-from controller.kube.traffic import RequestClass
 from controller.util.clock import Clock
 from controller.util.timestamps import format_rfc3339
 

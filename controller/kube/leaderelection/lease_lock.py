@@ -6,10 +6,10 @@ from typing import Any
 import msgspec
 
 from controller.kube.errors import NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import decoded
+from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 
 
@@ -79,7 +79,7 @@ class LeaseObject:
             self.is_missing, self.uid = True, ""
             return None
         self.is_missing = False
-        lease = decoded(body, _Lease, "the Lease")
+        lease = decode_response(body, _Lease, "the Lease")
         self._metadata, self.uid = lease.metadata, lease.metadata.uid
         return lease.spec or LeaseSpec()
 
@@ -105,7 +105,7 @@ class LeaseObject:
         method, path = ("POST", self._collection()) if self.is_missing else ("PUT", self._path())
         answer = await client.contend(method, path, body, self._timeout_s)
         self.is_missing = False
-        self._metadata = decoded(answer, _Lease, "the Lease").metadata
+        self._metadata = decode_response(answer, _Lease, "the Lease").metadata
         self.uid = self._metadata.uid
 
     def _collection(self) -> str:

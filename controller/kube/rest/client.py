@@ -10,15 +10,15 @@ import aiohttp
 from controller.algorithm.record import SCALE_FIRST
 from controller.kube.attempts import Attempts
 from controller.kube.errors import ApiError, ClientError, TransportError
+from controller.kube.flowcontrol import RequestClass, lanes
 from controller.kube.http_connection import Answer
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.permissions import no_advice
-from controller.kube.rest.connection import ANSWER_BYTES_MAX, Connection
-from controller.kube.rest.error_mapping import untraced
+from controller.kube.rest.connection import RESPONSE_BYTES_MAX, Connection
+from controller.kube.rest.error_mapping import clear_tracebacks
 from controller.kube.rest.framing import Lines, LineTooLong
 from controller.kube.rest.transport import Request, Transport, within
 from controller.kube.retry import Random
-from controller.kube.traffic import RequestClass, lanes
 from controller.util import precedence
 from controller.util.precedence import PER_ITERATION, Pace
 
@@ -108,7 +108,7 @@ class RestClient:
             self._lanes[traffic].answered()  # it has spoken, even if the rest of what it says never comes
             size = 0
             while part := await answer.content.readany():
-                size = within(size + len(part), ANSWER_BYTES_MAX)
+                size = within(size + len(part), RESPONSE_BYTES_MAX)
                 # After a wait for the loop all that has come meanwhile is one part.
                 for start in range(0, len(part), PART_BYTES_MAX):
                     await self._part_by_part.step()
@@ -222,7 +222,7 @@ class RestClient:
                 request, traffic, timeout_s, lane=self._lanes[traffic], once=once, random=self._random
             ).answer()
         except ApiError as error:
-            untraced(error)
+            clear_tracebacks(error)
             await self._let_others_go_on()
             raise
         await self._let_others_go_on()

@@ -17,7 +17,7 @@ from controller.kube.credentials import Credentials
 from controller.kube.errors import NotSent
 from controller.kube.http_connection import Limits
 from controller.kube.http_pool import CONNECT_TIMEOUT_S, KEEP_ALIVE_S, HttpPool
-from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, trust
+from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, create_tls_context
 from controller.util.clock import Clock
 from controller.util.files import describe_error, reject_passphrase
 from controller.util.timestamps import NANOSECONDS
@@ -25,7 +25,7 @@ from controller.util.timestamps import NANOSECONDS
 CERTIFICATES_CHECKED_S: Final = 10.0
 """How often the files are looked at; they are read only when they have changed."""
 
-ANSWER_BYTES_MAX: Final = 128 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
 """The largest answer that is read: the metrics of 100,000 pods are about 50 MB."""
 
 ERROR_BYTES_MAX: Final = 64 * 1024
@@ -143,7 +143,7 @@ class Connection:
 def _context(access: RestConfig, certificate: Certificate | None) -> ssl.SSLContext:
     certificate = certificate or access.certificate
     try:
-        context = trust(access.ca_file, access.ca_text)
+        context = create_tls_context(access.ca_file, access.ca_text)
     except (OSError, ValueError) as error:
         raise CertificatesError(
             f"{access.source}: the certificate authority cannot be used: {describe_error(error)}"
@@ -189,6 +189,6 @@ def _http(access: RestConfig, context: Tls) -> Http:
     )
     if access.proxy is not None:
         return Http(session, None)
-    server, limits = URL(access.server), Limits(ANSWER_BYTES_MAX, ERROR_BYTES_MAX)
+    server, limits = URL(access.server), Limits(RESPONSE_BYTES_MAX, ERROR_BYTES_MAX)
     tls = context if isinstance(context, ssl.SSLContext) and server.scheme == "https" else None
     return Http(session, HttpPool(server, tls=tls, server_name=access.server_name, limits=limits))

@@ -29,7 +29,7 @@ from controller.util.files import describe_error
 T = TypeVar("T")
 
 
-class Untrusted(TransportError):
+class UntrustedCertificate(TransportError):
     """The server's certificate is not accepted; waiting does not help."""
 
 
@@ -52,7 +52,7 @@ _UNSAID: Final[dict[type[BaseException], str]] = {TimeoutError: "no answer in ti
 """What errors mean that have no words of their own."""
 
 
-def error_of(
+def error_from_response(
     status: int, headers: Mapping[str, str], body: bytes, advise: Callable[[str], str] = no_advice
 ) -> ApiError:
     """The error that an answer with this HTTP status stands for; `advise` gives what to add to a refusal."""
@@ -79,15 +79,15 @@ def error_of(
     return ClientError(message, status, said.reason)
 
 
-def error_of_event(body: bytes) -> ApiError:
+def error_from_watch_event(body: bytes) -> ApiError:
     """The error that an ERROR line of a watch carries as a Status."""
     said = decode_status(body)
     if said.reason in ("Expired", "Gone"):
         return Expired(said.message, said.code, said.reason)
-    return error_of(said.code or _SERVER_ERRORS, {}, body)
+    return error_from_response(said.code or _SERVER_ERRORS, {}, body)
 
 
-def decoded(body: bytes, shape: type[T], what: str) -> T:
+def decode_response(body: bytes, shape: type[T], what: str) -> T:
     """A successful answer; fields that `shape` does not have are passed over.
 
     Raises:
@@ -104,21 +104,21 @@ def _decoded(body: bytes, shape: type[T]) -> T:
     return msgspec.json.decode(body, type=shape)
 
 
-def unreachable(error: BaseException) -> TransportError:
+def to_transport_error(error: BaseException) -> TransportError:
     """The error for an exception of the HTTP library."""
     match error:
         case TimeoutError():
             return TransportError(f"no answer in time ({type(error).__name__})")
         case aiohttp.ClientConnectorCertificateError(certificate_error=cause):
             problem = cause.verify_message if isinstance(cause, ssl.SSLCertVerificationError) else str(cause)
-            return Untrusted(f"its certificate is not trusted: {problem}")
+            return UntrustedCertificate(f"its certificate is not trusted: {problem}")
         case aiohttp.ClientConnectorError():
             return connect_failure(error.host, error.port, error.os_error)
         case aiohttp.ServerDisconnectedError():
             # Its text is a dump of the half answer.
             return TransportError("the connection was closed before the answer was complete")
         case aiohttp.ClientResponseError():
-            return TransportError(reason_of(error))
+            return TransportError(describe_failure(error))
         case aiohttp.ClientPayloadError():
             return TransportError(f"the answer was cut off or damaged: {_one_line(str(error))}")
         case aiohttp.InvalidURL():
@@ -129,10 +129,10 @@ def unreachable(error: BaseException) -> TransportError:
 
 def connect_failure(host: str, port: int | None, error: OSError | ValueError) -> TransportError:
     """The error for a connection that there is not."""
-    return TransportError(f"cannot connect to {host}:{port}: {reason_of(error)}")
+    return TransportError(f"cannot connect to {host}:{port}: {describe_failure(error)}")
 
 
-def untraced(error: BaseException) -> BaseException:
+def clear_tracebacks(error: BaseException) -> BaseException:
     """The error itself, without the tracebacks that it and what led to it carry.
 
     aiohttp's stream keeps the error that ended it, and the error's traceback keeps the stream: every watch that is
@@ -152,7 +152,7 @@ def untraced(error: BaseException) -> BaseException:
     return error
 
 
-def reason_of(error: BaseException) -> str:
+def describe_failure(error: BaseException) -> str:
     """Why there was no answer, in few words."""
     if isinstance(error, aiohttp.ClientResponseError):
         return f"the answer is no valid HTTP: {_one_line(error.message)}"

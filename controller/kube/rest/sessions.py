@@ -31,7 +31,7 @@ class CertificatesError(Exception):
     """The certificates cannot be used as they are now; the message says which and why."""
 
 
-def trust(ca_file: str | None, ca_text: str | None = None) -> ssl.SSLContext:
+def create_tls_context(ca_file: str | None, ca_text: str | None = None) -> ssl.SSLContext:
     """A context that trusts this authority, or the system's where both are None. Raises OSError or ValueError."""
     context = ssl.create_default_context(cafile=ca_file, cadata=ca_text)
     # From 3.13 on Python refuses authorities without key usage or key identifier, which kubectl accepts.

@@ -9,12 +9,17 @@ import msgspec
 from multidict import CIMultiDict
 from yarl import URL
 
-from controller.kube.credentials import Credentials, CredentialsError
-from controller.kube.errors import ApiError, ClientError, TransportError
+from controller.kube.credentials import Credentials
+from controller.kube.errors import ApiError, ClientError, CredentialsError, TransportError
 from controller.kube.http_connection import Answer
 from controller.kube.http_pool import CONNECT_TIMEOUT_S
-from controller.kube.rest.connection import ANSWER_BYTES_MAX, ERROR_BYTES_MAX, Connection, Http, guarding
-from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_of, unreachable, untraced
+from controller.kube.rest.connection import ERROR_BYTES_MAX, RESPONSE_BYTES_MAX, Connection, Http, guarding
+from controller.kube.rest.error_mapping import (
+    TRANSPORT_ERRORS,
+    clear_tracebacks,
+    error_from_response,
+    to_transport_error,
+)
 from controller.kube.rest.sessions import CertificatesError
 from controller.kube.rest.urls import query_of
 from controller.util.version import USER_AGENT
@@ -87,7 +92,9 @@ class Transport:
             async with self._sent(http.session, request, credentials, patience) as answer:
                 if _SUCCESS <= answer.status < _REDIRECTION:
                     return await read(answer)
-                return error_of(answer.status, answer.headers, await _body(answer, ERROR_BYTES_MAX), self._advise)
+                return error_from_response(
+                    answer.status, answer.headers, await _body(answer, ERROR_BYTES_MAX), self._advise
+                )
 
         return await self._answered(request, streamed)
 
@@ -104,7 +111,7 @@ class Transport:
                 # Nothing was sent: what is cached stays good, and the next attempt may find credentials again.
                 raise TransportError(str(cause)) from cause
             except TRANSPORT_ERRORS as cause:
-                raise unreachable(cause) from untraced(cause)
+                raise to_transport_error(cause) from clear_tracebacks(cause)
             if not isinstance(result, ApiError):
                 return result
             if fresh or result.status != _UNAUTHORIZED or not self._connection.refused(credentials):
@@ -121,7 +128,7 @@ class Transport:
         )
         if _SUCCESS <= answer.status < _REDIRECTION:
             return answer
-        return error_of(answer.status, answer.headers, answer.body, self._advise)
+        return error_from_response(answer.status, answer.headers, answer.body, self._advise)
 
     def _message(self, request: Request, credentials: Credentials) -> bytes:
         """The request as it is sent."""
@@ -174,7 +181,7 @@ class Transport:
 
 async def _whole(answer: aiohttp.ClientResponse) -> Answer:
     """The answer with its body. Raises Rejected if that is too large to be an honest one."""
-    return Answer(answer.status, (), await _body(answer, ANSWER_BYTES_MAX))
+    return Answer(answer.status, (), await _body(answer, RESPONSE_BYTES_MAX))
 
 
 async def _body(answer: aiohttp.ClientResponse, bytes_max: int) -> bytes:

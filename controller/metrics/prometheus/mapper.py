@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 import structlog
 
-from controller.kube import discovery_documents
-from controller.kube.discovery_documents import ResourceEntry, core_versions, group_version_path, resources
+from controller.kube import discovery as discovery_documents
+from controller.kube.discovery import ResourceEntry, get_core_versions, get_resources, group_version_path
 from controller.kube.errors import ApiError, NotFound
 from controller.kube.rest.client import RestClient
 from controller.metrics.cache import RefreshingValue
@@ -89,7 +89,7 @@ class ResourceMapper:
 
     async def _read(self) -> tuple[ResourceNames, float]:
         """The names, good for long if all groups could be read; one that cannot harms no other."""
-        core, groups = await core_versions(self._client), await discovery_documents.groups(self._client)
+        core, groups = await get_core_versions(self._client), await discovery_documents.get_groups(self._client)
         served_by = [("", version) for version in core]
         served_by += [(group.name, version) for group in groups for version in group.preferred_first]
         paths = [(group, group_version_path(group, version)) for group, version in served_by]
@@ -107,7 +107,7 @@ class ResourceMapper:
     async def _list(self, group: str, path: str, places: asyncio.Semaphore) -> list[Named] | None:
         async with places:
             try:
-                listed = await resources(self._client, path)
+                listed = await get_resources(self._client, path)
             except NotFound:
                 return []
             except ApiError as error:

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 import yaml
 
-from controller.kube.kubeconfig_files import ConfigurationError
+from controller.kube.errors import ConfigurationError
 from controller.metrics.prometheus.go_regex import GoRegex, RegexError
 from controller.metrics.prometheus.template_tokens import TemplateError
 from controller.metrics.prometheus.templates import Template

@@ -11,7 +11,7 @@ import aiohttp
 from multidict import CIMultiDict
 from yarl import URL
 
-from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, unreachable, untraced
+from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
 from controller.metrics.http import SecretError, read_secret, sessions_to
 from controller.metrics.prometheus.answers import (
@@ -119,11 +119,15 @@ class PrometheusServer:
                 ) as response:
                     return response.status, await self._body(response, bytes_max)
         except TimeoutError as error:
-            raise PrometheusError(f"{self.place} did not answer within {timeout_s:g} s", "timeout") from untraced(error)
+            raise PrometheusError(
+                f"{self.place} did not answer within {timeout_s:g} s", "timeout"
+            ) from clear_tracebacks(error)
         except CertificatesError as error:
             raise PrometheusError(f"{self.place}: {error}", "tls") from error
         except TRANSPORT_ERRORS as error:
-            raise PrometheusError(f"{self.place}: {unreachable(error)}", "transport") from untraced(error)
+            raise PrometheusError(f"{self.place}: {to_transport_error(error)}", "transport") from clear_tracebacks(
+                error
+            )
 
     async def _body(self, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
         status = response.status

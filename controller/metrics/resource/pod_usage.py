@@ -16,7 +16,7 @@ from controller.api.codec.slices import CLOSED, ItemSlices
 from controller.api.label_index import LabelGroups
 from controller.api.observed import PodUsage
 from controller.api.selectors import Selector
-from controller.kube.traffic import RequestClass
+from controller.kube.flowcontrol import RequestClass
 
 DECODED_PER_ITERATION: Final = 500
 """How many items one question has decoded in an iteration of the loop: about five milliseconds' worth."""

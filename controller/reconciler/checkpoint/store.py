@@ -5,10 +5,10 @@ from typing import Final
 import msgspec
 
 from controller.kube.errors import NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import decoded
+from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 from controller.reconciler.checkpoint.interfaces import StoredChunk
 
 KEY: Final = "history"
@@ -44,7 +44,7 @@ class KubeHistories:
             body = await self._client.get(self._path(number), RequestClass.HISTORY, timeout_s=TIMEOUT_S)
         except NotFound:
             return StoredChunk(None, "")
-        found = decoded(body, _ConfigMap, _WHAT)
+        found = decode_response(body, _ConfigMap, _WHAT)
         text = (found.binary_data or {}).get(KEY)
         return StoredChunk(None if text is None else _bytes(text), found.metadata.resource_version)
 
@@ -65,7 +65,7 @@ class KubeHistories:
         answer = await self._client.write(
             method, path, RequestClass.HISTORY, body, content_type=content_type, timeout_s=TIMEOUT_S
         )
-        return decoded(answer, _ConfigMap, _WHAT).metadata.resource_version
+        return decode_response(answer, _ConfigMap, _WHAT).metadata.resource_version
 
     def _name(self, number: int) -> str:
         return f"{self._lease_name}-history-{number}"

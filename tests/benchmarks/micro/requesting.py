@@ -17,10 +17,10 @@ import uvloop
 from controller.algorithm.record import STATUS_SECOND
 from controller.kube.config import RestConfig
 from controller.kube.credentials import Credentials, FixedCredentials
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
-from controller.kube.rest.sessions import trust
-from controller.kube.traffic import RequestClass
+from controller.kube.rest.sessions import create_tls_context
 from controller.telemetry.monitor import PrometheusMonitor
 from controller.util.clock import SystemClock
 from controller.util.precedence import Turns
@@ -50,7 +50,7 @@ async def _measured(url: str, authority: str) -> tuple[float, float]:
     instruments = PrometheusMonitor(asyncio.get_running_loop().time)
     client = RestClient(connection, leadership=_Leading(), random=lambda: 0.5, answered=instruments.answered)
     turns = Turns(1, statuses_per_turn=AT_ONCE)
-    session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=trust(authority)))
+    session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=create_tls_context(authority)))
     headers = {"Authorization": "Bearer " + "x" * 900, "Content-Type": "application/json"}
 
     async def ours() -> None:

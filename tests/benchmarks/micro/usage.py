@@ -7,8 +7,8 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import PART_BYTES_MAX
-from controller.kube.traffic import RequestClass
 from controller.manager.memory import keep_large_apart
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.resource.pod_usage import Usages, list_across, list_in, pieces_across, usages_in

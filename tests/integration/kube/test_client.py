@@ -11,20 +11,20 @@ import tenacity
 
 from controller.algorithm.record import SCALE_FIRST
 from controller.kube.attempts import ATTEMPTS_MAX, Attempts
-from controller.kube.credentials import CredentialsError, FileToken
+from controller.kube.credentials import FileToken
 from controller.kube.errors import (
     AuthError,
     ClientError,
     Conflict,
+    CredentialsError,
     NotLeading,
     ServerFailure,
     Throttled,
     TransportError,
     WriteBlocked,
 )
-from controller.kube.flowcontrol import SILENT_PLACES
+from controller.kube.flowcontrol import SILENT_PLACES, RequestClass
 from controller.kube.rest.client import NO_ANSWER, PART_BYTES_MAX, RestClient
-from controller.kube.traffic import RequestClass
 from controller.metrics.cache import SingleFlightCache
 from controller.util import precedence
 from controller.util.precedence import PER_ITERATION, Turns

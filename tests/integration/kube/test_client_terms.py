@@ -9,9 +9,9 @@ import pytest
 
 from controller.kube.credentials import FileToken
 from controller.kube.errors import ApiError, ClientError, NotFound, TransportError
+from controller.kube.flowcontrol import CONCURRENT_MAX, RequestClass
 from controller.kube.rest.client import NO_ANSWER
 from controller.kube.rest.framing import LINE_BYTES_MAX
-from controller.kube.traffic import CONCURRENT_MAX, RequestClass
 from tests.support.control_loop.tasks import LoopIterations, now_s
 from tests.support.kube_clients import Answered, Recorder, access_to, always, connected, connected_to
 from tests.support.raw_server import CHUNKED, WAIT_S, Received, answer, chunk, serving

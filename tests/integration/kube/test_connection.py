@@ -9,9 +9,9 @@ import structlog
 
 from controller.kube.credentials import Credentials, NoCredentials
 from controller.kube.errors import AuthError, TransportError
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.connection import CERTIFICATES_CHECKED_S, Connection
-from controller.kube.rest.error_mapping import Untrusted
-from controller.kube.traffic import RequestClass
+from controller.kube.rest.error_mapping import UntrustedCertificate
 from controller.lab.apiserver.server import ServingCertificate
 from controller.util.clock import Clock
 from tests.support.kube_clients import SetClock, access_to, client_on, connected
@@ -33,13 +33,13 @@ async def test_only_the_named_authority_is_trusted(tmp_path: Path) -> None:
         async with connected(access_to(server.url, ca_file=str(ours.authority))) as client:
             assert await client.get("/x", RequestClass.LIST) == b"{}"
         async with connected(access_to(server.url, ca_file=str(other.authority))) as client:
-            with pytest.raises(Untrusted, match="its certificate is not trusted"):
+            with pytest.raises(UntrustedCertificate, match="its certificate is not trusted"):
                 await client.get("/x", RequestClass.LIST)
         async with connected(access_to(server.url, verify=False)) as client:
             assert await client.get("/x", RequestClass.LIST) == b"{}"
         access = access_to(server.url, ca_file=str(ours.authority), server_name="api.example")
         async with connected(access) as client:
-            with pytest.raises(Untrusted, match=r"api\.example"):
+            with pytest.raises(UntrustedCertificate, match=r"api\.example"):
                 await client.get("/x", RequestClass.LIST)
         access = access_to(server.url, ca_file=str(ours.authority), server_name="127.0.0.1.")
         async with connected(access) as client:

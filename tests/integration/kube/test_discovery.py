@@ -6,9 +6,8 @@ import traceback
 import msgspec
 import pytest
 
-from controller.kube.discovery import VALID_S, Discovery, NoMatch
+from controller.kube.discovery import VALID_S, Discovery, NoMatch, ServerInfoReader, wait_for_server
 from controller.kube.errors import ApiError, AuthError, ServerFailure
-from controller.kube.reach import Look, reach
 from tests.support.kube_clients import access_to, connected_to
 from tests.support.raw_server import Received, answer, serving
 
@@ -82,13 +81,13 @@ async def test_a_version_that_is_not_told_is_no_reason_not_to_start() -> None:
     for status, starts in (("403 Forbidden", True), ("401 Unauthorized", False)):
         async with serving(answer(b"{}", status=status)) as server, connected_to(server.url) as client:
             if starts:
-                assert (await reach(client, access_to(server.url)))["server_version"] == "unknown"
-                look = Look(client)
+                assert (await wait_for_server(client, access_to(server.url)))["server_version"] == "unknown"
+                look = ServerInfoReader(client)
                 assert [await look.version() for _ in range(3)] == ["unknown"] * 3
                 assert len(server.requests) == 2, "who does not tell is not asked again"
             else:
                 with pytest.raises(Exception, match="does not accept our credentials") as raised:
-                    await reach(client, access_to(server.url))
+                    await wait_for_server(client, access_to(server.url))
                 assert isinstance(raised.value.__cause__, AuthError)
 
 

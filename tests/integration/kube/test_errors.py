@@ -20,11 +20,11 @@ from controller.kube.errors import (
 )
 from controller.kube.rest.error_mapping import (
     TRANSPORT_ERRORS,
-    error_of,
-    error_of_event,
-    reason_of,
-    unreachable,
-    untraced,
+    clear_tracebacks,
+    describe_failure,
+    error_from_response,
+    error_from_watch_event,
+    to_transport_error,
 )
 
 
@@ -54,7 +54,7 @@ def status_body(code: int, reason: str, message: str) -> bytes:
     ],
 )
 def test_every_status_has_its_error(status: int, kind: type[ApiError]) -> None:
-    error = error_of(status, {}, status_body(status, "Because", "said"))
+    error = error_from_response(status, {}, status_body(status, "Because", "said"))
     assert type(error) is kind
     assert error.status == status
 
@@ -75,7 +75,9 @@ def test_every_status_has_its_error(status: int, kind: type[ApiError]) -> None:
 def test_what_a_namespace_that_is_being_deleted_does_not_take_is_no_missing_permission(
     details: object, kind: type[ApiError]
 ) -> None:
-    error = error_of(403, {}, msgspec.json.encode({"message": "said", "reason": "Forbidden", "details": details}))
+    error = error_from_response(
+        403, {}, msgspec.json.encode({"message": "said", "reason": "Forbidden", "details": details})
+    )
     assert (type(error), str(error), error.reason) == (kind, "said", "Forbidden")
 
 
@@ -84,7 +86,7 @@ def test_what_a_namespace_that_is_being_deleted_does_not_take_is_no_missing_perm
 )
 def test_how_long_to_wait_is_read_as_seconds(header: str, expected: float | None) -> None:
     for status in (429, 503):
-        error = error_of(status, {"Retry-After": header}, b"")
+        error = error_from_response(status, {"Retry-After": header}, b"")
         assert isinstance(error, Throttled | ServerFailure)
         assert error.retry_after_s == expected
 
@@ -105,11 +107,11 @@ def test_how_long_to_wait_is_read_as_seconds(header: str, expected: float | None
     ],
 )
 def test_what_the_server_said_becomes_one_line(status: int, headers: dict[str, str], body: bytes, text: str) -> None:
-    assert str(error_of(status, headers, body)) == text
+    assert str(error_from_response(status, headers, body)) == text
 
 
 def test_a_long_answer_is_cut() -> None:
-    assert len(str(error_of(400, {}, b"x" * 50_000))) < 1100
+    assert len(str(error_from_response(400, {}, b"x" * 50_000))) < 1100
 
 
 @pytest.mark.parametrize(
@@ -117,7 +119,7 @@ def test_a_long_answer_is_cut() -> None:
     [(410, "Expired", Expired), (410, "Gone", Expired), (0, "Expired", Expired), (500, "InternalError", ServerFailure)],
 )
 def test_errors_inside_watches_are_mapped_too(code: int, reason: str, kind: type[ApiError]) -> None:
-    assert type(error_of_event(status_body(code, reason, "said"))) is kind
+    assert type(error_from_watch_event(status_body(code, reason, "said"))) is kind
 
 
 def test_no_exception_of_the_library_is_forgotten() -> None:
@@ -140,13 +142,13 @@ def test_no_exception_of_the_library_is_forgotten() -> None:
     ],
 )
 def test_failed_connections_are_told_in_a_sentence(error: Exception, text: str) -> None:
-    found = unreachable(error)
+    found = to_transport_error(error)
     assert isinstance(found, TransportError)
     assert str(found) == text
 
 
 def test_what_is_no_text_is_escaped() -> None:
-    assert str(error_of(302, {"Location": "http://x/caf\udce9\x1b[2J"}, b"")) == (
+    assert str(error_from_response(302, {"Location": "http://x/caf\udce9\x1b[2J"}, b"")) == (
         r"a redirection to http://x/caf\udce9\x1b[2J, which is not followed"
     )
 
@@ -158,7 +160,7 @@ def test_what_a_timeout_hides_keeps_no_traceback_either() -> None:
     ]
     timeout.__context__, error.__cause__ = hidden, timeout
     assert all(each.__traceback__ for each in led)
-    assert untraced(error) is error
+    assert clear_tracebacks(error) is error
     assert [each.__traceback__ for each in led] == [None] * 3
 
 
@@ -166,14 +168,14 @@ def test_errors_that_lead_to_each_other_lose_their_tracebacks_too() -> None:
     """One that is kept is raised again while what it has led to is dealt with."""
     kept, led = TransportError("kept"), TransportError("led")
     led.__cause__, kept.__cause__ = kept, led
-    assert untraced(led) is led
+    assert clear_tracebacks(led) is led
 
 
 def test_what_an_error_has_come_upon_keeps_its_traceback() -> None:
     """It is not its own: it may be what the caller is dealing with."""
     error, met = TransportError("late"), traced(KeyError())
     error.__context__ = met
-    untraced(error)
+    clear_tracebacks(error)
     assert met.__traceback__ is not None
 
 
@@ -194,4 +196,4 @@ def traced(error: Exception) -> Exception:
     ],
 )
 def test_there_is_always_a_reason(error: BaseException, said: str) -> None:
-    assert reason_of(error) == said
+    assert describe_failure(error) == said

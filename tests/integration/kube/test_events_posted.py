@@ -13,8 +13,8 @@ from controller.informer.store import TOLD_PER_ITERATION
 from controller.kube.errors import AuthError, Conflict, NotLeading, ServerFailure, Terminating, TransportError
 from controller.kube.events.correlator import GONE_MAX, Subject
 from controller.kube.events.recorder import GIVES_WAY_UP_TO, QUEUED_MAX, RETRY_S, EventRecorder
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.traffic import RequestClass
 from controller.manager.wiring import Components
 from controller.util.timestamps import format_rfc3339
 from tests.integration.manager.test_manager import settings

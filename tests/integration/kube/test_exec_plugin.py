@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from controller.kube.credentials import Credentials, CredentialsError
+from controller.kube.credentials import Credentials
+from controller.kube.errors import CredentialsError
 from controller.kube.exec_plugin import ExecPlugin
 from controller.kube.rest.connection import Connection
 from controller.util.timestamps import format_rfc3339

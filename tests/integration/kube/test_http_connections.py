@@ -13,10 +13,10 @@ from httptools import HttpResponseParser
 from yarl import URL
 
 from controller.kube.errors import ClientError, NotLeading, TransportError
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.http_connection import BESIDE_BODY_BYTES_MAX, HttpConnection, Limits
 from controller.kube.http_pool import CONNECT_TIMEOUT_S, SILENT_S, HttpPool
-from controller.kube.rest.sessions import trust
-from controller.kube.traffic import RequestClass
+from controller.kube.rest.sessions import create_tls_context
 from tests.integration.kube.test_connection import serving_tls
 from tests.support.kube_clients import access_to, connected, connected_to
 from tests.support.raw_server import CHUNKED, WAIT_S, RawServer, Received, Say, answer, chunk, cut_after, serving
@@ -224,7 +224,7 @@ async def test_closing_ends_what_is_under_way_and_what_comes_later() -> None:
 async def test_closing_ends_the_wait_for_a_connection_too() -> None:
     """It speaks TLS to a server that says nothing, which would end in the same words at the timeout of connecting."""
     async with serving(answer(b"")) as server, asyncio.timeout(WAIT_S):
-        pool = HttpPool(URL(server.url), tls=trust(None), server_name=None, limits=LIMITS)
+        pool = HttpPool(URL(server.url), tls=create_tls_context(None), server_name=None, limits=LIMITS)
         waiting = asyncio.create_task(pool.ask(GET, resend=True))
         while not server.connections:  # noqa: ASYNC110 - bounded by the timeout
             await asyncio.sleep(0.01)
@@ -430,7 +430,7 @@ def test_both_event_loops_speak_tls(run: Callable[[Callable[[], object]], None],
 
     async def scenario() -> None:
         async with serving(answer(b"{}"), serving_tls(files)) as server:
-            context = trust(str(files.authority))
+            context = create_tls_context(str(files.authority))
             pool = HttpPool(URL(server.url), tls=context, server_name=None, limits=LIMITS)
             for _ in range(2):
                 assert (await pool.ask(GET, resend=True)).body == b"{}"
@@ -443,7 +443,7 @@ def test_both_event_loops_speak_tls(run: Callable[[Callable[[], object]], None],
 async def test_whoever_still_knows_a_connection_that_has_ended_keeps_no_tls_with_it(tmp_path: Path) -> None:
     files = make_certificate(tmp_path)
     async with serving(answer(b"{}"), serving_tls(files)) as server:
-        pool = HttpPool(URL(server.url), tls=trust(str(files.authority)), server_name=None, limits=LIMITS)
+        pool = HttpPool(URL(server.url), tls=create_tls_context(str(files.authority)), server_name=None, limits=LIMITS)
         await pool.ask(GET, resend=True)
         gc.collect()
         known = [found for found in gc.get_objects() if isinstance(found, HttpConnection)]

@@ -6,8 +6,8 @@ import pytest
 
 from controller.kube.config import RestConfig, load, of_pod
 from controller.kube.credentials import FileToken, FixedCredentials, NoCredentials
+from controller.kube.errors import ConfigurationError
 from controller.kube.exec_plugin import ExecPlugin
-from controller.kube.kubeconfig_files import ConfigurationError
 from tests.support.kube_clients import SetClock
 
 SERVER = "https://10.0.0.1:6443"

@@ -17,7 +17,7 @@ from controller.algorithm.record import SyncRecord
 from controller.cli.main import Parser
 from controller.kube.config import RestConfig, load
 from controller.kube.credentials import NoCredentials
-from controller.kube.reach import Unreached
+from controller.kube.errors import ClusterUnreachable
 from controller.lab.apiserver.faults import Refuse, Target
 from controller.lab.apiserver.server import LabServer
 from controller.lab.metrics_feed import Sample
@@ -184,7 +184,7 @@ async def test_without_an_api_server_it_says_so(tmp_path: Path) -> None:
     lab.faults.inject(Refuse(500))
     async with running(msgspec.structs.replace(where, server=lab.url)) as controller:
         with pytest.raises(
-            Unreached, match=r"cannot be reached: cannot connect to 127\.0\.0\.1:\d+: connection refused"
+            ClusterUnreachable, match=r"cannot be reached: cannot connect to 127\.0\.0\.1:\d+: connection refused"
         ):
             await asyncio.wait_for(controller.task, _PATIENCE_S)
 

@@ -16,7 +16,7 @@ from aiohttp.test_utils import TestServer
 
 from controller.cli.main import Parser
 from controller.kube.errors import ApiError, AuthError, TransportError
-from controller.kube.reviews import REMEMBERED_MAX, REMEMBERED_S, Reviews
+from controller.kube.reviews import CACHE_SIZE, CACHE_TTL_S, DelegatingAuthorizer
 from controller.manager.flags import add_flags
 from controller.manager.options import OptionsError, from_arguments
 from controller.server.auth import CHECKED_S, ServingCertificate, guarded
@@ -59,7 +59,7 @@ class Clock:
 
 
 @asynccontextmanager
-async def reviewing() -> AsyncIterator[tuple[Reviewer, Reviews, Clock]]:
+async def reviewing() -> AsyncIterator[tuple[Reviewer, DelegatingAuthorizer, Clock]]:
     reviewer, clock = Reviewer(), Clock()
     app = web.Application()
     app.router.add_post("/apis/authentication.k8s.io/v1/tokenreviews", reviewer.review_token)
@@ -67,7 +67,7 @@ async def reviewing() -> AsyncIterator[tuple[Reviewer, Reviews, Clock]]:
     standby = SetLeadership()
     standby.leading = False
     async with TestServer(app) as server, connected_to(str(server.make_url("")), leadership=standby) as client:
-        yield reviewer, Reviews(client, clock), clock
+        yield reviewer, DelegatingAuthorizer(client, clock), clock
 
 
 async def test_the_api_server_says_who_may() -> None:
@@ -102,16 +102,16 @@ async def test_an_answer_holds_for_a_minute_and_for_its_token_and_path_only() ->
         assert len(reviewer.asked) == 2
         await reviews.admission("of-prometheus", "/other")
         assert len(reviewer.asked) == 4
-        clock.now_s = REMEMBERED_S
+        clock.now_s = CACHE_TTL_S
         await reviews.admission("of-prometheus", "/metrics")
         assert len(reviewer.asked) == 6
 
 
 async def test_guessing_takes_no_memory_without_bound() -> None:
     async with reviewing() as (_, reviews, _):
-        for number in range(REMEMBERED_MAX + 5):
+        for number in range(CACHE_SIZE + 5):
             assert await reviews.admission(f"guess-{number}", "/metrics") == "unknown"
-        assert len(reviews._known) <= REMEMBERED_MAX
+        assert len(reviews._known) <= CACHE_SIZE
 
 
 async def test_no_answer_is_no_verdict_and_is_not_remembered() -> None:

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from controller.kube.errors import AuthError
-from controller.kube.permissions import advice
-from controller.kube.rest.error_mapping import error_of
+from controller.kube.permissions import rbac_hint
+from controller.kube.rest.error_mapping import error_from_response
 
 CHART = Path(__file__).parents[3] / "charts" / "hpa-controller"
 PERMISSIONS: dict[str, list[dict[str, Any]]] = yaml.safe_load((CHART / "files" / "permissions.yaml").read_text())
@@ -30,7 +30,7 @@ def forbidden(verb: str, resource: str, group: str) -> str:
 @pytest.mark.parametrize(("value", "verb", "resource", "group"), EACH)
 def test_a_missing_permission_names_the_value_that_grants_it(value: str, verb: str, resource: str, group: str) -> None:
     actual = resource.replace("*", "anything")
-    said = advice(forbidden(verb, actual, group))
+    said = rbac_hint(forbidden(verb, actual, group))
     assert "rbac.create=true" in said
     assert value in said
     others = {rule["value"] for rule in RULES} - {value, "rbac.create"}
@@ -40,16 +40,16 @@ def test_a_missing_permission_names_the_value_that_grants_it(value: str, verb: s
 def test_a_refusal_carries_the_advice() -> None:
     text = forbidden("update", "deployments/scale", "apps")
     body = json.dumps({"kind": "Status", "code": 403, "message": text}).encode()
-    error = error_of(403, {}, body, advice)
+    error = error_from_response(403, {}, body, rbac_hint)
     assert isinstance(error, AuthError)
     assert str(error) == f"{text} (the Helm chart grants it with rbac.create=true)"
-    assert str(error_of(403, {}, body)) == text, "who types a command has an account of their own"
+    assert str(error_from_response(403, {}, body)) == text, "who types a command has an account of their own"
 
 
 def test_other_refusals_stay_as_they_are() -> None:
     text = 'admission webhook "policy" denied the request'
     body = json.dumps({"kind": "Status", "code": 403, "message": text}).encode()
-    assert str(error_of(403, {}, body, advice)) == text
+    assert str(error_from_response(403, {}, body, rbac_hint)) == text
 
 
 def test_each_permission_says_why_and_under_which_known_conditions() -> None:

@@ -6,9 +6,8 @@ import pytest
 
 from controller.kube.attempts import Attempts
 from controller.kube.errors import Throttled, TransportError
-from controller.kube.flowcontrol import Bulkhead, TokenBucket
+from controller.kube.flowcontrol import Bulkhead, RequestClass, TokenBucket
 from controller.kube.rest.transport import Request
-from controller.kube.traffic import RequestClass
 from tests.support.control_loop.tasks import now_s
 from tests.support.kube_clients import half
 

@@ -4,7 +4,7 @@ import pytest
 import tenacity
 
 from controller.kube.errors import ApiError, ServerFailure, Throttled, TransportError
-from controller.kube.retry import EvenWait, GrowingWait, retried
+from controller.kube.retry import EvenWait, ExponentialBackoff, retried
 
 
 class Dial:
@@ -20,7 +20,7 @@ class Dial:
 STATE = tenacity.RetryCallState(tenacity.Retrying(), None, (), {})
 
 
-def waits(wait: GrowingWait, dial: Dial, count: int, pause_s: float = 0.0) -> list[float]:
+def waits(wait: ExponentialBackoff, dial: Dial, count: int, pause_s: float = 0.0) -> list[float]:
     """The next waits, each of them waited for and followed by a pause."""
     found = []
     for _ in range(count):
@@ -32,17 +32,19 @@ def waits(wait: GrowingWait, dial: Dial, count: int, pause_s: float = 0.0) -> li
 def test_waits_begin_at_800_ms_and_double_up_to_half_a_minute() -> None:
     dial = Dial()
     expected = [0.8, 1.6, 3.2, 6.4, 12.8, 25.6, 30.0, 30.0]
-    assert waits(GrowingWait(lambda: 0.0, dial.read), dial, 8) == pytest.approx(expected)
+    assert waits(ExponentialBackoff(lambda: 0.0, dial.read), dial, 8) == pytest.approx(expected)
 
 
 def test_jitter_stretches_each_wait_by_a_factor_of_up_to_two_and_does_not_feed_the_doubling() -> None:
     dial = Dial()
-    assert waits(GrowingWait(lambda: 0.5, dial.read), dial, 7) == pytest.approx([1.2, 2.4, 4.8, 9.6, 19.2, 38.4, 45.0])
+    assert waits(ExponentialBackoff(lambda: 0.5, dial.read), dial, 7) == pytest.approx(
+        [1.2, 2.4, 4.8, 9.6, 19.2, 38.4, 45.0]
+    )
 
 
 def test_waits_go_on_growing_within_two_minutes_and_start_again_after_more() -> None:
     dial = Dial()
-    wait = GrowingWait(lambda: 0.0, dial.read)
+    wait = ExponentialBackoff(lambda: 0.0, dial.read)
     waits(wait, dial, 2)
     dial.at_s += 118.3  # with the wait before: 119.9 s
     assert waits(wait, dial, 1) == pytest.approx([3.2])
@@ -64,7 +66,7 @@ def test_waits_go_on_growing_within_two_minutes_and_start_again_after_more() -> 
 def test_a_server_that_says_when_to_come_back_is_obeyed_if_that_is_later(error: ApiError, expected_s: float) -> None:
     state = tenacity.RetryCallState(tenacity.Retrying(), None, (), {})
     state.set_exception((type(error), error, None))
-    assert GrowingWait(lambda: 0.0, Dial().read)(state) == expected_s
+    assert ExponentialBackoff(lambda: 0.0, Dial().read)(state) == expected_s
 
 
 @pytest.mark.parametrize(("drawn", "expected_s"), [(0.0, 0.01), (0.5, 0.0105), (0.999, 0.010999)])

@@ -7,7 +7,7 @@ import pytest
 
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.selectors import LabelSelector
-from controller.kube.kubeconfig_files import ConfigurationError
+from controller.kube.errors import ConfigurationError
 from controller.metrics.client import Answer, MetricNotFound, MetricQuery
 from controller.metrics.http_json import VALUES_MAX, HttpJsonMetricsClient
 from tests.support.raw_server import RawServer, answer, serving

@@ -10,9 +10,8 @@ import pytest
 
 from controller.api.observed import ExternalReading, ReadFailure
 from controller.kube.errors import TransportError
-from controller.kube.flowcontrol import Bulkhead, TokenBucket
+from controller.kube.flowcontrol import CONCURRENT_MAX, Bulkhead, RequestClass, TokenBucket
 from controller.kube.rest.client import REQUEST_TIMEOUT_S
-from controller.kube.traffic import CONCURRENT_MAX, RequestClass
 from controller.metrics.client import ExternalQuery, ResourceQuery
 from controller.reconciler.controller import Workers
 from controller.reconciler.handlers import Arrivals

@@ -47,7 +47,7 @@ def run(parsed: argparse.Namespace) -> int:
     """Look, and print what was found; 1 if there is a problem among it."""
     # These libraries take half a second, which `--help` and bad flags need not wait for.
     from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
+    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
     from controller.util.clock import SystemClock  # noqa: PLC0415
 
     try:

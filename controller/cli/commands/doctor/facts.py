@@ -17,13 +17,13 @@ from controller.api.codec.pods import decode_pod
 from controller.api.codec.scales import decode_workload
 from controller.api.observed import PodRequests
 from controller.api.spec import ContainerResourceMetric, ResourceMetric
-from controller.kube.discovery_documents import ResourceEntry, resources, served_group_versions
+from controller.kube.discovery import ResourceEntry, get_group_versions, get_resources
 from controller.kube.errors import ApiError, NotFound, ServerFailure, TransportError
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import decode_watched_autoscaler
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import decoded
+from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 
 PAGE: Final = 500
 _APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
@@ -148,7 +148,7 @@ class Reader:
     async def _resources(self, version: str, prefix: str) -> list[ResourceEntry] | None:
         """What there is of a version, nothing if it is not served; None when that could not be found out."""
         try:
-            return await resources(self._client, prefix)
+            return await get_resources(self._client, prefix)
         except NotFound:
             return []
         except ApiError as error:
@@ -184,7 +184,7 @@ class Reader:
 
     async def _served(self) -> frozenset[str] | None:
         try:
-            return await served_group_versions(self._client)
+            return await get_group_versions(self._client)
         except ApiError as error:
             self._not_seen(f"the API server does not say what it serves: {error}")
             return None
@@ -194,7 +194,7 @@ class Reader:
         group, _, number = version.partition("/")
         path = path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}")
         try:
-            service = decoded(await self._client.get(path, RequestClass.DISCOVERY), _Service, "an APIService")
+            service = decode_response(await self._client.get(path, RequestClass.DISCOVERY), _Service, "an APIService")
         except NotFound:
             return ""
         except ApiError as error:

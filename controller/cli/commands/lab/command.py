@@ -77,7 +77,7 @@ def run(parsed: argparse.Namespace) -> int:
         Wanted,
         run_lab,
     )
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
+    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
     from controller.lab.scaled_loop import scaled_loop_factory  # noqa: PLC0415
     from controller.lab.scenario.model import ScenarioError  # noqa: PLC0415
     from controller.server.listener import BindError  # noqa: PLC0415

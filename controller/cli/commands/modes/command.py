@@ -45,7 +45,7 @@ def run(parsed: argparse.Namespace) -> int:
     # These libraries take half a second, which `--help` and bad flags need not wait for.
     from controller.cli.commands.modes import configmap as modes_request  # noqa: PLC0415
     from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.kubeconfig_files import ConfigurationError  # noqa: PLC0415
+    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
 
     whereabouts, name = whereabouts_of(parsed), parsed.modes_configmap
     try:

@@ -9,11 +9,11 @@ from controller.api.codec.objects import ConfigMap
 from controller.cli.remote.client import connected
 from controller.cli.remote.location import ANSWER, ControllerLocation, Held, NotReached, lease
 from controller.kube.errors import ApiError, NotFound
+from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.error_mapping import decoded
+from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.kube.traffic import RequestClass
 from controller.reconciler.modes import KEY, OBEYED, Mode, Modes, parse
 
 
@@ -101,7 +101,7 @@ def _modes(body: bytes) -> Modes:
 
 
 def _data(body: bytes) -> Mapping[str, str]:
-    return decoded(body, ConfigMap, ANSWER).data or {}
+    return decode_response(body, ConfigMap, ANSWER).data or {}
 
 
 async def _get(client: RestClient, namespace: str, name: str) -> bytes:

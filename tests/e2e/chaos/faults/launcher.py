@@ -21,10 +21,9 @@ from controller.cli.main import Parser
 from controller.cli.output import BAD_INPUT, DONE, UNREACHED
 from controller.informer.freshness import Freshness
 from controller.kube.config import load
-from controller.kube.kubeconfig_files import ConfigurationError
+from controller.kube.errors import ClusterUnreachable, ConfigurationError
 from controller.kube.leaderelection.elector import LeaderElector
-from controller.kube.reach import Unreached
-from controller.kube.retry import GrowingWait
+from controller.kube.retry import ExponentialBackoff
 from controller.kube.scale import KubeScales, group_of
 from controller.manager import flags as run_flags
 from controller.manager import options as settings
@@ -110,12 +109,12 @@ def _trust_the_scale_cache() -> None:
 
 def _wait_minutes_for_watches() -> None:
     """A watch that has failed is not tried again for minutes."""
-    original = GrowingWait.__call__
+    original = ExponentialBackoff.__call__
 
-    def wait_s(self: GrowingWait, retry_state: RetryCallState) -> float:
+    def wait_s(self: ExponentialBackoff, retry_state: RetryCallState) -> float:
         return max(_MINUTES_S, original(self, retry_state))
 
-    GrowingWait.__call__ = wait_s  # type: ignore[method-assign]  # the same
+    ExponentialBackoff.__call__ = wait_s  # type: ignore[method-assign]  # the same
 
 
 def _begin_late() -> None:
@@ -168,9 +167,9 @@ def main() -> int:
     path = os.environ.get("FAULTS_CLOCK")
     try:
         asyncio.run(_run(chosen, OffClock(Path(path) if path else None)))
-    except (ConfigurationError, BindError, NotRecordableError, Unreached) as error:
+    except (ConfigurationError, BindError, NotRecordableError, ClusterUnreachable) as error:
         structlog.get_logger(__name__).error(NOT_STARTED, error=str(error))
-        return UNREACHED if isinstance(error, Unreached) else BAD_INPUT
+        return UNREACHED if isinstance(error, ClusterUnreachable) else BAD_INPUT
     return DONE
 
 
