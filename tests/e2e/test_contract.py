@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest_asyncio
 
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.server_process import run_process
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -45,8 +45,8 @@ async def test_kube_apiserver_keeps_the_contract(own_plane: ControlPlane) -> Non
         "--tb=short",
         "tests/integration/contract",
     )
-    ended = await run_to_end(*command, environment=environment, timeout_s=_TIMEOUT_S)
-    last = ended.good_output().strip().splitlines()[-1]
+    ended = await run_process(*command, environment=environment, timeout_s=_TIMEOUT_S)
+    last = ended.checked_output().strip().splitlines()[-1]
     counted = re.fullmatch(r"(\d+) passed in .*", last)
     assert counted is not None, f"all of them pass, none is skipped: {last}"
     # Each test has a namespace of its own, so this shows where they ran.

@@ -8,21 +8,21 @@ import json
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 
+from tests.e2e.credential_rotation import certificate_files, certificate_plugin, token_file, token_plugin
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
-from tests.support.cluster.renewals import certificate_files, certificate_plugin, token_file, token_plugin
-from tests.support.cluster.waiting import alongside, wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.waiting import in_background, wait_until
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
+    from tests.e2e.credential_rotation import Renewal
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
-    from tests.support.cluster.renewals import Renewal
 
 # One Lease for all: they stand by for each other, and do not get into each other's way.
 FLAGS = (
@@ -47,15 +47,15 @@ async def work(plane: ControlPlane, server: MetricsServer, namespace: str) -> As
             server.values.set_external(namespace, "queue", Series(str(value)))
             await asyncio.sleep(0.2)
 
-    async with WorkloadPlayer(plane.admin, DEPLOYMENT, namespace, "web") as player:
-        await player.settled(2)
-        async with alongside(change()):
+    async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "web") as player:
+        await player.wait_for_replicas(2)
+        async with in_background(change()):
             yield
 
 
 async def test_credentials_are_renewed_while_the_controller_runs(
     control_plane: ControlPlane,
-    controllers_may_control: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # it defines the roles
     metrics_server: MetricsServer,
     namespace: str,
     tmp_path: Path,

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
+from tests.e2e.doctor_cluster import DoctorScene
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
-from tests.support.cluster.doctor_scene import DoctorScene
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

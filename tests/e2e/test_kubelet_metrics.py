@@ -15,7 +15,7 @@ from tests.support.cluster.kwok import Kwok, on_node
 from tests.support.cluster.kwok_metrics_server import RESOLUTION_S, real_metrics_server
 from tests.support.cluster.kwok_stages import READY_AFTER, USES_CPU
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
@@ -41,7 +41,7 @@ async def measured(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tu
         Kwok.start(plane, nodes=2) as kwok,
         real_metrics_server(plane),
     ):
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         async with ControllerProcess.start(plane, "measured"):
             yield plane, kwok
 

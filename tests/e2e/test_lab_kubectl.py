@@ -13,7 +13,7 @@ import pytest_asyncio
 from tests.support.cluster.controller_process import PROGRAM
 from tests.support.cluster.kubectl import Kubectl
 from tests.support.cluster.programs import find_program
-from tests.support.cluster.server_process import run_to_end, tethered
+from tests.support.cluster.server_process import run_process, tethered
 from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -155,5 +155,5 @@ async def test_edit(user: LabUser, tmp_path: Path) -> None:
     editor.chmod(0o700)
     command = (find_program("kubectl"), "--kubeconfig", user.kubeconfig, "edit", "hpa", "api")
     environment = {"EDITOR": str(editor), "HOME": str(tmp_path), "PATH": ""}
-    assert "edited" in (await run_to_end(*command, environment=environment, timeout_s=30.0)).good_output()
+    assert "edited" in (await run_process(*command, environment=environment, timeout_s=30.0)).checked_output()
     assert json.loads(await user("get", "hpa", "api", "-o", "json"))["spec"]["maxReplicas"] == 9

@@ -15,13 +15,13 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.roles import LEASE_NAMESPACE
-from tests.support.cluster.waiting import alongside, wait_until
+from tests.support.cluster.waiting import in_background, wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.audit_rules import AuditedRequest
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
@@ -40,7 +40,7 @@ LEASES = f"/apis/coordination.k8s.io/v1/namespaces/{LEASE_NAMESPACE}/leases"
 @pytest_asyncio.fixture(loop_scope="session")
 async def load(
     control_plane: ControlPlane,
-    controllers_may_control: None,  # noqa: ARG001  # controllers need their rights
+    controller_rbac: None,  # noqa: ARG001  # controllers need their rights
     metrics_server: MetricsServer,
     namespace: str,
 ) -> AsyncIterator[None]:
@@ -59,7 +59,7 @@ async def load(
             metrics_server.values.set_external(namespace, "queue", Series(str(replicas)))
             await asyncio.sleep(0.3)
 
-    async with alongside(change()):
+    async with in_background(change()):
         yield
 
 
@@ -67,9 +67,9 @@ def contender(plane: ControlPlane, name: str, lease: str) -> Any:
     return ControllerProcess.start(plane, name, *FLAGS, f"--leader-elect-resource-name={lease}")
 
 
-def guarded(requests: list[Audited]) -> list[Audited]:
+def guarded(requests: list[AuditedRequest]) -> list[AuditedRequest]:
     """The writes that only a leader may send."""
-    return [request for request in requests if request.writes and request.resource != "leases"]
+    return [request for request in requests if request.is_write and request.resource != "leases"]
 
 
 async def writes(controller: ControllerProcess, start: int, timeout_s: float = 10.0) -> None:
@@ -187,15 +187,15 @@ async def test_a_leader_that_was_stopped_for_long_writes_nothing_before_it_leads
         check_fencing(first.requests(), second.requests())
 
 
-def check_fencing(first: list[Audited], second: list[Audited]) -> None:
+def check_fencing(first: list[AuditedRequest], second: list[AuditedRequest]) -> None:
     """No accepted write rests on a read that is older than the first write of whoever led in between."""
     for mine, others in ((first, second), (second, first)):
         for write in guarded(mine):
             if not write.accepted or "/scale" not in write.resource:
                 continue
-            version = int(write.sent["metadata"]["resourceVersion"])
+            version = int(write.request_object["metadata"]["resourceVersion"])
             later = [
-                int(other.got["metadata"]["resourceVersion"])
+                int(other.response_object["metadata"]["resourceVersion"])
                 for other in guarded(others)
                 if other.accepted and "/scale" in other.resource and other.received < write.received
             ]

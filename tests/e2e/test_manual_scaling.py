@@ -13,13 +13,13 @@ from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.holding_proxy import HoldingProxy
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.audit_rules import AuditedRequest
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
@@ -37,7 +37,7 @@ async def proxy(control_plane: ControlPlane) -> AsyncIterator[HoldingProxy]:
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def held(
     control_plane: ControlPlane,
-    controllers_may_control: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # it defines the roles
     proxy: HoldingProxy,
 ) -> AsyncIterator[ControllerProcess]:
     """A controller whose requests go through the proxy."""
@@ -60,13 +60,13 @@ async def test_a_manual_scale_is_never_undone_unseen(
     admin = control_plane.admin
     metrics_server.values.set_external(namespace, "queue", Series("20"))
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
-    async with WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.settled(2)
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
+        await player.wait_for_replicas(2)
         metrics = [autoscalers.external("queue", averageValue="10")]
         manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics)
         await admin.create(autoscalers.path(namespace), manifest)
         # From the second sync on the scale comes from the cache, and a write is the first request about it.
-        await held.synced(2)
+        await held.wait_for_syncs(2)
         start = control_plane.audit_log.position()
         with proxy.holding("PUT", f"/namespaces/{namespace}{SCALE_END}") as hold:
             metrics_server.values.set_external(namespace, "queue", Series("40"))
@@ -74,7 +74,7 @@ async def test_a_manual_scale_is_never_undone_unseen(
             await control_plane.kubectl("scale", "deployment/web", f"--replicas={by_hand}", "-n", namespace)
         # Whoever scales to zero pauses the HPA; anybody else is overruled, but by a decision that knows of it.
         replicas, desired = (0, 0) if by_hand == 0 else (4, 4)
-        await player.settled(replicas)
+        await player.wait_for_replicas(replicas)
 
         async def concluded() -> bool:
             status = (await admin.get(autoscalers.path(namespace, "web")))["status"]
@@ -82,26 +82,26 @@ async def test_a_manual_scale_is_never_undone_unseen(
 
         await wait_until(concluded, "the HPA to have seen it")
         # Nothing more follows.
-        await held.synced(2)
-        await player.settled(replicas)
+        await held.wait_for_syncs(2)
+        await player.wait_for_replicas(replicas)
         found = await admin.get(autoscalers.path(namespace, "web"))
     expected = ("False", "ScalingDisabled") if by_hand == 0 else ("True", "ValidMetricFound")
     assert autoscalers.conditions(found)["ScalingActive"] == expected
-    requests = [request for request in held.requests(start) if request.about("deployments/scale", name="web")]
+    requests = [request for request in held.requests(start) if request.targets("deployments/scale", name="web")]
     requests = [request for request in requests if request.namespace == namespace]
-    accepted = [request for request in requests if request.writes and request.accepted]
+    accepted = [request for request in requests if request.is_write and request.accepted]
     assert len(accepted) == (0 if by_hand == 0 else 1)
     assert all(saw(requests, write, by_hand) for write in accepted)
     assert next(request.code for request in requests) == 409, "the held write came too late"
 
 
-def saw(requests: list[Audited], write: Audited, replicas: int) -> bool:
+def saw(requests: list[AuditedRequest], write: AuditedRequest, replicas: int) -> bool:
     """Whether what was written had been read before, and showed so many replicas."""
-    version = write.sent["metadata"]["resourceVersion"]
+    version = write.request_object["metadata"]["resourceVersion"]
     return any(
         read.verb == "get"
-        and read.answered <= write.received
-        and read.got["metadata"]["resourceVersion"] == version
-        and read.got["spec"].get("replicas", 0) == replicas
+        and read.completed <= write.received
+        and read.response_object["metadata"]["resourceVersion"] == version
+        and read.response_object["spec"].get("replicas", 0) == replicas
         for read in requests
     )

@@ -11,25 +11,25 @@ from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.controller_process import PROGRAM, ControllerProcess
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.roles import LEASE_NAMESPACE
-from tests.support.cluster.server_process import Ended, run_to_end
+from tests.support.cluster.server_process import ProcessResult, run_process
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 QUEUE, WORKER = "queue", "worker"
 USER = "has-modes"
 CONFIG_MAPS = f"/api/v1/namespaces/{LEASE_NAMESPACE}/configmaps"
 
 
-async def command(plane: ControlPlane, *arguments: str) -> Ended:
+async def command(plane: ControlPlane, *arguments: str) -> ProcessResult:
     kubeconfig = {"KUBECONFIG": str(plane.admin_kubeconfig)}
-    return await run_to_end(PROGRAM, *arguments, "--modes-configmap=modes", environment=kubeconfig)
+    return await run_process(PROGRAM, *arguments, "--modes-configmap=modes", environment=kubeconfig)
 
 
 async def test_modes_are_obeyed_at_once(
@@ -47,7 +47,7 @@ async def test_modes_are_obeyed_at_once(
     await admin.create(autoscalers.path(namespace), manifest)
     own = (f"--lease-namespace={LEASE_NAMESPACE}", f"--lease-name={USER}")
     async with (
-        WorkloadPlayer(admin, DEPLOYMENT, namespace, WORKER) as player,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, WORKER) as player,
         ControllerProcess.start(control_plane, USER, "--modes-configmap=modes") as controller,
     ):
 
@@ -55,30 +55,30 @@ async def test_modes_are_obeyed_at_once(
             """Whatever the load is, nothing is written about HPAs."""
             mark = control_plane.audit_log.position()
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
-            await controller.synced(4)
-            writes = [request for request in controller.requests(mark) if request.writes]
+            await controller.wait_for_syncs(4)
+            writes = [request for request in controller.requests(mark) if request.is_write]
             assert {request.resource for request in writes} <= {"leases"}
 
         async def follows(length: int) -> None:
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
-            await player.settled(length // 10)
+            await player.wait_for_replicas(length // 10)
 
         await follows(30)
         frozen = await command(control_plane, "freeze", *own)
         assert (frozen.status, frozen.output, frozen.errors) == (0, f"{'all namespaces':<24} freeze\n", "")
-        await controller.logged("frozen: nothing is written until somebody promotes")
+        await controller.wait_for_log("frozen: nothing is written until somebody promotes")
         await holds_still(50)
         [line] = [line for line in await controller.findings() if "frozen" in line]
         assert "hpa-controller promote" in line
         assert (await controller.metrics()).total("hpa_controller_hpas", mode="freeze") == 1
-        explained = await controller.explained(f"{namespace}/{WORKER}")
+        explained = await controller.explain(f"{namespace}/{WORKER}")
         assert explained["syncs"][-1]["withheld"]["reason"] == "frozen"
 
         assert (await command(control_plane, "promote", namespace, *own)).errors == (
             f"hpa-controller: note: {namespace}: still frozen, as all namespaces are, until `promote --all`\n"
         )
         assert (await command(control_plane, "promote", "--all", *own)).status == 0
-        await player.settled(5)
+        await player.wait_for_replicas(5)
 
         demoted = await command(control_plane, "demote", namespace, *own)
         assert demoted.output.splitlines() == [f"{'all namespaces':<24} write", f"{namespace:<24} shadow"]
@@ -88,7 +88,7 @@ async def test_modes_are_obeyed_at_once(
         assert shown.output.splitlines() == [f"{namespace:<24} shadow", f"{'elsewhere':<24} write"]
         promoted = await command(control_plane, "promote", namespace, "elsewhere", *own)
         assert (promoted.status, promoted.errors) == (0, "hpa-controller: note: there is no namespace elsewhere\n")
-        await player.settled(7)
+        await player.wait_for_replicas(7)
     await admin.delete(f"{CONFIG_MAPS}/modes")
 
 
@@ -105,7 +105,7 @@ async def test_a_leader_that_reads_no_modes_is_not_frozen_and_who_tries_is_told(
     await control_plane.admin.create(CONFIG_MAPS, {"metadata": {"name": "modes"}})
     own = (f"--lease-namespace={LEASE_NAMESPACE}", "--lease-name=no-modes")
     async with ControllerProcess.start(control_plane, "no-modes") as controller:
-        await controller.logged("leading")
+        await controller.wait_for_log("leading")
         for arguments in (("freeze",), ("promote", "--all"), ("modes",)):
             ended = await command(control_plane, *arguments, *own)
             assert ended.status == 1, ended
@@ -142,7 +142,7 @@ async def test_without_rights_to_its_modes_nothing_is_written_and_the_verb_is_na
 ) -> None:
     await control_plane.ensure_running()
     async with ControllerProcess.start(control_plane, "no-modes", "--modes-configmap=modes") as controller:
-        line: dict[str, Any] = await controller.logged("may not be watched")
+        line: dict[str, Any] = await controller.wait_for_log("may not be watched")
         assert 'cannot list resource "configmaps"' in line["error"]
         assert "nothing is written" in line["otherwise"]
         assert any("modes" in found for found in await controller.findings())

@@ -14,7 +14,7 @@ from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.server_process import ServerProcess
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 WORKER, QUEUE = "worker", "queue"
@@ -36,7 +36,7 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
     ):
         admin = plane.admin
         await register_metrics_apis(admin, server.port, plane.files.authority)
-        await roles.define_controllers(admin)
+        await roles.install_controller_rbac(admin)
         namespace = await create_namespace(admin, "noisy")
         filling = {"data": {"text": "x" * 20_000}}
         for number in range(_OBJECTS):
@@ -58,19 +58,19 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
         await roles.wait_allowed(admin, roles.user("noisy-neighbour"), "list", "configmaps")
         authority, log = plane.files.authority.certificate, plane.files.logs / "noise.log"
         files: list[str | Path] = [authority, noisy.certificate, noisy.key]
-        command = [sys.executable, "-m", "tests.support.cluster.noise", plane.url, *files]
+        command = [sys.executable, "-m", "tests.e2e.api_flood", plane.url, *files]
         noise = ServerProcess("noise", command, log, {"PYTHONPATH": str(_ROOT)})
         start = ControllerProcess.start(
             plane, "beside-noise", *SHORT_LEASE, kubeconfig=account.kubeconfig, user=account.user
         )
-        async with WorkloadPlayer(admin, DEPLOYMENT, namespace, WORKER) as player, start as controller:
-            await controller.synced()
+        async with WorkloadSimulator(admin, DEPLOYMENT, namespace, WORKER) as player, start as controller:
+            await controller.wait_for_syncs()
             noise.start()
             try:
                 for replicas in (5, 9, 14):
                     server.values.set_external(namespace, QUEUE, Series(str(10 * replicas)))
-                    await player.settled(replicas, 60.0)
-                await controller.synced(10, timeout_s=60.0)
+                    await player.wait_for_replicas(replicas, 60.0)
+                await controller.wait_for_syncs(10, timeout_s=60.0)
             finally:
                 noise.kill()
             assert "refused" in noise.log.read_text(), "without anybody being refused this shows nothing"

@@ -10,7 +10,7 @@ from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER, WorkloadKind
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 READ_ONE_BY_ONE = "its scales are read one by one"
 
@@ -43,9 +43,9 @@ async def test_the_role_of_the_built_in_controller_is_enough(
     start = ControllerProcess.start(control_plane, user, kubeconfig=control_plane.kubeconfig_for(user))
     async with start as controller:
         for kind in (DEPLOYMENT, REPLICATION_CONTROLLER, FLEET):
-            async with WorkloadPlayer(admin, kind, namespace, kind.plural) as player:
+            async with WorkloadSimulator(admin, kind, namespace, kind.plural) as player:
                 await create_autoscaler(admin, namespace, kind)
-                await player.settled(4)
+                await player.wait_for_replicas(4)
         watched = {DEPLOYMENT.plural, REPLICATION_CONTROLLER.plural}
 
         async def tried_again() -> bool:
@@ -80,7 +80,7 @@ async def test_missing_rights_are_named_and_can_be_given_later(
     name = await create_autoscaler(admin, namespace, DEPLOYMENT)
     start = ControllerProcess.start(control_plane, user, kubeconfig=control_plane.kubeconfig_for(user), ready=False)
     async with start as controller:
-        line = await controller.logged("watch failed, will retry", resource="pods")
+        line = await controller.wait_for_log("watch failed, will retry", resource="pods")
         assert f'User "{user}" cannot list resource "pods" in API group ""' in line["error"]
         # By then the HPAs have been listed.
         problem = "[-]caches failed: not listed yet: pods\nreadyz check failed\n"
@@ -96,7 +96,7 @@ async def test_missing_rights_are_named_and_can_be_given_later(
             admin, role, [*rules, {"apiGroups": [""], "resources": ["pods"], "verbs": ["list", "watch"]}]
         )
         await controller.wait_ready()
-        await controller.synced()
+        await controller.wait_for_syncs()
         path = autoscalers.path(namespace, name)
 
         async def told() -> str:

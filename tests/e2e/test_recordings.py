@@ -12,13 +12,13 @@ import pytest
 
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.lines import find
+from tests.e2e.scaling_cases import resource_cases
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import PROGRAM, ControllerProcess, recordings_of
 from tests.support.cluster.load import Load
 from tests.support.cluster.roles import CONTROLLERS
-from tests.support.cluster.scaling_cases import resource_cases
-from tests.support.cluster.server_process import run_to_end
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.server_process import run_process
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.unit.analysis.recording.replaying import check_recordings
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 RECORD = "/record/{namespace}/{name}"
 
 
@@ -58,14 +58,14 @@ async def test_a_run_records_itself_and_nothing_secret(
     streamed = tmp_path / "streamed.jsonl.gz"
     await admin.create(case.kind.path(namespace), planted(case.target(), secret))
     async with (
-        WorkloadPlayer(admin, case.kind, namespace, case.name, pods_seen=load.seen) as player,
+        WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=load.seen) as player,
         ControllerProcess.start(control_plane, name) as controller,
     ):
-        await player.settled(2)
+        await player.wait_for_replicas(2)
         await admin.create(autoscalers.path(namespace), planted(case.autoscaler(), secret))
-        await controller.synced(1)
+        await controller.wait_for_syncs(1)
         recording = asyncio.create_task(
-            run_to_end(
+            run_process(
                 PROGRAM,
                 "record",
                 f"{namespace}/{case.name}",
@@ -74,9 +74,9 @@ async def test_a_run_records_itself_and_nothing_secret(
                 f"--introspection-address={controller.address(RECORD)}",
             )
         )
-        await player.settled(4)
+        await player.wait_for_replicas(4)
         load.change(case.low_milli)
-        await player.settled(1)
+        await player.wait_for_replicas(1)
         ended = await recording
         numbers = await controller.metrics()
         assert numbers.total("hpa_controller_recording_dropped_total") == 0
@@ -100,7 +100,7 @@ async def test_a_run_that_is_killed_leaves_what_it_recorded(
     await admin.create(case.kind.path(namespace), case.target())
     await admin.create(autoscalers.path(namespace), case.autoscaler())
     async with ControllerProcess.start(control_plane, name) as controller:
-        await controller.synced(4)
+        await controller.wait_for_syncs(4)
         controller.process.kill()
     [path] = find([recordings_of(control_plane, name)])
     result = check_file(path)
@@ -119,7 +119,7 @@ async def test_no_secret_of_the_connection_is_recorded(control_plane: ControlPla
         autoscalers.manifest("nothing", {"apiVersion": "apps/v1", "kind": "Deployment", "name": "nothing"}),
     )
     async with ControllerProcess.start(control_plane, name, kubeconfig=kubeconfig, user=name) as controller:
-        await controller.synced(2)
+        await controller.wait_for_syncs(2)
     told = read(recordings_of(control_plane, name))
     assert f"{namespace}/nothing".encode() in told
     keys = [

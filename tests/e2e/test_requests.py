@@ -17,8 +17,8 @@ import pytest
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import PodUsage, Series
-from tests.support.cluster.waiting import alongside, wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.waiting import in_background, wait_until
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, REPLICA_SET, REPLICATION_CONTROLLER, STATEFUL_SET
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 CACHED = (DEPLOYMENT, REPLICA_SET, STATEFUL_SET, REPLICATION_CONTROLLER)
 QUICK = "--horizontal-pod-autoscaler-sync-period=250ms"
@@ -42,8 +42,8 @@ async def test_everything_is_listed_once_and_then_watched(
         for kind in CACHED:
             name = kind.kind.lower()
             await admin.create(kind.path(namespace), kind.manifest(name, 2))
-            player = await stack.enter_async_context(WorkloadPlayer(admin, kind, namespace, name))
-            await player.settled(2)
+            player = await stack.enter_async_context(WorkloadSimulator(admin, kind, namespace, name))
+            await player.wait_for_replicas(2)
             metrics = [autoscalers.external("queue", averageValue="10")]
             manifest = autoscalers.manifest(name, autoscalers.reference(kind, name), metrics)
             await admin.create(autoscalers.path(namespace), manifest)
@@ -51,11 +51,11 @@ async def test_everything_is_listed_once_and_then_watched(
         for replicas, load in ((4, "40"), (2, "20"), (3, "30")):
             metrics_server.values.set_external(namespace, "queue", Series(load))
             await scaled(control_plane, namespace, replicas)
-        await controller.synced(5 * len(CACHED))
+        await controller.wait_for_syncs(5 * len(CACHED))
         resources = {"pods", "horizontalpodautoscalers", *(kind.plural for kind in CACHED)}
 
         async def opened() -> Counter[str]:
-            lists = Counter(request.resource for request in controller.requests() if request.lists)
+            lists = Counter(request.resource for request in controller.requests() if request.is_list)
             lists.pop("queue", None)
             return lists if lists.keys() >= resources else Counter()
 
@@ -63,7 +63,7 @@ async def test_everything_is_listed_once_and_then_watched(
         watches = [request for request in controller.requests() if request.verb == "watch"]
         assert {request.query["allowWatchBookmarks"] for request in watches} == {"true"}
         assert len(watches) == len(resources)
-        scaled_by = [request for request in controller.requests() if request.writes and "/scale" in request.resource]
+        scaled_by = [request for request in controller.requests() if request.is_write and "/scale" in request.resource]
         assert len(scaled_by) == 3 * len(CACHED)
 
 
@@ -93,8 +93,8 @@ async def test_a_settled_hpa_costs_few_reads_and_no_write(
     async with AsyncExitStack() as stack:
         for name, count in replicas.items():
             await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest(name, count))
-            player = await stack.enter_async_context(WorkloadPlayer(admin, DEPLOYMENT, namespace, name))
-            await player.settled(count)
+            player = await stack.enter_async_context(WorkloadSimulator(admin, DEPLOYMENT, namespace, name))
+            await player.wait_for_replicas(count)
         for name in names:
             metrics = [autoscalers.external("queue", averageValue="10")]
             manifest = autoscalers.manifest(name, autoscalers.reference(DEPLOYMENT, name), metrics)
@@ -102,19 +102,19 @@ async def test_a_settled_hpa_costs_few_reads_and_no_write(
         start = ControllerProcess.start(control_plane, f"reads-{scale_reads}", QUICK, f"--scale-reads={scale_reads}")
         controller = await stack.enter_async_context(start)
         # After two rounds every cache is filled and every status is written.
-        await controller.synced(4 * len(names))
+        await controller.wait_for_syncs(4 * len(names))
         syncs, position = (await controller.metrics()).syncs(), control_plane.audit_log.position()
-        await controller.synced(8 * len(names))
+        await controller.wait_for_syncs(8 * len(names))
         rounds = ((await controller.metrics()).syncs() - syncs) / len(names)
         requests = [request for request in controller.requests(position) if request.resource != "leases"]
     # Rounds that had begun before or have not ended count for one more or less at each end.
-    reads = Counter(request.name for request in requests if request.about("deployments/scale"))
+    reads = Counter(request.name for request in requests if request.targets("deployments/scale"))
     for name in replicas:
         assert reads[name] == pytest.approx(rounds * reads_per_sync, abs=2), name
     assert reads["gone"] == pytest.approx(rounds, abs=2), "what is in no cache is asked for"
-    asked = [request for request in requests if request.about("queue")]
+    asked = [request for request in requests if request.targets("queue")]
     assert len(asked) == pytest.approx(rounds, abs=2), "two HPAs share an answer, two need none"
-    others = [request for request in requests if not request.about("deployments/scale", "queue")]
+    others = [request for request in requests if not request.targets("deployments/scale", "queue")]
     assert {(request.verb, request.resource) for request in others} == {("patch", "events")}
     assert {request.name.partition(".")[0] for request in others} == {"gone"}, "nobody else has anything to say"
 
@@ -128,7 +128,7 @@ async def unsteady(server: MetricsServer, namespace: str, metric: str) -> AsyncI
             server.values.set_external(namespace, metric, Series(f"{value}m", {"queue": "mail"}))
             await asyncio.sleep(0.01)
 
-    async with alongside(change()):
+    async with in_background(change()):
         yield
 
 
@@ -175,8 +175,8 @@ async def test_a_hundred_status_writes_change_nothing_else(
         ],
     }
     path = autoscalers.path(namespace, "web")
-    async with WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.settled(2)
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
+        await player.wait_for_replicas(2)
         for pod in await player.pods():
             usage = PodUsage({"app": {"memory": "1536Mi"}}, pod["metadata"]["labels"])
             metrics_server.values.set_pod(namespace, pod["metadata"]["name"], usage)

@@ -15,18 +15,18 @@ from tests.support.cluster import autoscalers, load
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.load import Load
 from tests.support.cluster.roles import LEASE_NAMESPACE
-from tests.support.cluster.waiting import alongside, wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.waiting import in_background, wait_until
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.audit_rules import AuditedRequest
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 # Watches that cannot connect wait 0.8 s, then twice as long each time, each wait stretched by up to 2. After an outage
 # of five seconds the last of these waits may go on for six; then a period may pass before an HPA is due.
@@ -42,12 +42,12 @@ class Shop:
     """Two targets of three replicas, with the load for three, and a controller that has settled on that."""
 
     controller: ControllerProcess
-    players: dict[str, WorkloadPlayer]
+    players: dict[str, WorkloadSimulator]
     loads: dict[str, tuple[Load, int]]
 
     async def settled(self, replicas: int, timeout_s: float) -> None:
         """Returns when both targets have so many replicas."""
-        await asyncio.gather(*(player.settled(replicas, timeout_s) for player in self.players.values()))
+        await asyncio.gather(*(player.wait_for_replicas(replicas, timeout_s) for player in self.players.values()))
 
     def needs(self, replicas: int) -> None:
         """From now on the load is one for so many replicas."""
@@ -80,9 +80,9 @@ async def shop(plane: ControlPlane, server: MetricsServer, namespace: str, name:
         for target, (following, _) in loads.items():
             manifest = DEPLOYMENT.manifest(target, 3, requests={"cpu": "200m"})
             await admin.create(DEPLOYMENT.path(namespace), manifest)
-            player = WorkloadPlayer(admin, DEPLOYMENT, namespace, target, pods_seen=following.seen)
+            player = WorkloadSimulator(admin, DEPLOYMENT, namespace, target, on_pods=following.seen)
             players[target] = await stack.enter_async_context(player)
-        await asyncio.gather(*(player.settled(3) for player in players.values()))
+        await asyncio.gather(*(player.wait_for_replicas(3) for player in players.values()))
         for target, metric in metrics.items():
             reference = autoscalers.reference(DEPLOYMENT, target)
             await admin.create(autoscalers.path(namespace), autoscalers.manifest(target, reference, [metric]))
@@ -110,7 +110,7 @@ class Lowest:
     @asynccontextmanager
     async def watching(self) -> AsyncIterator[None]:
         """Looks again and again, until the end of the context."""
-        async with alongside(self._watch()):
+        async with in_background(self._watch()):
             yield
 
     async def _watch(self) -> None:
@@ -128,13 +128,13 @@ class Lowest:
             await asyncio.sleep(0.05)
 
 
-def scale_writes(requests: Sequence[Audited], namespace: str) -> dict[str, list[int]]:
+def scale_writes(requests: Sequence[AuditedRequest], namespace: str) -> dict[str, list[int]]:
     """The replicas that were written, by target."""
     written: dict[str, list[int]] = {}
     for request in requests:
-        if request.about("deployments/scale") and request.writes and request.accepted:
+        if request.targets("deployments/scale") and request.is_write and request.accepted:
             assert request.namespace == namespace, request
-            written.setdefault(request.name, []).append(request.sent["spec"].get("replicas", 0))
+            written.setdefault(request.name, []).append(request.request_object["spec"].get("replicas", 0))
     return written
 
 
@@ -155,7 +155,7 @@ async def test_loads_are_followed_through_a_restart(
             # Each HPA has been synced with it as soon as its target has grown.
             await scene.settled(5, timeout_s=2 * PERIOD_S)
             # One more look at the load changes nothing.
-            await controller.synced(len(scene.players), timeout_s=3 * PERIOD_S)
+            await controller.wait_for_syncs(len(scene.players), timeout_s=3 * PERIOD_S)
         requests = controller.requests(position)
         assert scale_writes(requests, namespace) == {BY_CPU: [5], BY_QUEUE: [5]}, "never fewer, never twice"
         assert lowest.looks > 10
@@ -167,7 +167,7 @@ async def test_loads_are_followed_through_a_restart(
         # A new API server refuses everything until it knows its roles, and remembers nothing that changed before it
         # began, so one list may be needed; an API server that stays has forgotten nothing.
         watches = [request for request in requests if (request.group, request.resource) in WATCHED]
-        lists = Counter(request.resource for request in watches if request.lists and request.accepted)
+        lists = Counter(request.resource for request in watches if request.is_list and request.accepted)
         allowed = 1 if server == "kube-apiserver" else 0
         lists.subtract(dict.fromkeys(lists, allowed))
         assert not +lists, f"more lists than {allowed} of each"

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from tests.e2e.scaling_cases import Case, custom_cases, external_cases, resource_cases
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis, unregister_metrics_apis
 from tests.support.cluster.load import Load
 from tests.support.cluster.metrics_server import MetricsApi, MetricsServer
-from tests.support.cluster.scaling_cases import Case, custom_cases, external_cases, resource_cases
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -67,12 +67,12 @@ async def test_a_failing_metric_permits_growth_but_no_shrinking(
     admin = control_plane.admin
     load = Load(case.publish, case.high_milli)
     await admin.create(case.kind.path(namespace), case.target())
-    async with WorkloadPlayer(admin, case.kind, namespace, case.name, pods_seen=load.seen) as player:
-        await player.settled(2)
+    async with WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=load.seen) as player:
+        await player.wait_for_replicas(2)
         manifest = case.autoscaler()
         manifest["spec"]["metrics"] = [unknown, *case.metrics]
         await admin.create(autoscalers.path(namespace), manifest)
-        await player.settled(4)
+        await player.wait_for_replicas(4)
         load.change(case.low_milli)
 
         async def refuses() -> bool:
@@ -80,8 +80,8 @@ async def test_a_failing_metric_permits_growth_but_no_shrinking(
             return autoscalers.conditions(found).get("ScalingActive") == ("False", "FailedGetExternalMetric")
 
         await wait_until(refuses, "the failed metric to stop the HPA")
-        await controller.synced(2)
-        await player.settled(4)
+        await controller.wait_for_syncs(2)
+        await player.wait_for_replicas(4)
         found = await admin.get(autoscalers.path(namespace, case.name))
         assert found["status"]["currentMetrics"][0] == {"type": ""}
         assert found["status"]["currentMetrics"][1]["external"]["current"] == {"averageValue": "2500m"}
@@ -95,9 +95,9 @@ async def play(admin: ApiClient, namespace: str, cases: Sequence[Case]) -> None:
         players = {}
         for case in cases:
             await admin.create(case.kind.path(namespace), case.target())
-            player = WorkloadPlayer(admin, case.kind, namespace, case.name, pods_seen=loads[case.name].seen)
+            player = WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=loads[case.name].seen)
             players[case.name] = await stack.enter_async_context(player)
-        await asyncio.gather(*(player.settled(2) for player in players.values()))
+        await asyncio.gather(*(player.wait_for_replicas(2) for player in players.values()))
         for case in cases:
             await admin.create(autoscalers.path(namespace), case.autoscaler())
         seen = await reached(admin, namespace, {case.name: case.grown for case in cases})

@@ -14,7 +14,7 @@ from tests.support.cluster.holding_proxy import HoldingProxy
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.operator_views import UPSTREAM
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ async def proxy(control_plane: ControlPlane) -> AsyncIterator[HoldingProxy]:
 @pytest_asyncio.fixture(loop_scope="session")
 async def account(
     control_plane: ControlPlane,
-    controllers_may_control: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # it defines the roles
     proxy: HoldingProxy,
 ) -> Account:
     return await controller_account(control_plane, NAME, proxy.url)
@@ -81,10 +81,10 @@ async def test_readiness_names_each_cache_that_is_missing(
             await controller.wait_ready()
             await health(controller, 200, "[+]caches ok", "readyz check passed")
             assert await controller.health("/readyz") == (200, "ok")
-            await controller.logged("caches are filled")
+            await controller.wait_for_log("caches are filled")
 
 
-@pytest.mark.usefixtures("controllers_may_control")
+@pytest.mark.usefixtures("controller_rbac")
 async def test_numbers_of_an_hpa_from_its_first_sync_to_its_end(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
@@ -93,17 +93,17 @@ async def test_numbers_of_an_hpa_from_its_first_sync_to_its_end(
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     at = {"namespace": namespace, "hpa_name": "web"}
     async with (
-        WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player,
         ControllerProcess.start(control_plane, "numbers") as controller,
     ):
-        await player.settled(2)
+        await player.wait_for_replicas(2)
         before = await controller.metrics()
         metrics = [autoscalers.external("queue", averageValue="10")]
         manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics)
         await admin.create(autoscalers.path(namespace), manifest)
         for load, replicas in (("40", 4), ("10", 1)):
             metrics_server.values.set_external(namespace, "queue", Series(load))
-            await player.settled(replicas)
+            await player.wait_for_replicas(replicas)
             await desired(controller, replicas, **at)
         after = await controller.metrics()
         for action in ("scale_up", "scale_down"):

@@ -158,12 +158,12 @@ async def ours(
     controller = ControllerProcess(plane, account.user, process)
     process.start()
     try:
-        await controller.listening()
+        await controller.wait_listening()
         await _ready(controller)
         shown = f"python {' '.join(map(str, program[1:]))}" if contender in UNDONE else "hpa-controller"
         yield _Ours(controller, " ".join([shown, "run", *flags]))
         process.signal(signal.SIGTERM)
-        status = await process.ended(_STOP_TIMEOUT_S)
+        status = await process.wait_for_exit(_STOP_TIMEOUT_S)
         if status != 0:
             raise ServerError(f"{process.name} ended with status {status}; {process.last_lines()}")
         _tell_traceback(controller, say)

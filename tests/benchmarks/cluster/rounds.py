@@ -25,7 +25,7 @@ from tests.support.cluster.accounts import Account, controller_account
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.metrics_server import MetricsApi
-from tests.support.cluster.roles import LEASE_NAMESPACE, define_controllers
+from tests.support.cluster.roles import LEASE_NAMESPACE, install_controller_rbac
 
 _ETCD_FLAGS = ("--quota-backend-bytes=8589934592",)
 _TICKS_PER_PERIOD = 3
@@ -166,7 +166,7 @@ async def measure(cell: Cell, folder: Path, manner: Manner) -> None:
             Etcd(plane.etcd_url) as etcd,
         ):
             await register_metrics_apis(plane.admin, stub.port, plane.files.authority, _VERSIONS)
-            await define_controllers(plane.admin)
+            await install_controller_rbac(plane.admin)
             cluster = Cluster(plane, etcd, cell.population)
             began_s = time.monotonic()
             objects = await cluster.create()

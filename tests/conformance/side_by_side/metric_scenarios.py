@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.conformance.side_by_side.common import AT_ONCE, HALF_OF_CPU, QUEUE, SERVICE, queue
 from tests.conformance.side_by_side.scenario import (
     ExternalValue,
     ObjectValue,
@@ -14,7 +15,6 @@ from tests.conformance.side_by_side.scenario import (
     Surge,
     Usage,
 )
-from tests.conformance.side_by_side.stock import AT_ONCE, HALF_OF_CPU, QUEUE, SERVICE, queue
 from tests.support.cluster import autoscalers
 
 METRIC_KINDS: Final = [

@@ -8,16 +8,16 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests.conformance.side_by_side.driver import Stage
 from tests.conformance.side_by_side.scenarios import SCENARIOS, ZERO_SCENARIOS
-from tests.conformance.side_by_side.stage import Stage
 from tests.support.cluster.aggregation import register_metrics_apis
-from tests.support.cluster.audited import RuleBrokenError, check_rules
+from tests.support.cluster.audit_rules import ForbiddenRequestError, check_rules
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kwok import Kwok
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
-from tests.support.cluster.roles import SHADOWS, define_controllers, define_shadows
+from tests.support.cluster.roles import SHADOWS, install_controller_rbac, install_shadow_rbac
 from tests.support.cluster.workload_kinds import FLEET, SWARM, create_custom_kind
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ async def our_plane(
 ) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
     """The same without a controller of HPAs, and with the roles for ours."""
     async with _plane(folder, _WORKLOADS, gates or {}) as (plane, server):
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         yield plane, server
 
 
@@ -124,7 +124,7 @@ async def shadowing(
     plane: ControlPlane, name: str, program: Sequence[str | Path] = ()
 ) -> AsyncIterator[ControllerProcess]:
     """A controller that may only read and compares itself with the one at work. program: another build of it."""
-    await define_shadows(plane.admin)
+    await install_shadow_rbac(plane.admin)
     kubeconfig = plane.kubeconfig_for(name, [SHADOWS])
     async with ControllerProcess.start(
         plane, name, *_FLAGS, "--shadow", kubeconfig=kubeconfig, program=program, environment=_ENVIRONMENT
@@ -165,14 +165,14 @@ async def record_broken(
     flags = (*_FLAGS, *_gate_flags(gates or {}))
     broken: dict[str, str] = {}
     # That rules are broken is no surprise here; which builds do is looked up request by request.
-    with suppress(RuleBrokenError):
+    with suppress(ForbiddenRequestError):
         async with ControllerProcess.start(plane, name, *flags, program=BROKEN, environment=_ENVIRONMENT) as controller:
             recordings = await play_parts(plane, server, parts)
             await controller.stop()
             for request in controller.requests():
                 try:
                     check_rules([request])
-                except RuleBrokenError as error:
+                except ForbiddenRequestError as error:
                     build = next((part for part in parts if request.namespace.startswith(f"{part}-")), "")
                     broken.setdefault(build, str(error).partition(":")[0])
     return recordings, broken

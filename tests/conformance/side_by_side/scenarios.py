@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.conformance.side_by_side.life_scenarios import FAILURES, LIVES, REAL, TO_ZERO
+from tests.conformance.side_by_side.behavior_scenarios import RULES
+from tests.conformance.side_by_side.lifecycle_scenarios import FAILURES, LIVES, REAL, TO_ZERO
 from tests.conformance.side_by_side.metric_scenarios import METRIC_KINDS, PODS
-from tests.conformance.side_by_side.rule_scenarios import RULES
 
 SCENARIOS: Final = [*METRIC_KINDS, *PODS, *RULES, *FAILURES, *LIVES, *REAL]
 """Those that are played with the feature gates as they are by default."""

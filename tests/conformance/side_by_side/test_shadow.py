@@ -41,9 +41,9 @@ async def test_only_a_build_that_decides_otherwise_finds_logic_that_differs(
             shadowing(plane, "broken-shadow", BROKEN) as broken,
         ):
             await play_parts(plane, server, parts)
-            ours, of_broken = await whole.compared(), await broken.compared()
+            ours, of_broken = await whole.shadow_report(), await broken.shadow_report()
             requests = whole.requests()
-        assert [request for request in requests if request.writes] == []
+        assert [request for request in requests if request.is_write] == []
         compared += ours["comparisons"]
         wrong = _logic(ours)
         wanted -= {name for name in wanted if _logic(of_broken, f"{name}-")}

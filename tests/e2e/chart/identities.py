@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.e2e.chart.releases import Helm
-    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.audit_rules import AuditedRequest
     from tests.support.cluster.control_plane import ControlPlane
 
 RELEASE = "hpa-controller"
@@ -93,7 +93,7 @@ def said(controller: ControllerProcess) -> list[str]:
     return [str(line["error"]) for line in controller.logs() if "error" in line]
 
 
-def uses(request: Audited, verb: str, rule: Mapping[str, Any]) -> bool:
+def uses(request: AuditedRequest, verb: str, rule: Mapping[str, Any]) -> bool:
     """Whether a request needed this verb of the rule."""
 
     def matches(names: Sequence[str], actual: str) -> bool:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 from tests.support.cluster.programs import find_program
-from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.server_process import run_process
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -64,7 +64,7 @@ class Helm:
 
         Raises HelmError when it fails or warns, TimeoutError after timeout_s.
         """
-        ended = await run_to_end(self._program, *arguments, environment=self._environment, timeout_s=timeout_s)
+        ended = await run_process(self._program, *arguments, environment=self._environment, timeout_s=timeout_s)
         said = ended.errors
         # The API server's warnings, about what Pod Security would refuse for instance, come this way.
         if ended.status != 0 or "Warning:" in said or "WARNING:" in said:

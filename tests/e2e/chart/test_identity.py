@@ -29,9 +29,9 @@ from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.metrics_values import PodUsage, Series, pod_object
 from tests.support.cluster.namespaces import create_service_account
 from tests.support.cluster.permissions import PERMISSIONS
-from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.server_process import run_process
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER
 from tests.support.trust import trusting
 
@@ -94,9 +94,9 @@ async def test_everything_works_with_the_rights_of_the_chart_and_all_of_them_are
     }
     async with installed.running(control_plane) as controller:
         for name, (kind, metric) in kinds.items():
-            async with WorkloadPlayer(control_plane.admin, kind, namespace, name, pods_seen=per_pod) as player:
+            async with WorkloadSimulator(control_plane.admin, kind, namespace, name, on_pods=per_pod) as player:
                 await create(control_plane, namespace, name, kind, metric)
-                await player.settled(4)
+                await player.wait_for_replicas(4)
 
         async def told() -> bool:
             return bool(await autoscalers.events_of(control_plane.admin, namespace, "fleet"))
@@ -183,7 +183,7 @@ async def test_in_single_namespaces_no_right_reaches_beyond_them_and_orders_are_
 
             await wait_until(complained, "the controller to say that it may not read its orders")
         async with made.running(control_plane) as controller:
-            await controller.synced(2)
+            await controller.wait_for_syncs(2)
             assert await replicas() == 2, "frozen"
             await admin.patch(f"{modes}/modes", {"data": {"mode": "write"}})
 
@@ -194,7 +194,7 @@ async def test_in_single_namespaces_no_right_reaches_beyond_them_and_orders_are_
 
             async def kept() -> bool:
                 # Of both: the first may have lived long enough to make it.
-                saves = [each for each in first.requests() if each.about("configmaps", name=f"{RELEASE}-history-0")]
+                saves = [each for each in first.requests() if each.targets("configmaps", name=f"{RELEASE}-history-0")]
                 return {each.verb for each in saves if each.code != 403} >= {"get", "create", "patch"}
 
             await wait_until(kept, "histories to be kept")
@@ -209,7 +209,7 @@ async def test_a_shadow_does_with_the_rights_to_read(
     await create(control_plane, namespace, "cpu", DEPLOYMENT, autoscalers.resource("cpu", averageUtilization=50))
     async with release(control_plane, helm, {"shadow": True}) as made:
         async with made.running(control_plane) as controller:
-            await controller.synced(4)
+            await controller.wait_for_syncs(4)
             requests = controller.requests()
         assert {each.verb for each in requests} <= {"get", "list", "watch"}
         assert not [each for each in requests if each.code == 403]
@@ -318,7 +318,7 @@ async def test_helm_test_asks_the_health_page(
         assert url.host == f"{RELEASE}.{installed.namespace}.svc"
         script = container["args"][0].replace("range(30)", "range(1)")
         reached = url.with_host("127.0.0.1").with_port(int(address.rpartition(":")[2]) if healthy else 1)
-        ended = await run_to_end(sys.executable, "-c", script, environment={variable["name"]: str(reached)})
+        ended = await run_process(sys.executable, "-c", script, environment={variable["name"]: str(reached)})
         phase = {"status": {"phase": "Failed" if ended.status else "Succeeded"}}
         await control_plane.admin.patch(f"{path}/status", phase)
 

@@ -18,7 +18,7 @@ from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster import autoscalers
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.programs import find_program
-from tests.support.cluster.waiting import alongside, wait_until
+from tests.support.cluster.waiting import in_background, wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -122,7 +122,7 @@ async def test_every_query_of_the_dashboard_has_an_answer(
             await asyncio.sleep(2.0)
 
     async with (
-        alongside(swing()),
+        in_background(swing()),
         Prometheus.start(tmp_path, log, json.dumps(configuration)) as prometheus,
     ):
         left = {(title, expression) for title, expression in queries() if title not in MAY_BE_EMPTY}

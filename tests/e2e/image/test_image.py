@@ -13,7 +13,7 @@ from tests.e2e.image import steps
 from tests.support.cluster import roles
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.namespaces import create_service_account
-from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.server_process import run_process
 
 if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
@@ -40,7 +40,7 @@ class Image:
 
     async def output(self, *command: str) -> tuple[int, str]:
         """Status of a command and all that it wrote."""
-        ended = await run_to_end(*self.command(*command))
+        ended = await run_process(*self.command(*command))
         return ended.status, ended.output + ended.errors
 
 
@@ -87,7 +87,7 @@ async def test_what_is_only_for_building_stays_behind(built: Image) -> None:
     assert list((built.root / "opt/hpa-controller/lib").glob(f"python3*/site-packages/{compiled}"))
 
 
-@pytest.mark.usefixtures("controllers_may_control", "metrics_server")
+@pytest.mark.usefixtures("controller_rbac", "metrics_server")
 async def test_it_controls_with_the_service_account_of_a_pod(
     control_plane: ControlPlane, built: Image, tmp_path: Path
 ) -> None:
@@ -115,5 +115,5 @@ async def test_it_controls_with_the_service_account_of_a_pod(
     async with start as controller:
         (line,) = controller.logs("starting")
         assert line["access"] == "the pod's service account"
-        await controller.logged("leading")
+        await controller.wait_for_log("leading")
         assert (await controller.metrics()).total("process_resident_memory_bytes") > 0

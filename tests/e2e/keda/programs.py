@@ -11,7 +11,7 @@ import aiohttp
 
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.api_client import CONNECTION_ERRORS
-from tests.support.cluster.build import module_folder
+from tests.support.cluster.build import module_directory
 from tests.support.cluster.metrics_server import SERVICE_NAME, SERVICE_NAMESPACE, MetricsApi
 from tests.support.cluster.programs import find_program, pinned_tools
 from tests.support.cluster.server_process import ServerError, ServerProcess, reserve_port
@@ -81,7 +81,7 @@ async def keda(plane: ControlPlane) -> AsyncIterator[None]:
 
 
 async def _install(plane: ControlPlane) -> None:
-    folder = await asyncio.to_thread(module_folder, pinned_tools()[_OPERATOR])
+    folder = await asyncio.to_thread(module_directory, pinned_tools()[_OPERATOR])
     for name in _MANIFESTS:
         await plane.kubectl("apply", "--server-side", f"--filename={folder / name}")
     await plane.kubectl("wait", "--for=condition=Established", "--timeout=20s", "crd/scaledobjects.keda.sh")

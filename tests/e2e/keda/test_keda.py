@@ -12,10 +12,10 @@ import pytest_asyncio
 
 from tests.conformance.side_by_side.compare import compare, report
 from tests.conformance.side_by_side.runner import ATTEMPTS, BROKEN
+from tests.e2e.keda.clusters import FLAGS, builtin_side, our_side, play, written_sizes
+from tests.e2e.keda.driver import KEPT_FINALIZER, Side
 from tests.e2e.keda.programs import FINALIZER, USER
-from tests.e2e.keda.sides import FLAGS, builtin_side, our_side, play, written_sizes
-from tests.e2e.keda.stage import KEPT_FINALIZER, Side
-from tests.e2e.keda.stories import ANNOTATIONS, HPA, LABELS, STORIES, TARGET, Writer
+from tests.e2e.keda.scenarios import ANNOTATIONS, HPA, LABELS, STORIES, TARGET, Writer
 from tests.e2e.keda.writes import accepted, changed_metadata, status_writes
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     import pytest
 
     from tests.conformance.side_by_side.compare import Observed
-    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.audit_rules import AuditedRequest
 
 NAME = "with-keda"
 # The builds find themselves, as the tests do, at the root of the project.
@@ -43,7 +43,7 @@ class Played:
     other: dict[str, Sequence[Observed]]
     astray: list[str]
     ours: Side
-    written: list[tuple[str, Audited]]
+    written: list[tuple[str, AuditedRequest]]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
@@ -100,7 +100,7 @@ async def test_status_writes_leave_alone_what_keda_wrote(played: Played) -> None
     assert len(written) >= len(STORIES)
     assert changed_metadata(played.written, NAME) == []
     made = [
-        request.got
+        request.response_object
         for _, request in played.written
         if (request.verb, request.resource) == ("create", "horizontalpodautoscalers")
     ]

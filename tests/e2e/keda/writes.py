@@ -5,8 +5,8 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e.keda.stories import TARGET, Writer
-from tests.support.cluster.audited import Audited
+from tests.e2e.keda.scenarios import TARGET, Writer
+from tests.support.cluster.audit_rules import AuditedRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -19,21 +19,21 @@ _STATUS = f"{_HPAS}/status"
 _MEANT_TO_CHANGE = {"resourceVersion", "managedFields"}
 
 
-def accepted(plane: ControlPlane) -> list[tuple[str, Audited]]:
+def accepted(plane: ControlPlane) -> list[tuple[str, AuditedRequest]]:
     """Every write that was accepted so far, with the name of the user."""
     entries = {entry["auditID"]: entry for entry in plane.audit_entries()}
-    requests = ((str(entry["user"].get("username")), Audited.of(entry)) for entry in entries.values())
-    return [(user, request) for user, request in requests if request.accepted and request.writes]
+    requests = ((str(entry["user"].get("username")), AuditedRequest.from_entry(entry)) for entry in entries.values())
+    return [(user, request) for user, request in requests if request.accepted and request.is_write]
 
 
 def sizes(
-    written: Iterable[tuple[str, Audited]], namespace: str, writers: Mapping[str, Writer]
+    written: Iterable[tuple[str, AuditedRequest]], namespace: str, writers: Mapping[str, Writer]
 ) -> list[tuple[Writer, int]]:
     """Who gave the namespace's target which size, in order. Raises KeyError for a user who is no writer."""
     found = [
-        (int(_version(request.got)), writers[user], int(request.got["spec"].get("replicas", 0)))
+        (int(_version(request.response_object)), writers[user], int(request.response_object["spec"].get("replicas", 0)))
         for user, request in written
-        if request.about("deployments/scale", name=TARGET) and request.namespace == namespace
+        if request.targets("deployments/scale", name=TARGET) and request.namespace == namespace
     ]
     return [(writer, size) for _, writer, size in sorted(found)]
 
@@ -48,26 +48,26 @@ def turns(written: Sequence[tuple[Writer, int]]) -> list[tuple[Writer, int]]:
     return list(itertools.compress(written, [*turned, True]))
 
 
-def status_writes(written: Iterable[tuple[str, Audited]], user: str) -> list[Audited]:
+def status_writes(written: Iterable[tuple[str, AuditedRequest]], user: str) -> list[AuditedRequest]:
     """The writes of HPAs' statuses by a user."""
     return [request for who, request in written if who == user and request.resource == _STATUS]
 
 
-def changed_metadata(written: Sequence[tuple[str, Audited]], user: str) -> list[str]:
+def changed_metadata(written: Sequence[tuple[str, AuditedRequest]], user: str) -> list[str]:
     """What a user's status writes have changed of HPAs' metadata beside the version: one line each, with both values.
 
     Each write is held against the version that it replaced. Of managedFields all entries but those of statuses must
     stay. Raises KeyError for a write that replaced a version nobody made.
     """
     versions = {
-        _version(request.got): request.got["metadata"]
+        _version(request.response_object): request.response_object["metadata"]
         for _, request in written
-        if request.resource in (_HPAS, _STATUS) and "metadata" in request.got
+        if request.resource in (_HPAS, _STATUS) and "metadata" in request.response_object
     }
     found = []
     for request in status_writes(written, user):
-        before = _kept(versions[_version(request.sent)])
-        after = _kept(request.got["metadata"])
+        before = _kept(versions[_version(request.request_object)])
+        after = _kept(request.response_object["metadata"])
         found += [
             f"{request.namespace}/{request.name}: {name} was {before.get(name)!r} and is {after.get(name)!r}"
             for name in sorted(before.keys() | after.keys())

@@ -10,13 +10,13 @@ import pytest_asyncio
 
 from controller.api.annotations import ANNOTATION
 from controller.util.clock import SystemClock
-from tests.e2e.prometheus.page import MetricsPage
+from tests.e2e.prometheus.exporter import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
 
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 _AGE_MAX_S = 60
 
@@ -92,19 +92,19 @@ async def test_a_query_reads_its_own_namespace_and_no_other(
     for where in (namespace, neighbour):
         await admin.create(DEPLOYMENT.path(where), DEPLOYMENT.manifest("web", 2))
     async with (
-        WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as ours,
-        WorkloadPlayer(admin, DEPLOYMENT, neighbour, "web") as theirs,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as ours,
+        WorkloadSimulator(admin, DEPLOYMENT, neighbour, "web") as theirs,
     ):
-        await ours.settled(2)
-        await theirs.settled(2)
+        await ours.wait_for_replicas(2)
+        await theirs.wait_for_replicas(2)
         metric = autoscalers.external("work to do", averageValue="10")
         # One and the same query; of both namespaces it would be eleven times ten.
         for where in (namespace, neighbour):
             await scene.autoscaler(where, {"work to do": 'sum(backlog{namespace=~".+"} or backlog)'}, metric)
-        await ours.settled(4)
-        await theirs.settled(7)
+        await ours.wait_for_replicas(4)
+        await theirs.wait_for_replicas(7)
 
-        told = (await scene.controller.explained(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
+        told = (await scene.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
         assert told["origin"] == "annotation"
         assert 0 <= told["agesS"][1] < _AGE_MAX_S
         metrics = await scene.controller.metrics()
@@ -134,8 +134,8 @@ async def test_pods_by_label_and_samples_that_are_too_old(
 ) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
-    async with WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.settled(2)
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
+        await player.wait_for_replicas(2)
         first, second = [pod["metadata"]["name"] for pod in await player.pods()]
         old_ms = round(SystemClock().now().wall_ns / 10**6) - 2000 * _AGE_MAX_S
         busy = f'sessions{{namespace="{namespace}",pod="{first}"}} 30'
@@ -145,8 +145,8 @@ async def test_pods_by_label_and_samples_that_are_too_old(
         await scene.autoscaler(namespace, {"sessions": "sum by (pod) (sessions)"}, metric)
         # 30 on one pod and none assumed for the missing one is below the target on two: nothing moves (§7.1).
         await _active(control_plane, namespace)
-        await scene.controller.synced(3)
-        told = (await scene.controller.explained(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
+        await scene.controller.wait_for_syncs(3)
+        told = (await scene.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
         (missing,) = told["pods"]
         assert (missing["name"], missing["group"]) == (second, "missing")
         assert f"--max-sample-age is {_AGE_MAX_S // 60}m0s" in missing["why"]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e.prometheus.page import MetricsPage
+from tests.e2e.prometheus.exporter import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus, adapter
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
@@ -16,9 +16,9 @@ from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_server import Fault, MetricsApi
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.metrics_server import MetricsServer
 
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 RULES = """\
 rules:
@@ -102,8 +102,8 @@ async def test_an_application_scales_by_its_own_page(
 
 async def _scaled_by_its_page(control_plane: ControlPlane, namespace: str, scene: Scene) -> None:
     admin = control_plane.admin
-    async with WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.settled(2)
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
+        await player.wait_for_replicas(2)
         names = [pod["metadata"]["name"] for pod in await player.pods()]
         neighbour = 'app_sessions{namespace="somebody-else",pod="web-0"} 1000'
         own = [f'app_sessions{{namespace="{namespace}",pod="{name}"}} 17.5' for name in names]
@@ -112,11 +112,11 @@ async def _scaled_by_its_page(control_plane: ControlPlane, namespace: str, scene
         reference = autoscalers.reference(DEPLOYMENT, "web")
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
         # 35 sessions on two pods with ten for each: four; the new ones have no samples and count as idle then.
-        await player.settled(4)
+        await player.wait_for_replicas(4)
         scene.page.lines = [neighbour] + [
             f'app_sessions{{namespace="{namespace}",pod="{pod["metadata"]["name"]}"}} 6' for pod in await player.pods()
         ]
-        await player.settled(3)
+        await player.wait_for_replicas(3)
         status = (await admin.get(autoscalers.path(namespace, "web")))["status"]
         assert status["currentMetrics"][0]["pods"]["metric"] == {"name": "sessions"}
 
@@ -135,11 +135,11 @@ async def test_the_same_through_the_adapter_and_the_custom_metrics_api(
         MetricsPage.serving() as page,
         Prometheus.start(stored, plane.files.logs / "prometheus.log", page.configuration()) as prometheus,
     ):
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         namespace = await create_namespace(plane.admin, "adapter")
         await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
-        async with WorkloadPlayer(plane.admin, DEPLOYMENT, namespace, "web") as player:
-            await player.settled(2)
+        async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "web") as player:
+            await player.wait_for_replicas(2)
             names = [pod["metadata"]["name"] for pod in await player.pods()]
             page.lines = [f'app_sessions{{namespace="{namespace}",pod="{name}"}} 17.5' for name in names]
             page.lines.append(f'app_backlog{{namespace="{namespace}"}} 1')
@@ -153,7 +153,7 @@ async def test_the_same_through_the_adapter_and_the_custom_metrics_api(
                 reference = autoscalers.reference(DEPLOYMENT, "web")
                 manifest = autoscalers.manifest("web", reference, [metric])
                 await plane.admin.create(autoscalers.path(namespace), manifest)
-                await player.settled(4)
+                await player.wait_for_replicas(4)
 
 
 async def test_prometheus_going_away_and_coming_back_moves_nothing(
@@ -163,20 +163,20 @@ async def test_prometheus_going_away_and_coming_back_moves_nothing(
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     backlog = f'app_backlog{{namespace="{namespace}",queue="orders"}}'
     scene.page.lines = [f"{backlog} 40", 'app_backlog{namespace="somebody-else",queue="orders"} 1000']
-    async with WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.settled(2)
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
+        await player.wait_for_replicas(2)
         metric = autoscalers.external("backlog", averageValue="10")
         reference = autoscalers.reference(DEPLOYMENT, "web")
         behavior = {"scaleDown": {"stabilizationWindowSeconds": 300}}
         manifest = autoscalers.manifest("web", reference, [metric], behavior=behavior)
         await admin.create(autoscalers.path(namespace), manifest)
-        await player.settled(4)
+        await player.wait_for_replicas(4)
         await _active(control_plane, namespace, ("True", "ValidMetricFound"))
 
         await scene.prometheus.process.stop()
         lost = await _active(control_plane, namespace, ("False", "FailedGetExternalMetric"))
         assert "Prometheus at http://" in autoscalers.message(lost, "ScalingActive")
-        await scene.controller.synced(_SYNCS_WITHOUT_ANSWER)
+        await scene.controller.wait_for_syncs(_SYNCS_WITHOUT_ANSWER)
         assert await _replicas(control_plane, namespace) == 4
         warnings = scene.controller.logs("a metric cannot be read")
         assert len(warnings) == len({line["error"] for line in warnings}), "each cause is said once"
@@ -185,10 +185,10 @@ async def test_prometheus_going_away_and_coming_back_moves_nothing(
         scene.page.lines = [f"{backlog} 0"]
         await scene.prometheus.begin()
         await _condition(control_plane, namespace, "AbleToScale", ("True", "ScaleDownStabilized"))
-        await scene.controller.synced(_SYNCS_WITHOUT_ANSWER)
+        await scene.controller.wait_for_syncs(_SYNCS_WITHOUT_ANSWER)
         assert await _replicas(control_plane, namespace) == 4
         scene.page.lines = [f"{backlog} 55"]
-        await player.settled(6)
+        await player.wait_for_replicas(6)
         assert await _sizes_written(control_plane, namespace) == [4, 6]
 
 

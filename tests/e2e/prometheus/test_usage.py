@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.prometheus.page import MetricsPage
+from tests.e2e.prometheus.exporter import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from tests.support.cluster.control_plane import ControlPlane
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 # As prometheus-adapter's chart has them, with a window that a test can wait for.
 RULES = """\
@@ -52,9 +52,9 @@ async def test_a_deployment_is_scaled_by_the_cpu_that_prometheus_knows(
         MetricsPage.serving() as page,
         Prometheus.start(folder, log, page.configuration()) as prometheus,
         ControllerProcess.start(control_plane, "usage-from-prometheus", *flags, f"--prometheus-url={prometheus.url}"),
-        WorkloadPlayer(admin, DEPLOYMENT, namespace, "web") as player,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player,
     ):
-        await player.settled(2)
+        await player.wait_for_replicas(2)
         _use(page, namespace, await _names(player), cores=0.1)
         # A rate begins with nothing: an HPA that saw that would rightly scale in first.
         await wait_until(lambda: _rates(prometheus, 2, 0.09), "whole rates", timeout_s=30.0)
@@ -62,12 +62,12 @@ async def test_a_deployment_is_scaled_by_the_cpu_that_prometheus_knows(
         metric = autoscalers.resource("cpu", averageUtilization=50)
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
         # A tenth of a core is all that each has asked for, and half of it is meant: twice as many.
-        await player.settled(4)
+        await player.wait_for_replicas(4)
         _use(page, namespace, await _names(player), cores=0.05)
         await wait_until(lambda: _utilization(control_plane, namespace, 45, 55), "half of the request", timeout_s=30.0)
-        await player.settled(4)
+        await player.wait_for_replicas(4)
         _use(page, namespace, await _names(player), cores=0.0125)
-        await player.settled(1)
+        await player.wait_for_replicas(1)
 
 
 def _use(page: MetricsPage, namespace: str, pods: Sequence[str], *, cores: float) -> None:
@@ -78,7 +78,7 @@ def _use(page: MetricsPage, namespace: str, pods: Sequence[str], *, cores: float
     page.lines = [f"container_memory_working_set_bytes{text} 1000000" for text in labels.values()]
 
 
-async def _names(player: WorkloadPlayer) -> list[str]:
+async def _names(player: WorkloadSimulator) -> list[str]:
     return [pod["metadata"]["name"] for pod in await player.pods()]
 
 

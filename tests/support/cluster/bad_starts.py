@@ -7,10 +7,10 @@ import json
 import socket
 from typing import TYPE_CHECKING, Any
 
+from tests.e2e.credential_rotation import EXEC_VERSION
 from tests.support.cluster.certificates import CertificateAuthority
 from tests.support.cluster.kubeconfig import write_kubeconfig
 from tests.support.cluster.namespaces import create_service_account
-from tests.support.cluster.renewals import EXEC_VERSION
 from tests.support.cluster.roles import LEASE_NAMESPACE
 from tests.support.cluster.server_process import reserve_port
 

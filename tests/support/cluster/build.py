@@ -29,7 +29,7 @@ from tests.support.cluster.programs import (
     DebianPackage,
     ProgramError,
     Tool,
-    cache_folder,
+    cache_directory,
     pinned_tools,
     stamp_path,
     why_unusable,
@@ -74,7 +74,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def build_missing(tool: Tool) -> Path:
     """The path of the program, built now unless the cache has it. Raises ProgramError."""
-    folder = cache_folder()
+    folder = cache_directory()
     path = folder / tool.name
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -91,7 +91,7 @@ def build_missing(tool: Tool) -> Path:
 
 def fetch_missing(package: DebianPackage) -> None:
     """Leaves the package's programs in the cache, fetched now unless they are there. Raises ProgramError."""
-    folder = cache_folder()
+    folder = cache_directory()
     try:
         folder.mkdir(parents=True, exist_ok=True)
         with _locked(folder / f".{package.name}.lock", package.name):
@@ -103,7 +103,7 @@ def fetch_missing(package: DebianPackage) -> None:
         raise ProgramError(f"{folder}: {error}; set LAB_BIN to a folder that can be written") from error
 
 
-def module_folder(tool: Tool) -> Path:
+def module_directory(tool: Tool) -> Path:
     """The sources of the tool's module, fetched now unless the machine has them. Raises ProgramError."""
     _require_go(tool)
     answer = subprocess.run(  # noqa: S603  # every argument is the project's own
@@ -125,7 +125,7 @@ def _usual(tools: Mapping[str, Tool | DebianPackage], *, everything: bool) -> li
 
 
 def _state(tool: Tool | DebianPackage) -> str:
-    path = cache_folder() / tool.name
+    path = cache_directory() / tool.name
     if isinstance(tool, Tool):
         return f"{tool.name} {tool.version}: {path}: {why_unusable(tool, path) or 'ready'}"
     reason = tool.why_unusable(path.parent)
@@ -149,7 +149,7 @@ def _build(tool: Tool, path: Path, reason: str) -> None:
 
 def _compile(tool: Tool, output: Path, log: Path) -> None:
     """Builds into output, with a line of progress now and then. Raises ProgramError when it fails."""
-    how = ["test", "-c"] if tool.our_own else ["build", "-v"]
+    how = ["test", "-c"] if tool.is_local else ["build", "-v"]
     command = ["go", *how, "-trimpath", "-buildvcs=false", f"-tags={BUILD_TAGS}"]
     command += [f"-ldflags={tool.link_flags()}", f"-o={output}", tool.package]
     started = time.monotonic()
@@ -168,7 +168,7 @@ def _compile(tool: Tool, output: Path, log: Path) -> None:
                 if duration_s > _BUILD_TIMEOUT_S:
                     raise ProgramError(f"{tool.name}: not built after {duration_s:.0f} s; its log is {log}")
                 compiled = sum(not line.startswith("go: ") for line in log.read_text().splitlines())
-                told = "" if tool.our_own else f", {compiled} packages compiled"
+                told = "" if tool.is_local else f", {compiled} packages compiled"
                 _say(f"{tool.name} {tool.version}: {duration_s:.0f} s{told}")
         finally:
             if process.poll() is None:

@@ -14,7 +14,7 @@ import aiohttp
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.cluster.api_client import CONNECTION_ERRORS
-from tests.support.cluster.audited import Audited, check_rules, requests_of
+from tests.support.cluster.audit_rules import AuditedRequest, check_rules, requests_of
 from tests.support.cluster.roles import CONTROLLERS, LEASE_NAMESPACE
 from tests.support.cluster.server_process import ServerError, ServerProcess
 from tests.support.cluster.waiting import wait_until
@@ -83,7 +83,7 @@ class ControllerProcess:
         Lease. With a kubeconfig of its own, user says whom it names. program is how to call another build than the
         installed one. A controller that still runs at the end is asked to stop. It records itself, and what it recorded
         is replayed, unless it is another build, which may decide otherwise. Raises ServerError when it does not start,
-        does not stop in time, ends with another status than 0 or has logged a traceback, RuleBrokenError when it made a
+        does not stop in time, ends with another status than 0 or has logged a traceback, ForbiddenRequestError when it made a
         request that it must never make, and ReplayDiffersError.
         """
         if kubeconfig is None:
@@ -104,7 +104,7 @@ class ControllerProcess:
         controller = cls(plane, user or name, process)
         process.start()
         try:
-            await controller.listening()
+            await controller.wait_listening()
             if ready:
                 await controller.wait_ready()
             yield controller
@@ -122,7 +122,7 @@ class ControllerProcess:
     async def stop(self) -> None:
         """Asks it to stop, as a cluster would, and returns when it has. Raises ServerError if it does so badly."""
         self.process.signal(signal.SIGTERM)
-        status = await self.process.ended(STOP_TIMEOUT_S)
+        status = await self.process.wait_for_exit(STOP_TIMEOUT_S)
         if status != 0:
             raise ServerError(f"{self.process.name} ended with status {status}; {self.process.last_lines()}")
 
@@ -134,7 +134,7 @@ class ControllerProcess:
 
     # --- what it did ---
 
-    def requests(self, start: int = 0) -> list[Audited]:
+    def requests(self, start: int = 0) -> list[AuditedRequest]:
         """What it asked of the API server, all or from a position in the audit log on, oldest first.
 
         A request is there shortly after its answer.
@@ -156,7 +156,7 @@ class ControllerProcess:
                 raise ValueError(f"{self.process.name} has logged what is no JSON: {found}") from error
         return [line for line in lines if message in (None, line["message"])]
 
-    async def logged(self, message: str, timeout_s: float = 10.0, **values: object) -> dict[str, Any]:
+    async def wait_for_log(self, message: str, timeout_s: float = 10.0, **values: object) -> dict[str, Any]:
         """The first log line with this message and these values, waited for. Raises TimeoutError or ServerError."""
 
         async def found() -> dict[str, Any] | None:
@@ -169,10 +169,10 @@ class ControllerProcess:
         assert line is not None
         return line
 
-    async def listening(self) -> None:
+    async def wait_listening(self) -> None:
         """Returns when it listens on both of its addresses."""
         for paths in (["/metrics"], ["/healthz", "/livez", "/readyz"]):
-            await self.logged("listening", timeout_s=20.0, paths=paths)
+            await self.wait_for_log("listening", timeout_s=20.0, paths=paths)
 
     async def health(self, path: str = "/readyz?verbose") -> tuple[int, str]:
         """Status and text of a health page, without the findings. Raises one of CONNECTION_ERRORS."""
@@ -201,7 +201,7 @@ class ControllerProcess:
         _, text = await self._get("/metrics", "/metrics")
         return Metrics(text)
 
-    async def compared(self) -> dict[str, Any]:
+    async def shadow_report(self) -> dict[str, Any]:
         """What it says of its comparisons with another controller. Raises one of CONNECTION_ERRORS."""
         _, text = await self._get("/shadow", "/shadow")
         found: dict[str, Any] = json.loads(text)
@@ -213,13 +213,13 @@ class ControllerProcess:
         found: list[dict[str, Any]] = json.loads(text)["rows"]
         return found
 
-    async def explained(self, key: str) -> dict[str, Any]:
+    async def explain(self, key: str) -> dict[str, Any]:
         """What it says of the last sync of an HPA, by namespace/name. Raises one of CONNECTION_ERRORS."""
         _, text = await self._get("/shadow", f"/explain/{key}")
         found: dict[str, Any] = json.loads(text)
         return found
 
-    async def synced(self, count: int = 1, timeout_s: float = 20.0) -> None:
+    async def wait_for_syncs(self, count: int = 1, timeout_s: float = 20.0) -> None:
         """Returns when so many more syncs than at the time of the call have ended. Raises TimeoutError."""
         before = (await self.metrics()).syncs()
 

@@ -76,7 +76,7 @@ class Forwarder:
         )
 
     @classmethod
-    def before(cls, plane: ControlPlane) -> Forwarder:
+    def to_api_server(cls, plane: ControlPlane) -> Forwarder:
         """Sends on to kube-apiserver, with nothing but what requests bring."""
         return cls(plane.url, trusting(plane.files.authority.certificate))
 
@@ -84,7 +84,7 @@ class Forwarder:
         """Closes all connections to the server."""
         await self._session.close()
 
-    async def hand_on(
+    async def forward(
         self,
         request: web.BaseRequest,
         body: bytes,
@@ -109,7 +109,7 @@ class Forwarder:
             await response.write_eof()
             return response
 
-    async def carry_out(self, request: web.BaseRequest, body: bytes) -> int:
+    async def forward_and_discard(self, request: web.BaseRequest, body: bytes) -> int:
         """The status of the answer, which nobody gets."""
         async with self._asked(request, body) as answer:
             await answer.read()

@@ -60,7 +60,7 @@ class HoldingProxy:
     def __init__(self, plane: ControlPlane) -> None:
         self.url = ""
         self._holds: list[Hold] = []
-        self._forwarder = Forwarder.before(plane)
+        self._forwarder = Forwarder.to_api_server(plane)
 
     @classmethod
     @asynccontextmanager
@@ -87,4 +87,4 @@ class HoldingProxy:
         for hold in self._holds:
             if hold.matches(request):
                 await hold.pass_by()
-        return await self._forwarder.hand_on(request, body)
+        return await self._forwarder.forward(request, body)

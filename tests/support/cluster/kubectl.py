@@ -7,7 +7,7 @@ import os
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from tests.support.cluster.server_process import run_to_end, tethered
+from tests.support.cluster.server_process import run_process, tethered
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -39,7 +39,7 @@ class Kubectl:
         self, kubeconfig: Path, arguments: Sequence[str], stdin: str | None = None, timeout_s: float = 30.0
     ) -> str:
         """What kubectl writes to standard output. Raises KubectlError, or TimeoutError after timeout_s."""
-        ended = await run_to_end(
+        ended = await run_process(
             self._program,
             "--kubeconfig",
             kubeconfig,

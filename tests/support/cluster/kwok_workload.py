@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Self
 
 from tests.support.cluster.pods import is_active, is_ready
-from tests.support.cluster.rounds import EXPECTED_ERRORS, Rounds
+from tests.support.cluster.reconcile_loop import EXPECTED_ERRORS, ReconcileLoop
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
@@ -28,13 +28,13 @@ class KwokWorkload:
     """
 
     def __init__(
-        self, client: ApiClient, namespace: str, name: str, pods_seen: Callable[[Sequence[Mapping[str, Any]]], None]
+        self, client: ApiClient, namespace: str, name: str, on_pods: Callable[[Sequence[Mapping[str, Any]]], None]
     ) -> None:
         self._client = client
         self._path = DEPLOYMENT.path(namespace, name)
         self._pods_path = f"/api/v1/namespaces/{namespace}/pods"
-        self._pods_seen = pods_seen
-        self._rounds = Rounds(client, {self._pods_path: {}}, self._tell)
+        self._pods_seen = on_pods
+        self._rounds = ReconcileLoop(client, {self._pods_path: {}}, self._tell)
 
     async def __aenter__(self) -> Self:
         self._rounds.start()
@@ -43,7 +43,7 @@ class KwokWorkload:
     async def __aexit__(self, *_: object) -> None:
         await self._rounds.stop()
 
-    async def settled(self, replicas: int, timeout_s: float = 20.0) -> None:
+    async def wait_for_replicas(self, replicas: int, timeout_s: float = 20.0) -> None:
         """Returns when so many replicas are wanted and ready, and all of the newest revision. Raises TimeoutError."""
 
         async def in_step() -> bool:
@@ -55,7 +55,7 @@ class KwokWorkload:
         what = f"{self._path} to have {replicas} ready replicas"
         await wait_until(in_step, what, timeout_s=timeout_s, ignoring=EXPECTED_ERRORS)
 
-    async def counted(self) -> dict[str, int]:
+    async def count_pods(self) -> dict[str, int]:
         """How many pods there are that count, and how many of them are ready. Raises ApiError."""
         pods = await self._active()
         return {"pods": len(pods), "ready": sum(map(is_ready, pods))}

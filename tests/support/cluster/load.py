@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Load:
-    """A load on the pods that ``seen`` was last told of: give that to the target's WorkloadPlayer."""
+    """A load on the pods that ``seen`` was last told of: give that to the target's WorkloadSimulator."""
 
     def __init__(self, publish: Publish, total_milli: int) -> None:
         self._publish = publish

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from aiohttp import web
 
-from tests.support.cluster import metrics_answers as answers
+from tests.support.cluster import metrics_responses as answers
 from tests.support.cluster.commands import FRONT_PROXY_NAME
 from tests.support.cluster.forwarding import server_context, serving
 from tests.support.cluster.label_selector import LabelSelector, SelectorError
@@ -77,7 +77,7 @@ class MetricsServer:
     def __init__(self) -> None:
         self.values = MetricsValues()
         self.requests: list[MetricsRequest] = []
-        self.asked: Counter[str] = Counter()
+        self.request_counts: Counter[str] = Counter()
         self.port = 0
         self._faults: dict[tuple[MetricsApi, str | None], Fault] = {}
         self._then: dict[str, Callable[[], None]] = {}
@@ -120,7 +120,7 @@ class MetricsServer:
         self._then.pop(namespace, None)
         self.values.clear(namespace)
 
-    def once_answered(self, namespace: str, then: Callable[[], None]) -> None:
+    def after_next_response(self, namespace: str, then: Callable[[], None]) -> None:
         """Calls then when the next question about the namespace has been answered, before any other one is."""
         self._then[namespace] = then
 
@@ -144,12 +144,12 @@ class MetricsServer:
             return Fault.INTERNAL_ERROR
         return found
 
-    async def answer(
+    async def respond(
         self, api: MetricsApi, request: web.Request, compose: Callable[[web.Request, MetricsValues], Any]
     ) -> web.Response:
         """The answer to a request for values, with the fault that is on."""
         namespace = request.match_info.get("namespace")
-        self.asked[namespace or ""] += 1
+        self.request_counts[namespace or ""] += 1
         self.requests.append(MetricsRequest(request[_USER], request.path, dict(request.query)))
         async with asyncio.timeout(_HANG_LIMIT_S):
             while self._fault(api, namespace) is Fault.HANG:
@@ -187,7 +187,7 @@ def _application(server: MetricsServer) -> web.Application:
 
     def values(api: MetricsApi, path: str, compose: Callable[[web.Request, MetricsValues], Any]) -> None:
         async def handle(request: web.Request) -> web.Response:
-            return await server.answer(api, request, compose)
+            return await server.respond(api, request, compose)
 
         application.router.add_get(f"/apis/{api}/{path}", handle)
 

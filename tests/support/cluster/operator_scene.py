@@ -9,7 +9,7 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.metrics_server import Fault, MetricsApi, MetricsServer
 from tests.support.cluster.metrics_values import PodUsage, Series
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, SWARM, WorkloadKind
 
 if TYPE_CHECKING:
@@ -82,11 +82,11 @@ class Scene:
 
     async def _target(
         self, stack: AsyncExitStack, namespace: str, name: str, kind: WorkloadKind, replicas: int
-    ) -> WorkloadPlayer:
+    ) -> WorkloadSimulator:
         admin = self.plane.admin
         await admin.create(kind.path(namespace), kind.manifest(name, replicas))
-        player = await stack.enter_async_context(WorkloadPlayer(admin, kind, namespace, name))
-        await player.settled(replicas)
+        player = await stack.enter_async_context(WorkloadSimulator(admin, kind, namespace, name))
+        await player.wait_for_replicas(replicas)
         return player
 
     async def _autoscaler(

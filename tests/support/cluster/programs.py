@@ -83,7 +83,7 @@ class Tool:
         return self.name in _ON_DEMAND
 
     @property
-    def our_own(self) -> bool:
+    def is_local(self) -> bool:
         """Whether its sources are in its folder."""
         return self.name in _OUR_OWN
 
@@ -138,7 +138,7 @@ def pinned_tools() -> dict[str, Tool]:
     return {path.parent.name: _read_pins(path) for path in sorted(TOOLS.glob("*/go.mod"))}
 
 
-def cache_folder() -> Path:
+def cache_directory() -> Path:
     """Where built programs are: $LAB_BIN if it is set, else ``hpa-controller/bin`` in the user's cache."""
     if chosen := os.environ.get("LAB_BIN"):
         return Path(chosen).expanduser().absolute()
@@ -148,7 +148,7 @@ def cache_folder() -> Path:
 
 def find_program(name: str) -> Path:
     """The path of a program. Raises ProgramError when it is missing or not what is pinned."""
-    path = cache_folder() / name
+    path = cache_directory() / name
     if any(name in package.programs for package in DEBIAN_PACKAGES.values()):
         if reason := _why_no_program(path):
             raise ProgramError(f"{path}: {reason}; `make e2e-tools` fetches it")

@@ -46,7 +46,7 @@ def service_account(namespace: str, name: str) -> dict[str, str]:
     return {"kind": "ServiceAccount", "namespace": namespace, "name": name}
 
 
-async def define_controllers(admin: ApiClient) -> None:
+async def install_controller_rbac(admin: ApiClient) -> None:
     """Makes the roles, gives all of them to the group CONTROLLERS and returns when that counts."""
     await _define(admin, "ClusterRole", SCALE_WATCH_ROLE, {"rules": _SCALE_WATCH_RULES})
     await _define(admin, "ClusterRole", LEASE_ROLE, {"rules": _LEASE_RULES})
@@ -57,7 +57,7 @@ async def define_controllers(admin: ApiClient) -> None:
         await wait_allowed(admin, subject, verb, resource, LEASE_NAMESPACE)
 
 
-async def define_shadows(admin: ApiClient) -> None:
+async def install_shadow_rbac(admin: ApiClient) -> None:
     """Makes the role that only reads, gives it to the group SHADOWS and returns when that counts."""
     await _define(admin, "ClusterRole", SHADOW_ROLE, {"rules": _SHADOW_RULES})
     subject = group(SHADOWS)

@@ -43,7 +43,7 @@ class ServerProcess:
     @property
     def pid(self) -> int:
         """The process id. Raises ServerError when it was never started."""
-        return self._started().pid
+        return self._require_process().pid
 
     @property
     def running(self) -> bool:
@@ -67,7 +67,7 @@ class ServerProcess:
 
     def check(self) -> None:
         """Raises ServerError with the end of the log when the program has ended."""
-        process = self._started()
+        process = self._require_process()
         status = process.poll()
         if status is not None:
             raise ServerError(f"{self.name} ended with status {status}; {self.last_lines()}")
@@ -89,14 +89,14 @@ class ServerProcess:
             self.signal(signal.SIGTERM)
             # A paused program would never get to handle the signal above.
             self.signal(signal.SIGCONT)
-            await self._ended(grace_s)
+            await self._poll_until_exit(grace_s)
         finally:
             self.kill()
 
-    async def ended(self, timeout_s: float) -> int:
+    async def wait_for_exit(self, timeout_s: float) -> int:
         """The exit status, waited for: minus the number of a signal that ended it. Raises ServerError if it runs on."""
-        await self._ended(timeout_s)
-        status = self._started().poll()
+        await self._poll_until_exit(timeout_s)
+        status = self._require_process().poll()
         if status is None:
             raise ServerError(f"{self.name} has not ended within {timeout_s:.0f} s; {self.last_lines()}")
         return status
@@ -109,15 +109,15 @@ class ServerProcess:
 
     def signal(self, number: signal.Signals) -> None:
         """Sends a signal, such as SIGSTOP for a server that accepts connections but never answers."""
-        self._started().send_signal(number)
+        self._require_process().send_signal(number)
 
-    async def _ended(self, grace_s: float) -> None:
+    async def _poll_until_exit(self, grace_s: float) -> None:
         deadline = asyncio.get_running_loop().time() + grace_s
         # asyncio's own child watchers belong to one loop; a server may be stopped by another than started it.
         while self.running and asyncio.get_running_loop().time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
 
-    def _started(self) -> subprocess.Popen[bytes]:
+    def _require_process(self) -> subprocess.Popen[bytes]:
         if self._process is None:
             raise ServerError(f"{self.name} was never started")
         return self._process
@@ -130,25 +130,25 @@ def tethered(*command: str | Path) -> list[str]:
 
 
 @dataclasses.dataclass(frozen=True)
-class Ended:
+class ProcessResult:
     """How a program ended and what it wrote."""
 
     status: int
     output: str
     errors: str
 
-    def good_output(self) -> str:
+    def checked_output(self) -> str:
         """What it wrote to standard output. Raises AssertionError with all that it wrote if its status is not 0."""
         assert self.status == 0, f"status {self.status}: {self.output}{self.errors}"
         return self.output
 
 
-async def run_to_end(
+async def run_process(
     *command: str | Path,
     environment: Mapping[str, str] | None = None,
     stdin: str | None = None,
     timeout_s: float = 60.0,
-) -> Ended:
+) -> ProcessResult:
     """Runs a program with nothing but this environment, or, if that is None, with the one of this process.
 
     It is killed when the caller gives up, or when it has not ended in time. Raises TimeoutError then.
@@ -169,7 +169,7 @@ async def run_to_end(
         if process.returncode is None:
             process.kill()
             await process.wait()
-    return Ended(process.returncode or 0, output.decode(errors="replace"), errors.decode(errors="replace"))
+    return ProcessResult(process.returncode or 0, output.decode(errors="replace"), errors.decode(errors="replace"))
 
 
 def reserve_port() -> socket.socket:

@@ -13,7 +13,7 @@ _Value = TypeVar("_Value")
 
 
 @asynccontextmanager
-async def alongside(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     """Does the work beside the context, and ends it with that. Raises what has broken the work off."""
     task = asyncio.create_task(work)
     try:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from tests.support.cluster.api_client import ApiClient, ApiError
 from tests.support.cluster.pods import is_active, is_owned_by, is_ready, pod_of, running_status
-from tests.support.cluster.rounds import EXPECTED_ERRORS, Rounds
+from tests.support.cluster.reconcile_loop import EXPECTED_ERRORS, ReconcileLoop
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import STATEFUL_SET, WorkloadKind
 
@@ -25,7 +25,7 @@ _NOT_FOUND = 404
 _CONCURRENCY = 20
 
 
-class WorkloadPlayer:
+class WorkloadSimulator:
     """Keeps pods and status of one object in step with its ``spec.replicas``, inside of ``async with``.
 
     Pods come from the object's template and get a status once, when they are new; from then on they are the
@@ -41,7 +41,7 @@ class WorkloadPlayer:
         name: str,
         *,
         pod_status: PodStatus = running_status,
-        pods_seen: PodsSeen | None = None,
+        on_pods: PodsSeen | None = None,
     ) -> None:
         self._client = client
         self._kind = kind
@@ -50,11 +50,11 @@ class WorkloadPlayer:
         self._collection = kind.path(namespace)
         self._pods_path = f"/api/v1/namespaces/{namespace}/pods"
         self._pod_status = pod_status
-        self._pods_seen = pods_seen
+        self._pods_seen = on_pods
         self._started: set[str] = set()
         self._permits = asyncio.Semaphore(_CONCURRENCY)
         mine = {"fieldSelector": f"metadata.name={name}"}
-        self._rounds = Rounds(client, {self._collection: mine, self._pods_path: {}}, self._reconcile)
+        self._rounds = ReconcileLoop(client, {self._collection: mine, self._pods_path: {}}, self._reconcile)
 
     async def __aenter__(self) -> Self:
         self.start()
@@ -81,7 +81,7 @@ class WorkloadPlayer:
         owner = await self._client.get(self._path)
         return await self._active_pods(owner)
 
-    async def settled(self, replicas: int, timeout_s: float = 20.0) -> None:
+    async def wait_for_replicas(self, replicas: int, timeout_s: float = 20.0) -> None:
         """Returns when the object wants so many pods, has them and says so. Raises TimeoutError."""
 
         async def in_step() -> bool:

@@ -25,7 +25,7 @@ class WorkloadKind:
     """Status fields that count ready pods."""
     custom: bool = False
     """Whether a CustomResourceDefinition has to be created."""
-    tells_selector: bool = False
+    has_selector: bool = False
     """Whether a custom kind's status holds the selector, as text, for its scale subresource."""
 
     def path(self, namespace: str, name: str | None = None, subresource: str | None = None) -> str:
@@ -67,7 +67,7 @@ class WorkloadKind:
         status |= dict.fromkeys(self.pod_counters, pods) | dict.fromkeys(self.ready_counters, ready)
         if not self.custom:
             status["observedGeneration"] = manifest["metadata"].get("generation", 0)
-        if self.tells_selector:
+        if self.has_selector:
             labels = manifest["spec"]["selector"]["matchLabels"]
             status["selector"] = ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
         return status
@@ -87,7 +87,7 @@ FLEET = WorkloadKind(
     "fleets",
     ready_counters=("readyReplicas",),
     custom=True,
-    tells_selector=True,
+    has_selector=True,
 )
 # Its scale subresource tells no selector.
 SWARM = WorkloadKind("e2e.example.com/v1", "Swarm", "swarms", ready_counters=("readyReplicas",), custom=True)
@@ -97,7 +97,7 @@ async def create_custom_kind(admin: ApiClient, kind: WorkloadKind) -> None:
     """Defines the kind and returns when it is served. Harmless when it is defined. Raises TimeoutError."""
     group, version = kind.api_version.split("/")
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
-    if kind.tells_selector:
+    if kind.has_selector:
         scale["labelSelectorPath"] = ".status.selector"
     anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     status = {

@@ -17,7 +17,7 @@ from tests.e2e.chaos.faults.invariants import (
     resumed,
     watched,
 )
-from tests.support.cluster.audited import Audited
+from tests.support.cluster.audit_rules import AuditedRequest
 
 START = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 
@@ -28,13 +28,13 @@ def at(second: float) -> dt.datetime:
 
 def request(user: str, second: float, verb: str, resource: str, name: str = "shop", **fields: Any) -> Seen:
     values: dict[str, Any] = {"group": "", "code": 200, "sent": {}, "got": {}} | fields
-    audited = Audited(
+    audited = AuditedRequest(
         verb=verb,
         resource=resource,
         namespace="faults",
         name=name,
         received=at(second),
-        answered=at(second + 0.01),
+        completed=at(second + 0.01),
         query={},
         user_agent="hpa-controller/1.0.0 (linux/x86_64)",
         credential="",

@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING
 from tests.e2e.chaos.faults.catalogue import ALL, BY_NAME
 from tests.e2e.chaos.faults.invariants import Violation, flat
 from tests.e2e.chaos.faults.kills import Tally, kill_again_and_again, moments
-from tests.e2e.chaos.faults.pace import BRISK
-from tests.e2e.chaos.faults.scene import Scene
+from tests.e2e.chaos.faults.testbed import Scene
+from tests.e2e.chaos.faults.timing import BRISK
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
-from tests.support.cluster.audited import RuleBrokenError
+from tests.support.cluster.audit_rules import ForbiddenRequestError
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.metrics_server import MetricsServer
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.server_process import ServerError
 
 if TYPE_CHECKING:
@@ -132,7 +132,7 @@ async def _to_its_end(name: str, part: Awaitable[None], found: list[Violation]) 
         await part
     except (
         ApiError,
-        RuleBrokenError,
+        ForbiddenRequestError,
         ServerError,
         ValueError,
         asyncio.BrokenBarrierError,
@@ -147,7 +147,7 @@ async def _run(arguments: argparse.Namespace) -> int:
     _say(f"logs stay in {folder / 'logs'}")
     async with ControlPlane.start(folder) as plane, MetricsServer.start(plane.files) as server:
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         violations = []
         chosen = [BY_NAME[name] for name in arguments.faults.split(",")] if arguments.faults else ALL
         if arguments.kills:

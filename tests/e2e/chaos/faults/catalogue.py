@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from tests.e2e.chaos.faults.faulty_proxy import Trouble
 from tests.e2e.chaos.faults.invariants import Violation
-from tests.e2e.chaos.faults.pace import STEADY
-from tests.e2e.chaos.faults.scene import Scene, now, pause, restarted, resume
+from tests.e2e.chaos.faults.testbed import Scene, now, pause, restarted, resume
+from tests.e2e.chaos.faults.timing import STEADY
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.metrics_server import Fault as MetricsFault
 from tests.support.cluster.metrics_server import MetricsApi

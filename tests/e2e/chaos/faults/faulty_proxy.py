@@ -71,7 +71,7 @@ class FaultyProxy:
         self.trap: Trap | None = None
         self._dice = random.Random(seed)  # noqa: S311  # which requests fail is no secret
         self._watches: dict[asyncio.Task[web.StreamResponse], asyncio.Event] = {}
-        self._forwarder = Forwarder.before(plane)
+        self._forwarder = Forwarder.to_api_server(plane)
 
     @classmethod
     @asynccontextmanager
@@ -135,14 +135,14 @@ class FaultyProxy:
     async def _trapped(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
         trap = self.trap
         if trap is None:
-            return await self._forwarder.hand_on(request, body)
+            return await self._forwarder.forward(request, body)
         if trap.meets(request, "before"):
             raise CutError
         if trap.moment == "after" and trap.method == request.method and request.path.endswith(trap.path_end):
             await self._quietly(request, body)
             trap.meets(request, "after")
             raise CutError
-        return await self._forwarder.hand_on(request, body)
+        return await self._forwarder.forward(request, body)
 
     async def _watch(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
         trouble = self.trouble
@@ -151,7 +151,7 @@ class FaultyProxy:
         if trouble.expired and "sendInitialEvents" not in request.query:
             return _refusal(410, "Expired")
         silenced = asyncio.Event()
-        task = asyncio.create_task(self._forwarder.hand_on(request, body, muted=silenced.is_set))
+        task = asyncio.create_task(self._forwarder.forward(request, body, muted=silenced.is_set))
         self._watches[task] = silenced
         task.add_done_callback(self._watches.pop)
         try:
@@ -166,7 +166,7 @@ class FaultyProxy:
 
     async def _quietly(self, request: web.BaseRequest, body: bytes) -> None:
         """Has the request carried out, whatever comes of it."""
-        await self._forwarder.carry_out(request, body)
+        await self._forwarder.forward_and_discard(request, body)
 
     def _happens(self, share: float) -> bool:
         return share > 0 and self._dice.random() < share

@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from tests.support.cluster.audited import Audited
+    from tests.support.cluster.audit_rules import AuditedRequest
 
 SCALED = "statefulsets/scale"
 STATUS = "horizontalpodautoscalers/status"
@@ -49,7 +49,7 @@ class Seen:
     """A request, and whose it was."""
 
     user: str
-    request: Audited
+    request: AuditedRequest
 
 
 @dataclasses.dataclass(frozen=True)
@@ -103,7 +103,7 @@ def fenced(seen: Sequence[Seen]) -> list[Violation]:
             continue
         since, holder = terms[index]
         if holder == one.user:
-            first_write.setdefault(index, one.request.answered)
+            first_write.setdefault(index, one.request.completed)
         elif index in first_write and first_write[index] < one.request.received:
             found.append(
                 Violation(
@@ -121,8 +121,8 @@ def fresh(seen: Sequence[Seen]) -> list[Violation]:
         request = one.request
         if not request.accepted:
             continue
-        if request.resource == LEASES and request.writes:
-            new = str(request.sent.get("spec", {}).get("holderIdentity") or "")
+        if request.resource == LEASES and request.is_write:
+            new = str(request.request_object.get("spec", {}).get("holderIdentity") or "")
             if new != identity:
                 identity = new
                 # Of whoever wrote before, `fenced` tells: up to its successor's first write it harms nobody.
@@ -155,7 +155,7 @@ def held(
     and ``guard-x``.
     """
     known = dict(replicas)
-    reads: dict[tuple[str, str], Audited] = {}
+    reads: dict[tuple[str, str], AuditedRequest] = {}
     found = []
     for one in sorted(seen, key=lambda one: one.request.received):
         request = one.request
@@ -163,7 +163,7 @@ def held(
         if metric is not None:
             reads[one.user, metric] = request
         elif request.resource == SCALED and request.verb == "update" and request.accepted:
-            wanted = int(request.sent.get("spec", {}).get("replicas", 0))
+            wanted = int(request.request_object.get("spec", {}).get("replicas", 0))
             read = reads.get((one.user, f"guard-{request.name}"))
             if wanted < known.get(request.name, wanted) and (read is None or _failed(read, lies)):
                 why = "its guard was not read" if read is None else f"its guard answered {read.code} or nonsense"
@@ -238,9 +238,9 @@ def intervals_s(seen: Sequence[Seen]) -> list[float]:
 def _terms(seen: Sequence[Seen]) -> list[tuple[dt.datetime, str]]:
     """Who has held the Lease from when on; nobody (an empty name) after a release."""
     terms: list[tuple[dt.datetime, str]] = []
-    writes = (one for one in seen if one.request.resource == LEASES and one.request.writes and one.request.accepted)
+    writes = (one for one in seen if one.request.resource == LEASES and one.request.is_write and one.request.accepted)
     for one in sorted(writes, key=lambda one: one.request.received):
-        holder = one.user if one.request.sent.get("spec", {}).get("holderIdentity") else ""
+        holder = one.user if one.request.request_object.get("spec", {}).get("holderIdentity") else ""
         if not terms or terms[-1][1] != holder:
             terms.append((one.request.received, holder))
     return terms
@@ -250,16 +250,16 @@ def _open_at(watch: Opened, at: dt.datetime) -> bool:
     return watch.since <= at and (watch.until is None or at <= watch.until + dt.timedelta(seconds=GRACE_S))
 
 
-def _metric(request: Audited) -> str | None:
+def _metric(request: AuditedRequest) -> str | None:
     """The metric that was asked for."""
     if request.group not in ("external.metrics.k8s.io", "custom.metrics.k8s.io"):
         return None
     return request.resource.rpartition("/")[2]
 
 
-def _failed(read: Audited, lies: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
+def _failed(read: AuditedRequest, lies: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
     # What was asked before the end of a lie and answered after it may well be true.
-    return not read.accepted or any(since <= read.received and read.answered <= until for since, until in lies)
+    return not read.accepted or any(since <= read.received and read.completed <= until for since, until in lies)
 
 
 def _told(one: Seen) -> str:

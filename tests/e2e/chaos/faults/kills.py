@@ -10,12 +10,12 @@ import random
 from typing import TYPE_CHECKING
 
 from tests.e2e.chaos.faults.faulty_proxy import Trap
-from tests.e2e.chaos.faults.scene import Scene, ready
+from tests.e2e.chaos.faults.testbed import Scene, ready
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from tests.e2e.chaos.faults.scene import Replica
+    from tests.e2e.chaos.faults.testbed import Replica
 
 # The rest of a life, at most: start, wait for the predecessor's Lease to run out, a first sync. Then it is killed.
 LIFE_S = 20.0

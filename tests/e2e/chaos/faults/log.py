@@ -6,7 +6,7 @@ import datetime as dt
 from typing import TYPE_CHECKING
 
 from tests.e2e.chaos.faults.invariants import Opened, Seen
-from tests.support.cluster.audited import Audited
+from tests.support.cluster.audit_rules import AuditedRequest
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -27,7 +27,7 @@ def read(
         user = entry["user"].get("username", "")
         if user not in users:
             continue
-        request = Audited.of(entry)
+        request = AuditedRequest.from_entry(entry)
         identity = entry["auditID"]
         if request.verb != "watch":
             seen.setdefault(identity, Seen(user, request))
@@ -35,7 +35,7 @@ def read(
         if not request.accepted:
             continue
         known = opened.get(identity)
-        ended = request.answered if entry["stage"] == "ResponseComplete" else None
+        ended = request.completed if entry["stage"] == "ResponseComplete" else None
         since = request.received if known is None else known.since
         opened[identity] = Opened(user, request.resource, since, ended or _killed(since, kills))
     return list(seen.values()), list(opened.values())

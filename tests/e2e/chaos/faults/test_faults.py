@@ -10,8 +10,8 @@ import pytest
 from tests.e2e.chaos.faults.catalogue import BY_NAME, selection
 from tests.e2e.chaos.faults.invariants import flat
 from tests.e2e.chaos.faults.kills import AT_ANY_MOMENT, kill_again_and_again, moments
-from tests.e2e.chaos.faults.pace import BRISK
-from tests.e2e.chaos.faults.scene import Scene
+from tests.e2e.chaos.faults.testbed import Scene
+from tests.e2e.chaos.faults.timing import BRISK
 
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("controllers_may_control")
+pytestmark = pytest.mark.usefixtures("controller_rbac")
 
 _SAID = os.environ.get("FAULTS_SEED") or "20261"
 if not _SAID.isdecimal():

@@ -16,14 +16,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.e2e.chaos.faults.faulty_proxy import FaultyProxy, Trouble
-from tests.e2e.chaos.soak.judgement import MIB, Sample, grown, growth_mib, lost, lost_for_good
-from tests.e2e.chaos.soak.world import World
+from tests.e2e.chaos.soak.checks import MIB, Sample, grown, growth_mib, lost, lost_for_good
+from tests.e2e.chaos.soak.workloads import World
 from tests.support.cluster.accounts import controller_account
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_server import MetricsServer
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -128,7 +128,7 @@ async def _run(arguments: argparse.Namespace) -> int:
         FaultyProxy.start(plane, "soak", arguments.seed) as proxy,
     ):
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         account = await controller_account(plane, "soak", proxy.url)
         flags = (f"--namespaces={world.namespace}", f"--record-max-bytes={_RECORDED_MAX}")
         async with ControllerProcess.start(

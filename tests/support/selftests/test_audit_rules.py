@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster.audited import Audited, RuleBrokenError, check_rules
+from tests.support.cluster.audit_rules import AuditedRequest, ForbiddenRequestError, check_rules
 
 SCALE = {"metadata": {"name": "web", "uid": "u", "resourceVersion": "7"}, "spec": {"replicas": 3}}
 STATUS = {"metadata": {"name": "web", "resourceVersion": "7"}}
@@ -49,7 +49,7 @@ def entry(verb: str, resource: str, subresource: str | None = None, **values: An
     ids=lambda each: f"{each['verb']}-{each['objectRef']['resource']}",
 )
 def test_what_a_controller_does_breaks_no_rule(allowed: dict[str, Any]) -> None:
-    check_rules([Audited.of(allowed)])
+    check_rules([AuditedRequest.from_entry(allowed)])
 
 
 @pytest.mark.parametrize(
@@ -68,18 +68,18 @@ def test_what_a_controller_does_breaks_no_rule(allowed: dict[str, Any]) -> None:
     ids=lambda value: f"{value['verb']}-{value['objectRef']['resource']}" if isinstance(value, dict) else "",
 )
 def test_what_breaks_a_rule_is_shown(broken: dict[str, Any], problem: str) -> None:
-    with pytest.raises(RuleBrokenError, match=problem):
-        check_rules([Audited.of(entry("get", "pods")), Audited.of(broken)])
+    with pytest.raises(ForbiddenRequestError, match=problem):
+        check_rules([AuditedRequest.from_entry(entry("get", "pods")), AuditedRequest.from_entry(broken)])
 
 
 def test_an_entry_is_taken_apart() -> None:
-    request = Audited.of(entry("watch", "deployments", "scale"))
+    request = AuditedRequest.from_entry(entry("watch", "deployments", "scale"))
     assert (request.group, request.resource) == ("apps", "deployments/scale")
     assert (request.namespace, request.name) == ("shop", "web")
-    assert request.lists
+    assert request.is_list
     assert request.accepted
-    assert not request.writes
+    assert not request.is_write
     assert request.credential == "JTI=1"
-    assert (request.answered - request.received).total_seconds() == pytest.approx(0.1)
-    assert request.about("pods", "deployments/scale", name="web")
-    assert not request.about("deployments/scale", name="shop")
+    assert (request.completed - request.received).total_seconds() == pytest.approx(0.1)
+    assert request.targets("pods", "deployments/scale", name="web")
+    assert not request.targets("deployments/scale", name="shop")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.e2e.chaos.soak.judgement import MIB, POOLED_MAX, Sample, grown, growth_mib, lost, lost_for_good
+from tests.e2e.chaos.soak.checks import MIB, POOLED_MAX, Sample, grown, growth_mib, lost, lost_for_good
 
 
 def samples(per_ten_minutes_mib: float = 0.0, wobble_mib: float = 0.0, **last: float) -> list[Sample]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from tests.conformance.side_by_side.common import AT_ONCE, HALF_OF_CPU, QUEUE, SERVICE, queue
 from tests.conformance.side_by_side.scenario import (
     AddRival,
     Break,
@@ -21,7 +22,6 @@ from tests.conformance.side_by_side.scenario import (
     Step,
     Usage,
 )
-from tests.conformance.side_by_side.stock import AT_ONCE, HALF_OF_CPU, QUEUE, SERVICE, queue
 from tests.support.cluster import autoscalers
 from tests.support.cluster.kwok_stages import READY, READY_AFTER
 from tests.support.cluster.metrics_server import Fault, MetricsApi

@@ -26,7 +26,7 @@ from tests.support.cluster.operator_views import (
     View,
 )
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ async def scene(
 ) -> AsyncIterator[Scene]:
     """Set up once, because all of it develops at the same time."""
     async with Scene.set_up(control_plane, registered_metrics_server) as scene:
-        await controller.synced(2)
+        await controller.wait_for_syncs(2)
         yield scene
 
 
@@ -117,8 +117,8 @@ async def test_get_shows_how_a_load_comes_and_goes(scene: Scene) -> None:
     values.set_external(namespace, "orders", Series("20"))
     await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("shop", 2))
     follow = plane.kubectl_follow("get", "hpa", "shop", "-n", namespace, "--watch")
-    async with WorkloadPlayer(plane.admin, DEPLOYMENT, namespace, "shop") as player:
-        await player.settled(2)
+    async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "shop") as player:
+        await player.wait_for_replicas(2)
         metrics = [autoscalers.external("orders", averageValue="10")]
         target = autoscalers.reference(DEPLOYMENT, "shop")
         await plane.admin.create(autoscalers.path(namespace), autoscalers.manifest("shop", target, metrics))

@@ -19,7 +19,7 @@ _RETRY_PERIOD_S = 0.2
 _RESYNC_PERIOD_S = 2.0
 
 
-class Rounds:
+class ReconcileLoop:
     """Plays a round at first and after each change of what is watched, from ``start`` to ``stop``.
 
     ``watched`` are the queries of watches by their paths. ``last_failure`` is the last error that broke off a round.

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 from tests.conformance.side_by_side.runner import builtin_plane
 from tests.support.cluster import autoscalers
-from tests.support.cluster.audited import Audited
+from tests.support.cluster.audit_rules import AuditedRequest
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class Scene:
     plane: ControlPlane
     server: MetricsServer
     namespace: str
-    player: WorkloadPlayer
+    player: WorkloadSimulator
 
     def queue(self, length: int) -> None:
         """From now on the queue is that long."""
@@ -50,7 +50,7 @@ class Scene:
     async def follows(self, length: int) -> None:
         """Returns when somebody has scaled for a queue of that length."""
         self.queue(length)
-        await self.player.settled(length // 10, 30.0)
+        await self.player.wait_for_replicas(length // 10, 30.0)
         await wait_until(partial(self._stored, length // 10), f"a status that tells of {length // 10} replicas")
 
     async def _stored(self, replicas: int) -> bool:
@@ -64,14 +64,14 @@ class Scene:
 
     def scaled(self) -> list[tuple[str, int]]:
         """All accepted writes of the target's scale so far: by whom, and to how many replicas."""
-        requests = [Audited.of(entry) for entry in self.plane.audit_entries()]
+        requests = [AuditedRequest.from_entry(entry) for entry in self.plane.audit_entries()]
         return [
-            (request.user_agent.partition("/")[0], request.sent["spec"].get("replicas", 0))
+            (request.user_agent.partition("/")[0], request.request_object["spec"].get("replicas", 0))
             for request in requests
             if request.namespace == self.namespace
             and request.accepted
             and request.verb == "update"
-            and request.about("deployments/scale")
+            and request.targets("deployments/scale")
         ]
 
     async def reasons(self) -> set[str]:
@@ -84,11 +84,11 @@ class Scene:
 async def scene(folder_of: pytest.TempPathFactory) -> AsyncIterator[Scene]:
     """With the built-in controller at work on three replicas."""
     async with builtin_plane(folder_of.mktemp("company")) as (plane, server):
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         namespace = await create_namespace(plane.admin, "company")
         await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest(WORKER, 3))
-        async with WorkloadPlayer(plane.admin, DEPLOYMENT, namespace, WORKER) as player:
-            await player.settled(3)
+        async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, WORKER) as player:
+            await player.wait_for_replicas(3)
             world = Scene(plane, server, namespace, player)
             world.queue(30)
             manifest = autoscalers.manifest(
@@ -111,7 +111,7 @@ async def test_a_handover_and_back_leaves_no_trace_in_the_replicas(tmp_path_fact
         await world.follows(50)
         await plane.controller_manager.stop()
         async with ControllerProcess.start(plane, "takes-over") as ours:
-            await ours.synced(WINDOW_S)
+            await ours.wait_for_syncs(WINDOW_S)
             await world.follows(70)
             await world.follows(60)
             assert ours.logs("HPA is left to another controller") == []
@@ -139,23 +139,25 @@ async def test_a_foreign_writer_is_left_to_its_work_until_it_is_silent(
             await world.follows(50)
             await plane.start_controller_manager()
 
-            left = await ours.logged("HPA is left to another controller", timeout_s=30.0)
+            left = await ours.wait_for_log("HPA is left to another controller", timeout_s=30.0)
             assert (left["hpa"], left["writer"]) == (f"{world.namespace}/{WORKER}", BUILTIN)
             await wait_until(partial(_told, world, "ForeignWriter"), "the event")
             assert (await ours.metrics()).total("hpa_controller_foreign_writers") == 1
-            assert (await ours.compared())["leftToOthers"] == {f"{world.namespace}/{WORKER}": BUILTIN}
-            explained = await ours.explained(f"{world.namespace}/{WORKER}")
+            assert (await ours.shadow_report())["leftToOthers"] == {f"{world.namespace}/{WORKER}": BUILTIN}
+            explained = await ours.explain(f"{world.namespace}/{WORKER}")
             assert explained["syncs"][-1]["withheld"]["reason"] == "foreign-writer"
 
             # With the other at work and the load moving, nothing of ours may reach the API server.
             mark = plane.audit_log.position()
             for length in (70, 60, 80):
                 await world.follows(length)
-            ours_then = [request for request in ours.requests(mark) if request.writes and not request.about("leases")]
+            ours_then = [
+                request for request in ours.requests(mark) if request.is_write and not request.targets("leases")
+            ]
             assert [request.resource for request in ours_then] == []
 
             await plane.controller_manager.stop()
-            await ours.logged("HPA is scaled by us again", timeout_s=30.0)
+            await ours.wait_for_log("HPA is scaled by us again", timeout_s=30.0)
             await world.follows(90)
             await wait_until(partial(_told, world, "ForeignWriterSilent"), "the event")
             assert world.scaled()[-1] == ("hpa-controller", 9)

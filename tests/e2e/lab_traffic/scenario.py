@@ -14,7 +14,7 @@ from tests.support.cluster import autoscalers, load
 from tests.support.cluster.load import Load
 from tests.support.cluster.metrics_values import DescribedObject, MetricsValues, PodUsage, Series
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICA_SET, STATEFUL_SET, WorkloadKind
 
 if TYPE_CHECKING:
@@ -113,7 +113,7 @@ class Story:
         self._loads = {
             name: Load(target.publish, HIGH * target.milli_per_replica) for name, target in self._followed.items()
         }
-        self._players: dict[str, WorkloadPlayer] = {}
+        self._players: dict[str, WorkloadSimulator] = {}
 
     @asynccontextmanager
     async def begun(self) -> AsyncIterator[None]:
@@ -122,11 +122,11 @@ class Story:
             for name, target in self._followed.items():
                 manifest = target.kind.manifest(name, 2, requests={"cpu": "200m"})
                 await self._client.create(target.kind.path(self._namespace), manifest)
-                player = WorkloadPlayer(
-                    self._client, target.kind, self._namespace, name, pods_seen=self._loads[name].seen
+                player = WorkloadSimulator(
+                    self._client, target.kind, self._namespace, name, on_pods=self._loads[name].seen
                 )
                 self._players[name] = await stack.enter_async_context(player)
-            await asyncio.gather(*(player.settled(2) for player in self._players.values()))
+            await asyncio.gather(*(player.wait_for_replicas(2) for player in self._players.values()))
             for name, target in self._followed.items():
                 await self._autoscaler(name, autoscalers.reference(target.kind, name), target.metric)
             unknown = autoscalers.external(UNKNOWN, averageValue="1")
@@ -144,10 +144,10 @@ class Story:
                 self._loads[name].change(replicas * target.milli_per_replica)
             await wait_until(partial(self._told, replicas), f"all HPAs to have {replicas} replicas", timeout_s=30.0)
             # What a rescale leaves in conditions and events is over after further looks.
-            await controller.synced(4 * (len(self._followed) + len(FAILING)))
+            await controller.wait_for_syncs(4 * (len(self._followed) + len(FAILING)))
             told[chapter] = await self._statuses()
         await self._client.delete(autoscalers.path(self._namespace, "gone"))
-        await controller.synced(2 * (len(self._followed) + len(FAILING)))
+        await controller.wait_for_syncs(2 * (len(self._followed) + len(FAILING)))
         return told
 
     async def _autoscaler(

@@ -9,7 +9,7 @@ import json
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cluster.audited import requests_of
+from tests.support.cluster.audit_rules import requests_of
 from tests.support.cluster.namespaces import create_service_account
 from tests.support.cluster.roles import (
     CONTROLLERS,

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from tests.conformance.side_by_side.compare import Observed
-from tests.e2e.keda.stories import (
+from tests.e2e.keda.scenarios import (
     DOWNSCALE_STABILIZATION_S,
     HPA,
     TARGET,
@@ -29,8 +29,8 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from tests.e2e.keda.stories import Step, Story
-    from tests.e2e.prometheus.page import MetricsPage
+    from tests.e2e.keda.scenarios import Step, Story
+    from tests.e2e.prometheus.exporter import MetricsPage
     from tests.support.cluster.control_plane import ControlPlane
 
 KEPT_FINALIZER = "e2e.example.com/kept"

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.server_process import run_to_end
+from tests.support.cluster.server_process import run_process
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
@@ -46,7 +46,7 @@ async def test_each_list_switches_the_controller_off_and_nothing_else(tmp_path: 
         # How the page looks it up on a node; here the process is told by its id.
         [line] = [one for one in PAGE.splitlines() if one.strip().startswith("`ps -ww ")]
         command = line.strip().strip("`;").replace("-C kube-controller-manager", f"-p {plane.controller_manager.pid}")
-        assert (await run_to_end("/bin/sh", "-c", command)).good_output().strip() == f"--controllers={controllers}"
+        assert (await run_process("/bin/sh", "-c", command)).checked_output().strip() == f"--controllers={controllers}"
 
 
 async def test_the_commands_that_show_whether_it_worked_are_good_ones(control_plane: ControlPlane) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from tests.support.cluster.recording_proxy import Exchange
+    from tests.e2e.lab_traffic.recording_proxy import Exchange
 
 # Their values are numbers of the server, or times.
 _VARYING_QUERIES = {"resourceVersion", "timeoutSeconds"}

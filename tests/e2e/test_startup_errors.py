@@ -14,7 +14,7 @@ import pytest_asyncio
 
 from tests.support.cluster.bad_starts import UNREACHED, BadStart, wrong_clusters, wrong_flags
 from tests.support.cluster.controller_process import PROGRAM
-from tests.support.cluster.server_process import Ended, run_to_end
+from tests.support.cluster.server_process import ProcessResult, run_process
 
 if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
@@ -47,17 +47,17 @@ CLUSTERS = [
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def ended(
     control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory
-) -> dict[str, tuple[BadStart, Ended]]:
+) -> dict[str, tuple[BadStart, ProcessResult]]:
     """All starts and how they ended; they run beside each other, since one of them waits."""
     folder = tmp_path_factory.mktemp("bad-starts")
     permits = asyncio.Semaphore(_AT_ONCE)
     with ExitStack() as stack:
         starts = {**await wrong_clusters(control_plane, folder, stack), **wrong_flags()}
 
-        async def run(start: BadStart) -> Ended:
+        async def run(start: BadStart) -> ProcessResult:
             environment = {"PATH": os.environ["PATH"], "HOME": str(folder), **start.environment}
             async with permits:
-                return await run_to_end(PROGRAM, "run", *start.flags, environment=environment)
+                return await run_process(PROGRAM, "run", *start.flags, environment=environment)
 
         # The one that waits for its server waits from the beginning on.
         order = sorted(starts, key=lambda name: name != "unreachable")
@@ -66,7 +66,7 @@ async def ended(
 
 
 @pytest.mark.parametrize("name", [*wrong_flags(), *CLUSTERS])
-def test_a_bad_start_says_why(ended: dict[str, tuple[BadStart, Ended]], name: str) -> None:
+def test_a_bad_start_says_why(ended: dict[str, tuple[BadStart, ProcessResult]], name: str) -> None:
     start, outcome = ended[name]
     assert outcome.status == start.status, outcome.errors
     # Log lines may come before, never between.
@@ -79,11 +79,11 @@ def test_a_bad_start_says_why(ended: dict[str, tuple[BadStart, Ended]], name: st
     assert outcome.output == ""
 
 
-def test_every_bad_start_is_looked_at(ended: dict[str, tuple[BadStart, Ended]]) -> None:
+def test_every_bad_start_is_looked_at(ended: dict[str, tuple[BadStart, ProcessResult]]) -> None:
     assert ended.keys() == {*wrong_flags(), *CLUSTERS}
 
 
-def test_only_a_silent_server_is_waited_for(ended: dict[str, tuple[BadStart, Ended]]) -> None:
+def test_only_a_silent_server_is_waited_for(ended: dict[str, tuple[BadStart, ProcessResult]]) -> None:
     waited = {name for name, (_, outcome) in ended.items() if "does not answer yet" in outcome.errors}
     assert waited == {"unreachable"}
     assert ended["unreachable"][1].errors.count("does not answer yet") == 1, "said once"

@@ -11,9 +11,9 @@ from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, STATEFUL_SET, WorkloadKind
 
 if TYPE_CHECKING:
@@ -42,11 +42,11 @@ async def create_autoscaler(admin: ApiClient, namespace: str, kind: WorkloadKind
 
 async def test_a_server_without_autoscaling_v2_is_named(tmp_path: Path) -> None:
     async with ControlPlane.start(tmp_path, api_server_flags=["--runtime-config=autoscaling/v2=false"]) as plane:
-        await define_controllers(plane.admin)
+        await install_controller_rbac(plane.admin)
         async with ControllerProcess.start(plane, "without-v2", ready=False) as controller:
             words = ("[!]server: ", "does not serve autoscaling/v2", "--runtime-config")
             await wait_until(partial(found, controller, *words), "the finding")
-            failed = await controller.logged("watch failed, will retry", resource="horizontalpodautoscalers")
+            failed = await controller.wait_for_log("watch failed, will retry", resource="horizontalpodautoscalers")
             assert "404" in failed["error"] or "could not find" in failed["error"]
             assert (await controller.health("/livez"))[0] == 200
             [line] = controller.logs("starting")
@@ -56,7 +56,7 @@ async def test_a_server_without_autoscaling_v2_is_named(tmp_path: Path) -> None:
 async def test_missing_metrics_apis_and_paused_hpas_are_named(tmp_path: Path) -> None:
     async with ControlPlane.start(tmp_path, feature_gates={"HPAScaleToZero": True}) as plane:
         admin = plane.admin
-        await define_controllers(admin)
+        await install_controller_rbac(admin)
         await create_autoscaler(admin, "default", DEPLOYMENT, minimum=0)
         status = {"conditions": [{"type": "AbleToScale", "status": "True"}], "currentReplicas": 0, "desiredReplicas": 0}
         await admin.patch(f"{autoscalers.path('default', DEPLOYMENT.plural)}/status", {"status": status})
@@ -74,7 +74,7 @@ async def test_missing_metrics_apis_and_paused_hpas_are_named(tmp_path: Path) ->
             assert sorted(told) == sorted(set(told)), "each is told once"
 
 
-@pytest.mark.usefixtures("controllers_may_control")
+@pytest.mark.usefixtures("controller_rbac")
 async def test_a_permission_withdrawn_at_run_time_is_named_and_the_rest_goes_on(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
@@ -96,22 +96,22 @@ async def test_a_permission_withdrawn_at_run_time_is_named_and_the_rest_goes_on(
         await create_autoscaler(admin, namespace, kind)
     start = ControllerProcess.start(control_plane, user, kubeconfig=control_plane.kubeconfig_for(user))
     async with (
-        WorkloadPlayer(admin, DEPLOYMENT, namespace, DEPLOYMENT.plural) as deployment,
-        WorkloadPlayer(admin, STATEFUL_SET, namespace, STATEFUL_SET.plural) as stateful_set,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, DEPLOYMENT.plural) as deployment,
+        WorkloadSimulator(admin, STATEFUL_SET, namespace, STATEFUL_SET.plural) as stateful_set,
         start as controller,
     ):
-        await controller.synced(2)
+        await controller.wait_for_syncs(2)
         await roles.define_cluster_role(
             admin, role, [*others, {**scales, "verbs": ["get"]}, {**scales, "resources": ["statefulsets/scale"]}]
         )
         metrics_server.values.set_external(namespace, QUEUE, Series("40"))
-        await stateful_set.settled(4)
-        line = await controller.logged("sync ended with an error", hpa=f"{namespace}/{DEPLOYMENT.plural}")
+        await stateful_set.wait_for_replicas(4)
+        line = await controller.wait_for_log("sync ended with an error", hpa=f"{namespace}/{DEPLOYMENT.plural}")
         assert f'User "{user}" cannot update resource "deployments/scale" in API group "apps"' in line["error"]
         assert (await controller.health())[0] == 200
         assert await _replicas(admin, namespace) == 2
         await roles.define_cluster_role(admin, role, [*others, scales])
-        await deployment.settled(4)
+        await deployment.wait_for_replicas(4)
 
 
 async def _replicas(admin: ApiClient, namespace: str) -> int:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from tests.conformance.side_by_side.common import AT_ONCE, QUEUE, queue
 from tests.conformance.side_by_side.scenario import Glimpse, Scenario, SetReplicas, Step
-from tests.conformance.side_by_side.stock import AT_ONCE, QUEUE, queue
 from tests.support.cluster import autoscalers
 
 

@@ -81,4 +81,4 @@ class RecordingProxy:
             exchange.code = answer.status
             exchange.answer_headers = dict(answer.headers)
 
-        return await self._forwarder.hand_on(request, body, begun, exchange.got.extend)
+        return await self._forwarder.forward(request, body, begun, exchange.got.extend)

@@ -87,7 +87,7 @@ async def reached(admin: ApiClient, namespace: str, name: str, count: int, timeo
 
 async def test_policies_and_windows_hold_over_kills_and_stops(
     control_plane: ControlPlane,
-    controllers_may_control: None,  # noqa: ARG001  # controllers need their rights
+    controller_rbac: None,  # noqa: ARG001  # controllers need their rights
     metrics_server: MetricsServer,
     namespace: str,
 ) -> None:
@@ -101,14 +101,14 @@ async def test_policies_and_windows_hold_over_kills_and_stops(
     for number in range(LIVES_MAX):
         name = f"keeps-{number}"
         async with ControllerProcess.start(control_plane, name, *FLAGS) as controller:
-            await controller.logged("leading", lease=f"{LEASE_NAMESPACE}/{LEASE}")
+            await controller.wait_for_log("leading", lease=f"{LEASE_NAMESPACE}/{LEASE}")
             if number == 0:
                 await reached(admin, namespace, "rising", 4)
             if number == fallen:
-                await controller.synced(4)
+                await controller.wait_for_syncs(4)
                 metrics_server.values.set_external(namespace, "falling", Series("10"))
                 fell = dt.datetime.now(dt.UTC)  # noqa: TID251  # as the API server dates requests
-            await controller.synced(8)
+            await controller.wait_for_syncs(8)
             if number in killed:
                 controller.process.kill()
             else:
@@ -122,7 +122,10 @@ async def test_policies_and_windows_hold_over_kills_and_stops(
         request
         for controller in lives
         for request in controller.requests(start)
-        if request.resource == "deployments/scale" and request.writes and request.accepted and request.name == "falling"
+        if request.resource == "deployments/scale"
+        and request.is_write
+        and request.accepted
+        and request.name == "falling"
     ]
     waited_s = (down.received - fell).total_seconds()
     assert waited_s >= WINDOW_S - 2, "the window is exceeded"

@@ -6,8 +6,8 @@ import gzip
 import json
 from typing import Any
 
-from tests.support.cluster import traffic
-from tests.support.cluster.recording_proxy import Exchange
+from tests.e2e.lab_traffic import traffic
+from tests.e2e.lab_traffic.recording_proxy import Exchange
 
 SCALE = "/apis/apps/v1/namespaces/shop-1/deployments/web/scale"
 ASKED = "GET /apis/apps/v1/namespaces/{namespace}/deployments/web/scale"

@@ -7,23 +7,23 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from tests.conformance.side_by_side.compare import Observed
+from tests.e2e.keda.driver import Side, Stage, reached
 from tests.e2e.keda.programs import USER, keda
-from tests.e2e.keda.stage import Side, Stage, reached
-from tests.e2e.keda.stories import DOWNSCALE_STABILIZATION_S, Schedule, Writer
+from tests.e2e.keda.scenarios import DOWNSCALE_STABILIZATION_S, Schedule, Writer
 from tests.e2e.keda.writes import accepted, sizes, turns
-from tests.e2e.prometheus.page import MetricsPage
+from tests.e2e.prometheus.exporter import MetricsPage
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.kwok import Kwok
 from tests.support.cluster.kwok_metrics_server import real_metrics_server
-from tests.support.cluster.roles import define_controllers
+from tests.support.cluster.roles import install_controller_rbac
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
     from pathlib import Path
 
     from tests.conformance.side_by_side.compare import Recording
-    from tests.e2e.keda.stories import Story
+    from tests.e2e.keda.scenarios import Story
 
 FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=1s",
@@ -50,7 +50,7 @@ async def builtin_side(folder: Path) -> AsyncIterator[Side]:
 async def our_side(folder: Path, user: str) -> AsyncIterator[Side]:
     """No controller of HPAs is at work in it; there are the roles for ours, which will be the user."""
     async with _side(folder, _WORKLOADS, user) as side:
-        await define_controllers(side.plane.admin)
+        await install_controller_rbac(side.plane.admin)
         yield side
 
 

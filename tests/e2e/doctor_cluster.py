@@ -18,10 +18,10 @@ from tests.support.cluster.controller_process import PROGRAM, ControllerProcess
 from tests.support.cluster.metrics_server import MetricsApi, MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.roles import define_controllers
-from tests.support.cluster.server_process import Ended, run_to_end
+from tests.support.cluster.roles import install_controller_rbac
+from tests.support.cluster.server_process import ProcessResult, run_process
 from tests.support.cluster.waiting import wait_until
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
@@ -60,19 +60,19 @@ class DoctorScene:
         started = ControlPlane.start(folder, feature_gates=_GATES, api_server_flags=[_AS_JSON])
         async with started as plane, MetricsServer.start(plane.files) as server, AsyncExitStack() as stack:
             await register_metrics_apis(plane.admin, server.port, plane.files.authority, _SERVED)
-            await define_controllers(plane.admin)
+            await install_controller_rbac(plane.admin)
             broken, sound = [await create_namespace(plane.admin, name) for name in ("broken", "sound")]
             scene = cls(plane, server, broken, sound)
             await scene._fill(stack)
             controller = await stack.enter_async_context(ControllerProcess.start(plane, "asked", _FLAG))
             scene._address = controller.address("/top")
-            await controller.synced(30)
+            await controller.wait_for_syncs(30)
             await scene._interfere()
             yield scene
 
-    async def doctor(self, *flags: str, namespace: str) -> Ended:
+    async def doctor(self, *flags: str, namespace: str) -> ProcessResult:
         """What the command says of a namespace."""
-        return await run_to_end(
+        return await run_process(
             PROGRAM,
             "doctor",
             f"--namespace={namespace}",
@@ -138,8 +138,8 @@ class DoctorScene:
             await self._plane.kubectl("apply", "--namespace", at, "--filename=-", stdin=json.dumps(manifest))
         else:
             await self._admin.create(DEPLOYMENT.path(at), manifest)
-        player = await stack.enter_async_context(WorkloadPlayer(self._admin, DEPLOYMENT, at, name))
-        await player.settled(1)
+        player = await stack.enter_async_context(WorkloadSimulator(self._admin, DEPLOYMENT, at, name))
+        await player.wait_for_replicas(1)
 
     async def _scaled(
         self,

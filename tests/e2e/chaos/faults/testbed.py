@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 from tests.e2e.chaos.faults import invariants, log, recorded
 from tests.e2e.chaos.faults.faulty_proxy import FaultyProxy
 from tests.e2e.chaos.faults.invariants import Costs, Violation
-from tests.e2e.chaos.faults.pace import STEADY, Pace
-from tests.e2e.chaos.faults.world import REPLICAS, World
+from tests.e2e.chaos.faults.timing import STEADY, Pace
+from tests.e2e.chaos.faults.workloads import REPLICAS, World
 from tests.support.cluster.accounts import controller_account
 from tests.support.cluster.api_client import CONNECTION_ERRORS
 from tests.support.cluster.controller_process import ControllerProcess

@@ -1,4 +1,4 @@
-"""``python -m tests.support.cluster.noise URL AUTHORITY CERTIFICATE KEY``: asks an API server for far too much until it is ended.
+"""``python -m tests.e2e.api_flood URL AUTHORITY CERTIFICATE KEY``: asks an API server for far too much until it is ended.
 
 It lists all ConfigMaps from many connections and is slow to read the answers: as long as one is not read, it takes one
 of the API server's seats. Writes a line for each time that it was told to come back later.

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any
 import pytest_asyncio
 
 from controller.lab.apiserver.server import LabServer
-from tests.support.cluster import traffic
+from tests.e2e.lab_traffic import traffic
+from tests.e2e.lab_traffic.recording_proxy import Exchange, RecordingProxy
+from tests.e2e.lab_traffic.scenario import FAILING, HIGH, LOW, FeedingValues, Story
 from tests.support.cluster.aggregation import wait_available
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kubeconfig import write_kubeconfig
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
-from tests.support.cluster.recording_proxy import Exchange, RecordingProxy
 from tests.support.cluster.roles import CONTROLLERS
-from tests.support.cluster.traffic_scene import FAILING, HIGH, LOW, FeedingValues, Story
 from tests.support.cluster.workload_kinds import FLEET, create_custom_kind
 from tests.support.trust import trusting
 
@@ -117,7 +117,7 @@ async def before_the_lab(plane: ControlPlane) -> Told:
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def both(
     control_plane: ControlPlane,
-    controllers_may_control: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # it defines the roles
     registered_metrics_server: MetricsServer,
 ) -> AsyncIterator[tuple[Told, Told]]:
     """The story before kube-apiserver and before the lab."""

@@ -32,12 +32,12 @@ WRITES = {
 }
 
 
-class RuleBrokenError(Exception):
+class ForbiddenRequestError(Exception):
     """A request that the controller must never make."""
 
 
 @dataclasses.dataclass(frozen=True)
-class Audited:
+class AuditedRequest:
     """One request and its answer."""
 
     verb: str
@@ -52,11 +52,11 @@ class Audited:
     """The HTTP status of the answer."""
     received: dt.datetime
     """When the API server got it."""
-    answered: dt.datetime
+    completed: dt.datetime
     """When the answer was complete; of a watch, when it began."""
-    sent: Mapping[str, Any]
+    request_object: Mapping[str, Any]
     """The object in the request; empty where it is not logged."""
-    got: Mapping[str, Any]
+    response_object: Mapping[str, Any]
     """The object in the answer; empty where it is not logged."""
     query: Mapping[str, str]
     user_agent: str
@@ -64,7 +64,7 @@ class Audited:
     """The id of the token that the user came with; empty for others."""
 
     @classmethod
-    def of(cls, entry: Mapping[str, Any]) -> Self:
+    def from_entry(cls, entry: Mapping[str, Any]) -> Self:
         """The request that an entry of the audit log tells of."""
         at = entry.get("objectRef", {})
         uri = urlsplit(entry["requestURI"])
@@ -77,9 +77,9 @@ class Audited:
             name=at.get("name", ""),
             code=entry.get("responseStatus", {}).get("code", 0),
             received=dt.datetime.fromisoformat(entry["requestReceivedTimestamp"]),
-            answered=dt.datetime.fromisoformat(entry["stageTimestamp"]),
-            sent=entry.get("requestObject", {}),
-            got=entry.get("responseObject", {}),
+            completed=dt.datetime.fromisoformat(entry["stageTimestamp"]),
+            request_object=entry.get("requestObject", {}),
+            response_object=entry.get("responseObject", {}),
             query={name: values[0] for name, values in parse_qs(uri.query).items()},
             user_agent=entry.get("userAgent", ""),
             credential="".join(extra.get("authentication.kubernetes.io/credential-id", ())),
@@ -91,59 +91,59 @@ class Audited:
         return 200 <= self.code < 300
 
     @property
-    def writes(self) -> bool:
+    def is_write(self) -> bool:
         """Whether the request is to change something."""
         return self.verb not in READS
 
     @property
-    def lists(self) -> bool:
+    def is_list(self) -> bool:
         """Whether it asks for all objects of a resource, by a list or by a watch that begins with one."""
         return self.verb == "list" or (self.verb == "watch" and "sendInitialEvents" in self.query)
 
-    def about(self, *resources: str, name: str | None = None) -> bool:
+    def targets(self, *resources: str, name: str | None = None) -> bool:
         """Whether it is about one of the resources, and an object with this name if one is given."""
         return self.resource in resources and name in (None, self.name)
 
 
-def requests_of(plane: ControlPlane, user: str, start: int = 0) -> list[Audited]:
+def requests_of(plane: ControlPlane, user: str, start: int = 0) -> list[AuditedRequest]:
     """A user's requests from a position in the audit log on, oldest first; each watch once."""
-    seen: dict[str, Audited] = {}
+    seen: dict[str, AuditedRequest] = {}
     for entry in plane.audit_entries(start):
         if entry["user"].get("username") == user and entry["auditID"] not in seen:
-            seen[entry["auditID"]] = Audited.of(entry)
+            seen[entry["auditID"]] = AuditedRequest.from_entry(entry)
     return list(seen.values())
 
 
-def check_rules(requests: Iterable[Audited]) -> None:
-    """Raises RuleBrokenError for the first request that breaks what holds for every controller in every test."""
+def check_rules(requests: Iterable[AuditedRequest]) -> None:
+    """Raises ForbiddenRequestError for the first request that breaks what holds for every controller in every test."""
     for request in requests:
         problem = _problem(request)
         if problem is not None:
-            raise RuleBrokenError(f"{problem}: {request}")
+            raise ForbiddenRequestError(f"{problem}: {request}")
 
 
-def _history_problem(request: Audited, metadata: Mapping[str, Any]) -> str | None:
+def _history_problem(request: AuditedRequest, metadata: Mapping[str, Any]) -> str | None:
     if HISTORY.fullmatch(request.name or metadata.get("name", "")) is None:
         return "this is not for a controller of HPAs to write"
-    if request.verb == "patch" and request.sent and not metadata.get("resourceVersion"):
+    if request.verb == "patch" and request.request_object and not metadata.get("resourceVersion"):
         return "without a resourceVersion it overwrites whatever is there"
     return None
 
 
-def _problem(request: Audited) -> str | None:
+def _problem(request: AuditedRequest) -> str | None:
     if USER_AGENT.fullmatch(request.user_agent) is None:
         return "it does not say what program it is"
-    if not request.writes:
+    if not request.is_write:
         return None
     what = (request.verb, request.resource)
     is_scale = request.verb == "update" and request.resource.endswith("/scale")
     if what not in WRITES and not is_scale:
         return "this is not for a controller of HPAs to write"
     # A body that could not be decoded is not logged; neither is one that was refused for lack of a permission.
-    metadata = request.sent.get("metadata", {})
+    metadata = request.request_object.get("metadata", {})
     if request.resource == "configmaps":
         return _history_problem(request, metadata)
-    if request.verb != "update" or not request.sent:
+    if request.verb != "update" or not request.request_object:
         return None
     if not metadata.get("resourceVersion"):
         return "without a resourceVersion it overwrites whatever is there"

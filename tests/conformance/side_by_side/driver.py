@@ -15,7 +15,7 @@ from tests.support.cluster.kwok import on_node, roll_out
 from tests.support.cluster.kwok_workload import KwokWorkload, one_by_one
 from tests.support.cluster.metrics_values import DescribedObject, PodUsage, Series, pod_object
 from tests.support.cluster.pods import running_status
-from tests.support.cluster.workload import WorkloadPlayer
+from tests.support.cluster.workload import WorkloadSimulator
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -57,9 +57,9 @@ class Stage:
         self._pod_values: dict[str, play.PodValue] = {}
         self._states: Sequence[str] = ("ready",)
         self._known: set[str] = set()
-        self._player: WorkloadPlayer | KwokWorkload = (
-            WorkloadPlayer(
-                admin, scenario.kind, namespace, play.TARGET, pod_status=self._status_of_pod, pods_seen=self._seen
+        self._player: WorkloadSimulator | KwokWorkload = (
+            WorkloadSimulator(
+                admin, scenario.kind, namespace, play.TARGET, pod_status=self._status_of_pod, on_pods=self._seen
             )
             if scenario.annotations is None
             else KwokWorkload(admin, namespace, play.TARGET, self._seen)
@@ -75,7 +75,7 @@ class Stage:
         await self._create_target(scenario.replicas)
         async with player:
             if scenario.replicas:
-                await player.settled(scenario.replicas, timeout_s=60.0)
+                await player.wait_for_replicas(scenario.replicas, timeout_s=60.0)
             await self._create_autoscaler()
             observed.append(await self._hold(first))
             for step in others:
@@ -108,7 +108,9 @@ class Stage:
                 server.values.set_external(namespace, metric, *series)
             case play.Glimpse(metric, value, then):
                 server.values.set_external(namespace, metric, Series(value))
-                server.once_answered(namespace, lambda: server.values.set_external(namespace, metric, Series(then)))
+                server.after_next_response(
+                    namespace, lambda: server.values.set_external(namespace, metric, Series(then))
+                )
             case play.Break(api, fault):
                 server.fail(api, fault, namespace)
             case play.Repair(api):
@@ -241,12 +243,12 @@ class Stage:
         """
         clock = asyncio.get_running_loop().time
         began = changed = clock()
-        reads_before = reads_changed = self._server.asked[self._namespace]
+        reads_before = reads_changed = self._server.request_counts[self._namespace]
         reads_per_sync = len(self._scenario.metrics)
         last: Mapping[str, object] = {}
         while True:
             seen = await self._look()
-            now, reads = clock(), self._server.asked[self._namespace]
+            now, reads = clock(), self._server.request_counts[self._namespace]
             if seen != last:
                 last, changed, reads_changed = seen, now, reads
             held = now - began >= (step.hold_periods + 0.5) * PERIOD_S
@@ -265,7 +267,7 @@ class Stage:
     async def _look(self) -> Mapping[str, object]:
         fields: dict[str, object] = {"target": await self._replicas()}
         if isinstance(self._player, KwokWorkload):
-            fields |= await self._player.counted()
+            fields |= await self._player.count_pods()
         listed = (await self._admin.get(autoscalers.path(self._namespace)))["items"]
         for item in listed:
             name = item["metadata"]["name"]
