@@ -41,8 +41,8 @@ from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import Arrivals
 from controller.reconciler.modes import MODES, OBEYED, Modes, ModeStore
 from controller.reconciler.reconcile import Reconciler
-from controller.server.endpoints import Pages
 from controller.server.preflight import PreflightChecks
+from controller.server.server import Server, ServerOptions
 from controller.telemetry.families import counter, gauge
 from controller.telemetry.monitor import OURS, PrometheusMonitor
 from controller.util.aio import BackgroundTasks
@@ -144,11 +144,17 @@ class Components:
         self.autoscalers.observe(arrivals)
         return arrivals
 
-    def _served(self) -> Pages:
+    def _served(self) -> Server:
         """What is served over HTTP."""
         reporters = (*(() if self.lease is None else (self.lease,)), self.watches, self.orders, self.surroundings)
-        return Pages(
-            self.settings,
+        settings = self.settings
+        return Server(
+            ServerOptions(
+                settings.metrics_address,
+                settings.health_address,
+                settings.introspection_address,
+                settings.metrics_cert_dir,
+            ),
             self.client,
             self.instruments.registry,
             ready=self.watches.unsynced,

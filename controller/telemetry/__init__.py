@@ -1,1 +1,4 @@
-"""What operators see: log lines, published numbers, health."""
+"""The controller's own logs and Prometheus metrics.
+
+Upstream counterparts: klog and `pkg/controller/podautoscaler/monitor`.
+"""

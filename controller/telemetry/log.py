@@ -1,4 +1,4 @@
-"""Log lines: JSON for machines, aligned text for people; a constant message with variables as keys (§24)."""
+"""Structured logging setup, in JSON or console format."""
 
 import json
 import logging
@@ -14,30 +14,29 @@ FORMATS: Final = ("json", "console")
 
 
 def configure(level: str, log_format: str, stream: TextIO | None = None) -> None:
-    """Have all loggers write lines of at least this level to the stream (standard error).
+    """Configure structlog, and send standard library log records through the same renderer.
 
-    `level` is one of LEVELS, `log_format` one of FORMATS. Warnings of libraries that use the standard library's logging
-    come out in the same form.
-
-    A line that the stream does not take, because a disk is full or its reader has gone, is lost; nobody who logs
-    hears of it.
+    Args:
+        level: Minimum level, a key of `LEVELS`. Libraries log only warnings and errors.
+        log_format: One of `FORMATS`.
+        stream: Destination, by default standard error. Write errors are ignored.
     """
     stream = stream or sys.stderr
-    lenient = cast("TextIO", _Lenient(stream))
+    output = cast("TextIO", _BestEffortStream(stream))
     shared: list[structlog.typing.Processor] = [
         structlog.stdlib.add_log_level,
         structlog.processors.TimeStamper(fmt="iso", utc=True, key="time"),
         structlog.processors.StackInfoRenderer(),
     ]
     if log_format == "json":
-        last: list[structlog.typing.Processor] = [
-            # Without the values of variables: a token may be among them.
+        renderers: list[structlog.typing.Processor] = [
+            # Local variables can contain credentials.
             structlog.processors.ExceptionRenderer(structlog.tracebacks.ExceptionDictTransformer(show_locals=False)),
             structlog.processors.EventRenamer("message"),
-            structlog.processors.JSONRenderer(serializer=_json),
+            structlog.processors.JSONRenderer(serializer=_encode_json),
         ]
     else:
-        last = [
+        renderers = [
             structlog.dev.ConsoleRenderer(
                 colors=stream.isatty(),
                 timestamp_key="time",
@@ -46,16 +45,16 @@ def configure(level: str, log_format: str, stream: TextIO | None = None) -> None
             )
         ]
     structlog.configure(
-        processors=[*shared, *last],
+        processors=[*shared, *renderers],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS[level]),
-        logger_factory=structlog.WriteLoggerFactory(file=lenient),
+        logger_factory=structlog.WriteLoggerFactory(file=output),
         cache_logger_on_first_use=True,
     )
-    handler = logging.StreamHandler(lenient)
+    handler = logging.StreamHandler(output)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
             foreign_pre_chain=shared,
-            processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *last],
+            processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *renderers],
         )
     )
     root = logging.getLogger()
@@ -63,8 +62,8 @@ def configure(level: str, log_format: str, stream: TextIO | None = None) -> None
     root.setLevel(max(LEVELS[level], logging.WARNING))
 
 
-class _Lenient:
-    """What loggers need of a stream, without its errors: a sync must not fail because of a line about it."""
+class _BestEffortStream:
+    """Stream wrapper that ignores I/O errors, so that a full disk or closed pipe cannot fail a sync."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
@@ -78,10 +77,10 @@ class _Lenient:
             self._stream.flush()
 
 
-def _json(event: dict[str, Any], **_: Any) -> str:
-    # People read these lines, too: what happened stands first and at the same place.
+def _encode_json(event: dict[str, Any], **_: Any) -> str:
+    # A fixed order of the main keys keeps raw JSON logs readable.
     first = {key: event[key] for key in ("time", "level", "message") if key in event}
     try:
         return msgspec.json.encode(first | event, enc_hook=repr).decode()
-    except UnicodeEncodeError:  # half a surrogate pair, as file names may have: the line must be written all the same
+    except UnicodeEncodeError:  # File names can contain lone surrogates, which msgspec rejects.
         return json.dumps(first | event, default=repr)

@@ -1,4 +1,4 @@
-"""How long the event loop stands still: whatever computes for long delays every sync, and the Lease."""
+"""Event loop lag metrics. A blocked loop delays every sync and the Lease renewal."""
 
 import asyncio
 import time
@@ -8,37 +8,29 @@ from typing import Final
 from prometheus_client import CollectorRegistry, Histogram
 
 from controller.telemetry.monitor import OURS
-from controller.util.beats import BEAT_S, beat_after
 
-LOOK_S: Final = BEAT_S
-"""How often it is looked at, on beats: a standstill is seen unless it is shorter than this, and then in part."""
-
-BUSY_SHARE: Final = 0.25
-BUSY_LOOK_S: Final = LOOK_S / 2
-"""How often while the loop computes for so much of the time: what it computed before a look was due is taken for part
-of what held it, so that has to be little; and a loop that is awake need not be woken for it."""
-
+PROBE_INTERVAL_S: Final = 0.05
+"""Time between probes. Shorter stalls can go unnoticed."""
 BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 
 
 class LoopLag:
-    """Sleeps, and measures by how much too long, and how much of that the loop has computed.
+    """Probe that measures how late a timer fires, and how much CPU time the loop used meanwhile.
 
-    The rest is a machine that gave its cores to others.
+    Lag without CPU time means that the process was throttled or the node is overloaded.
     """
 
-    def __init__(self, registry: CollectorRegistry, computed_s: Callable[[], float] = time.thread_time) -> None:
-        """`computed_s`: the CPU time of the loop's thread so far."""
-        self._computed_s = computed_s
+    def __init__(self, registry: CollectorRegistry, cpu_time_s: Callable[[], float] = time.thread_time) -> None:
+        self._cpu_time_s = cpu_time_s
         self._lag = Histogram(
             f"{OURS}_event_loop_lag_seconds",
-            "How much later than it should the event loop turns to what is due.",
+            "Delay with which the event loop runs a timer.",
             buckets=BUCKETS,
             registry=registry,
         )
         self._held = Histogram(
             f"{OURS}_event_loop_held_seconds",
-            "How much of that lag the event loop has spent computing, at most.",
+            "Upper bound on the event loop lag caused by the loop's own CPU use.",
             buckets=BUCKETS,
             registry=registry,
         )
@@ -46,13 +38,9 @@ class LoopLag:
     async def run(self) -> None:
         """Measure until cancelled."""
         loop = asyncio.get_running_loop()
-        look_s = LOOK_S
         while True:
-            began_s, computed_s = loop.time(), self._computed_s()
-            due_s = beat_after(began_s, look_s)
-            await asyncio.sleep(due_s - began_s)
-            ended_s, computed_s = loop.time(), self._computed_s() - computed_s
-            lag_s = max(0.0, ended_s - due_s)
+            deadline_s, cpu_start_s = loop.time() + PROBE_INTERVAL_S, self._cpu_time_s()
+            await asyncio.sleep(PROBE_INTERVAL_S)
+            lag_s = max(0.0, loop.time() - deadline_s)
             self._lag.observe(lag_s)
-            self._held.observe(min(lag_s, computed_s))
-            look_s = BUSY_LOOK_S if computed_s > BUSY_SHARE * (ended_s - began_s) else LOOK_S
+            self._held.observe(min(lag_s, self._cpu_time_s() - cpu_start_s))

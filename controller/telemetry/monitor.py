@@ -1,4 +1,8 @@
-"""The numbers we publish: upstream's under their names, labels and buckets (§17), our own under `hpa_controller_`."""
+"""Prometheus metrics of the controller.
+
+Metrics that kube-controller-manager also exports keep their upstream names, labels and buckets. All others start
+with `hpa_controller_`.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -8,6 +12,7 @@ from prometheus_client import (
     Counter,
     Gauge,
     GCCollector,
+    Histogram,
     PlatformCollector,
     ProcessCollector,
     disable_created_metrics,
@@ -17,7 +22,6 @@ from prometheus_client.registry import Collector
 
 from controller.api.outcome import Action, Cause
 from controller.telemetry.families import counter, gauge
-from controller.telemetry.tallies import Counts, Distributions
 from controller.util.version import __version__
 
 UPSTREAM: Final = "horizontal_pod_autoscaler_controller"
@@ -30,10 +34,10 @@ LAG_BUCKETS: Final = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0, 60.
 
 
 class PrometheusMonitor:
-    """The port `Instruments` over prometheus-client; `registry` is what `/metrics` shows."""
+    """Implementation of `Monitor` on prometheus-client. `/metrics` serves its `registry`."""
 
     def __init__(self, time_s: Callable[[], float]) -> None:
-        """`time_s` is the loop's clock, for the age of syncs under way."""
+        """Register the metrics. `time_s` is the event loop's clock."""
         disable_created_metrics()  # type: ignore[no-untyped-call]  # the library lacks the annotation
         registry = self.registry = CollectorRegistry()
         ProcessCollector(registry=registry)
@@ -41,174 +45,140 @@ class PrometheusMonitor:
         GCCollector(registry=registry)
         self._time_s = time_s
         self._running: dict[str, float] = {}
-        self._count_syncs(registry)
-        self._count_work(registry)
-        self._count_requests(registry)
+        self._register_reconcile_metrics()
+        self._register_queue_metrics()
+        self._register_client_metrics()
+        self._register_sample_metrics()
+        build_info = Gauge(f"{OURS}_build_info", "Always 1, labeled with the version.", ["version"], registry=registry)
+        build_info.labels(__version__).set(1)
 
-    def _count_syncs(self, registry: CollectorRegistry) -> None:
-        """Numbers under the names of kube-controller-manager (§17)."""
-        reconciled, computed = ("action", "error"), ("action", "error", "metric_type")
-        self._reconciliations = Distributions(
-            f"{UPSTREAM}_reconciliation_duration_seconds",
-            "How long a sync takes.",
-            reconciled,
-            buckets=DURATION_BUCKETS,
-            registry=registry,
-            counted_as=(f"{UPSTREAM}_reconciliations", "Syncs by what they did and how they failed."),
-        ).of
-        self._computations = Distributions(
-            f"{UPSTREAM}_metric_computation_duration_seconds",
-            "How long evaluating one metric takes.",
-            computed,
-            buckets=DURATION_BUCKETS,
-            registry=registry,
-            counted_as=(f"{UPSTREAM}_metric_computation", "Evaluations of single metrics."),
-        ).of
+    def _counter(self, name: str, documentation: str, *labels: str) -> Counter:
+        return Counter(name, documentation, labels, registry=self.registry)
+
+    def _histogram(self, name: str, documentation: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
+        return Histogram(name, documentation, labels, buckets=buckets, registry=self.registry)
+
+    def _register_reconcile_metrics(self) -> None:
+        labels = ["action", "error"]
+        self._reconciliations = self._counter(
+            f"{UPSTREAM}_reconciliations_total", "HPA syncs, by scaling action and error type.", *labels
+        )
+        self._reconciliation_duration = self._histogram(
+            f"{UPSTREAM}_reconciliation_duration_seconds", "Duration of one HPA sync.", DURATION_BUCKETS, *labels
+        )
+        labels = [*labels, "metric_type"]
+        self._computations = self._counter(
+            f"{UPSTREAM}_metric_computation_total", "Evaluations of individual HPA metrics.", *labels
+        )
+        self._computation_duration = self._histogram(
+            f"{UPSTREAM}_metric_computation_duration_seconds", "Time to evaluate one metric.", DURATION_BUCKETS, *labels
+        )
         self._autoscalers = Gauge(
-            f"{UPSTREAM}_num_horizontal_pod_autoscalers", "HPAs that are known.", registry=registry
+            f"{UPSTREAM}_num_horizontal_pod_autoscalers", "Number of HPAs being watched.", registry=self.registry
         )
-        # The library's own gauges are copied one by one at a scrape; there is one of these for each HPA.
         self._desired: dict[tuple[str, ...], float] = {}
-
-    def _count_work(self, registry: CollectorRegistry) -> None:
-        """The queue under the names that controllers use, and how late syncs are."""
-        self._queue_s = Distributions(
-            "workqueue_queue_duration_seconds",
-            "How long a key is due before its sync begins.",
-            ("name",),
-            buckets=QUEUE_BUCKETS,
-            registry=registry,
-        ).of(QUEUE_NAME)
-        self._work_s = Distributions(
-            "workqueue_work_duration_seconds",
-            "How long the sync of a key takes.",
-            ("name",),
-            buckets=QUEUE_BUCKETS,
-            registry=registry,
-        ).of(QUEUE_NAME)
-        self._lag_s = Distributions(
-            f"{OURS}_sync_lag_seconds",
-            "How long after its due time a sync begins.",
-            buckets=LAG_BUCKETS,
-            registry=registry,
-        ).of()
-        self._postponed = Counter(
-            f"{OURS}_syncs_postponed_total", "Due syncs in which nothing was decided.", ("reason",), registry=registry
+        self._sync_lag = self._histogram(
+            f"{OURS}_sync_lag_seconds", "Delay between the scheduled and actual start of a sync.", LAG_BUCKETS
+        )
+        self._postponed = self._counter(
+            f"{OURS}_syncs_postponed_total", "Syncs that were requeued without a decision.", "reason"
         )
 
-    def _count_requests(self, registry: CollectorRegistry) -> None:
-        """What goes to the API server, and which program this is."""
-        self._restarts = Counter(
-            f"{OURS}_watch_restarts_total",
-            "Watches that ended abnormally.",
-            ("resource", "reason"),
-            registry=registry,
-        )
-        self._requests = Counts(
-            f"{OURS}_client_requests",
-            "Requests to the API server by kind of traffic.",
-            ("traffic", "verb", "code"),
-            registry=registry,
-        ).of
-        self._request_s = Distributions(
-            f"{OURS}_client_request_duration_seconds",
-            "How long the API server takes to answer.",
-            ("traffic", "verb"),
-            buckets=DURATION_BUCKETS,
-            registry=registry,
-        ).of
-        self._count_samples(registry)
-        Gauge(f"{OURS}_build_info", "1; the version is a label.", ("version",), registry=registry).labels(
-            __version__
-        ).set(1)
+    def _register_queue_metrics(self) -> None:
+        self._queue_duration = self._histogram(
+            "workqueue_queue_duration_seconds", "Time a ready key waits for a worker.", QUEUE_BUCKETS, "name"
+        ).labels(QUEUE_NAME)
+        self._work_duration = self._histogram(
+            "workqueue_work_duration_seconds", "Time a worker spends on a key.", QUEUE_BUCKETS, "name"
+        ).labels(QUEUE_NAME)
 
-    def _count_samples(self, registry: CollectorRegistry) -> None:
-        """How old samples are, by family (resource, custom, external) and source; not by HPA."""
+    def _register_client_metrics(self) -> None:
+        self._watch_restarts = self._counter(
+            f"{OURS}_watch_restarts_total", "Watches that ended abnormally.", "resource", "reason"
+        )
+        self._requests = self._counter(
+            f"{OURS}_client_requests_total", "Requests to the API server.", "traffic", "verb", "code"
+        )
+        self._request_duration = self._histogram(
+            f"{OURS}_client_request_duration_seconds", "API request latency.", DURATION_BUCKETS, "traffic", "verb"
+        )
+
+    def _register_sample_metrics(self) -> None:
         labels = ("family", "source")
-        self._sample_age_s = Distributions(
-            f"{OURS}_sample_age_seconds",
-            "Age of the oldest sample of each answer when it is used.",
-            labels,
-            buckets=AGE_BUCKETS,
-            registry=registry,
-        ).of
-        self._undated = Counter(
-            f"{OURS}_samples_undated_total",
-            "Samples of which nobody knows how old they are.",
-            labels,
-            registry=registry,
+        self._sample_age = self._histogram(
+            f"{OURS}_sample_age_seconds", "Age of the oldest sample in each metric result.", AGE_BUCKETS, *labels
         )
-        self._left_out = Counter(
-            f"{OURS}_samples_left_out_total",
-            "Samples that were not used for their age (--max-sample-age).",
-            labels,
-            registry=registry,
+        self._undated_samples = self._counter(f"{OURS}_samples_undated_total", "Samples without a timestamp.", *labels)
+        self._dropped_samples = self._counter(
+            f"{OURS}_samples_left_out_total", "Samples dropped for exceeding --max-sample-age.", *labels
         )
 
-    def publish(self, families: Callable[[], Iterable[Metric]]) -> None:
-        """Have `/metrics` show what this gives at the moment of the scrape."""
-        self.registry.register(_Scraped(families))
-
-    # --- see ports.Instruments ---
+    def publish(self, collect: Callable[[], Iterable[Metric]]) -> None:
+        """Call `collect` on every scrape and export the metric families it returns."""
+        self.registry.register(CallbackCollector(collect))
 
     def reconciled(self, action: Action, cause: Cause, duration_s: float) -> None:
-        """See ports.Instruments."""
-        self._reconciliations(action, cause).add(duration_s)
+        """Record the result and duration of a sync."""
+        self._reconciliations.labels(action, cause).inc()
+        self._reconciliation_duration.labels(action, cause).observe(duration_s)
 
     def metric_computed(self, action: Action, cause: Cause, metric_type: str, duration_s: float) -> None:
-        """See ports.Instruments."""
-        self._computations(action, cause, metric_type).add(duration_s)
+        """Record the result and duration of evaluating one metric."""
+        self._computations.labels(action, cause, metric_type).inc()
+        self._computation_duration.labels(action, cause, metric_type).observe(duration_s)
 
     def replicas_desired(self, namespace: str, name: str, replicas: int) -> None:
-        """See ports.Instruments."""
+        """Record the desired replica count of an HPA."""
         self._desired[namespace, name] = replicas
 
     def autoscalers_counted(self, change: int) -> None:
-        """See ports.Instruments."""
+        """Add `change` to the number of HPAs."""
         self._autoscalers.inc(change)
 
     def sync_started(self, key: str, lag_s: float) -> None:
-        """See ports.Instruments."""
+        """Record that a sync started `lag_s` seconds after its scheduled time."""
         self._running[key] = self._time_s()
-        self._queue_s.add(lag_s)
-        self._lag_s.add(lag_s)
+        self._queue_duration.observe(lag_s)
+        self._sync_lag.observe(lag_s)
 
     def sync_ended(self, key: str, duration_s: float) -> None:
-        """See ports.Instruments."""
+        """Record that a worker finished processing `key`."""
         self._running.pop(key, None)
-        self._work_s.add(duration_s)
+        self._work_duration.observe(duration_s)
 
     def sync_postponed(self, reason: str) -> None:
-        """See ports.Instruments."""
+        """Count a sync that was requeued without a decision."""
         self._postponed.labels(reason).inc()
 
     def watch_restarted(self, resource: str, reason: str) -> None:
-        """See ports.Instruments."""
-        self._restarts.labels(resource, reason).inc()
-
-    # --- beyond the port ---
+        """Count a watch that ended abnormally or needed a relist."""
+        self._watch_restarts.labels(resource, reason).inc()
 
     def answered(self, traffic: str, verb: str, code: str, duration_s: float) -> None:
-        """A request was answered, or not (`<error>`)."""
-        self._requests(traffic, verb, code).add()
-        self._request_s(traffic, verb).add(duration_s)
+        """Record an API request. `code` is the HTTP status, or `<error>` if there was no response."""
+        self._requests.labels(traffic, verb, code).inc()
+        self._request_duration.labels(traffic, verb).observe(duration_s)
 
     def desired_families(self) -> Iterable[Metric]:
-        """What HPAs want, for an instance that decides: of one that does no longer it would be from then."""
-        name, text = f"{UPSTREAM}_desired_replicas", "Desired replicas per HPA."
-        yield gauge(name, text, self._desired.items(), ("namespace", "hpa_name"))
+        """Yield the desired replicas of each HPA. A standby must not export these, because they would be stale."""
+        yield gauge(
+            f"{UPSTREAM}_desired_replicas",
+            "Desired replicas per HPA.",
+            self._desired.items(),
+            ("namespace", "hpa_name"),
+        )
 
     def sample_aged(self, family: str, source: str, age_s: float) -> None:
-        """The oldest sample of an answer that is used has this age."""
-        self._sample_age_s(family, source).add(age_s)
+        """Record the age of the oldest sample in a metric result. `family` is resource, custom or external."""
+        self._sample_age.labels(family, source).observe(age_s)
 
     def samples_undated(self, family: str, source: str, count: int) -> None:
-        """So many samples of an answer do not say how old they are."""
-        self._undated.labels(family, source).inc(count)
+        """Count samples that have no timestamp."""
+        self._undated_samples.labels(family, source).inc(count)
 
     def samples_left_out(self, family: str, source: str, count: int) -> None:
-        """So many samples of an answer are too old to be used."""
-        self._left_out.labels(family, source).inc(count)
+        """Count samples that were dropped for exceeding `--max-sample-age`."""
+        self._dropped_samples.labels(family, source).inc(count)
 
     def work_families(self, depth: int, added: int) -> Iterable[Metric]:
         """The queue's numbers under upstream's names (§17.6)."""
@@ -232,11 +202,12 @@ class PrometheusMonitor:
         )
 
 
-class _Scraped(Collector):
-    """Asks for metric families when it is scraped."""
+class CallbackCollector(Collector):
+    """Adapter from a function to prometheus-client's `Collector` interface."""
 
-    def __init__(self, families: Callable[[], Iterable[Metric]]) -> None:
-        self._families = families
+    def __init__(self, collect: Callable[[], Iterable[Metric]]) -> None:
+        self._collect = collect
 
     def collect(self) -> Iterable[Metric]:
-        return self._families()
+        """Return the function's current metric families."""
+        return self._collect()

@@ -1,8 +1,8 @@
 """What is known of other controllers at work: numbers, and `/shadow` as JSON."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypedDict
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sized
+from typing import Final, Protocol, TypedDict
 
 import msgspec
 from aiohttp import web
@@ -10,7 +10,6 @@ from prometheus_client.core import Metric
 
 from controller.analysis.compare import Kind
 from controller.analysis.explain.compared import Compared, Comparison, Difference, Differences
-from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.server.observers.shadow import Difference as Found
 from controller.server.observers.shadow import Shadow
 from controller.telemetry.families import counter, gauge
@@ -20,12 +19,24 @@ from controller.util.timestamps import format_rfc3339_ms
 _DIFFERENCES: Final[tuple[Kind, ...]] = ("input", "logic")
 
 
+class ForeignWriters(Protocol):
+    """Read-only view of the reconciler's foreign writer detector."""
+
+    @property
+    def yielded(self) -> Mapping[str, str]:
+        """The field manager of each HPA that is skipped because another controller updates it."""
+
+    @property
+    def twins(self) -> Sized:
+        """The HPAs that a second hpa-controller installation also scales."""
+
+
 class _Counts(TypedDict):
     comparisons: int
     differences: Differences
 
 
-def families(shadow: Shadow, company: ForeignWriterDetector) -> Iterable[Metric]:
+def families(shadow: Shadow, company: ForeignWriters) -> Iterable[Metric]:
     """How often other controllers decided as we would have, and how many HPAs are left to them."""
     counts = shadow.counts
     yield counter(
@@ -45,9 +56,7 @@ def families(shadow: Shadow, company: ForeignWriterDetector) -> Iterable[Metric]
     )
 
 
-def shadow_route(
-    shadow: Shadow, company: ForeignWriterDetector
-) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
+def shadow_route(shadow: Shadow, company: ForeignWriters) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
     """The page: counts in all and per HPA, HPAs left to others, and the last differences, oldest first."""
 
     async def page(_: web.Request) -> web.StreamResponse:

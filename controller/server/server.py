@@ -1,0 +1,88 @@
+"""The controller's HTTP server: one listener each for metrics, health probes and introspection."""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import Protocol
+
+import msgspec
+from aiohttp.typedefs import Handler
+from prometheus_client import CollectorRegistry
+
+from controller.kube.rest.client import RestClient
+from controller.kube.reviews import Reviews
+from controller.server.auth import ServingCertificate, guarded
+from controller.server.listener import Check, Listener, health_route
+from controller.server.routes.metrics import metrics_route
+
+
+class ServerOptions(msgspec.Struct, frozen=True):
+    """Bind addresses as `host:port`, or `0` to disable a listener.
+
+    If `metrics_cert_dir` is set, `/metrics` uses TLS and requires a bearer token.
+    """
+
+    metrics_address: str
+    health_address: str
+    introspection_address: str
+    metrics_cert_dir: str = ""
+
+
+class Reporter(Protocol):
+    """A component that adds status lines to `/readyz?verbose`."""
+
+    def lines(self) -> list[str]:
+        """Return human-readable status lines. They do not affect readiness."""
+        ...
+
+
+class Server:
+    """The metrics, health and introspection listeners, started and stopped together."""
+
+    def __init__(
+        self,
+        options: ServerOptions,
+        client: RestClient,
+        registry: CollectorRegistry,
+        *,
+        ready: Check,
+        reporters: Iterable[Reporter],
+        introspection: Mapping[str, Handler],
+    ) -> None:
+        """Build the listeners. `ready` decides `/readyz`, and `introspection` maps paths to handlers.
+
+        Raises:
+            BindError: The serving certificate is missing or invalid.
+        """
+        self._certificate = ServingCertificate(options.metrics_cert_dir) if options.metrics_cert_dir else None
+        metrics, tls = metrics_route(registry), None
+        if self._certificate is not None:
+            reviews = Reviews(client, asyncio.get_running_loop().time)
+            metrics, tls = guarded(metrics, reviews.admission), self._certificate.context
+        livez = health_route({"ping": lambda: None})
+        readyz = health_route({"caches": ready}, lambda: [line for reporter in reporters for line in reporter.lines()])
+        probes = {"/healthz": livez, "/livez": livez, "/readyz": readyz}
+        self.metrics = Listener(options.metrics_address, {"/metrics": metrics}, tls, flag="--metrics-bind-address")
+        self.health = Listener(options.health_address, probes, flag="--health-probe-bind-address")
+        self.introspection = Listener(options.introspection_address, introspection, flag="--introspection-bind-address")
+
+    def explains_at(self) -> str:
+        """Return the `host:port` of the introspection listener, or an empty string if it is not listening."""
+        return self.introspection.address
+
+    async def start(self) -> None:
+        """Start all listeners.
+
+        Raises:
+            BindError: An address cannot be bound.
+        """
+        for listener in (self.metrics, self.health, self.introspection):
+            await listener.start()
+
+    async def stop(self) -> None:
+        """Stop all listeners."""
+        await asyncio.gather(self.metrics.stop(), self.health.stop(), self.introspection.stop())
+
+    async def follow_certificate(self) -> None:
+        """Reload the serving certificate on changes, until cancelled. Returns immediately without TLS."""
+        if self._certificate is not None:
+            await self._certificate.follow()
