@@ -78,6 +78,7 @@ reference: $(VENV)/.development ## Decide beside Kubernetes' own code in random 
 
 .PHONY: e2e-tools
 e2e-tools: ## Build what e2e runs, if the cache lacks it (needs Go)
+	$(PYTHON) -m tests.support.cluster.install_helm
 	$(PYTHON) -m tests.support.cluster.build
 
 .PHONY: bench

@@ -76,6 +76,12 @@ class PrometheusMonitor:
         self._autoscalers = Gauge(
             f"{UPSTREAM}_num_horizontal_pod_autoscalers", "Number of HPAs being watched.", registry=self.registry
         )
+        self._stale_skips = self._counter(
+            f"{UPSTREAM}_stale_sync_skips_total",
+            "Syncs skipped because the cache had not seen the controller's last write.",
+            "group",
+            "resource",
+        )
         self._desired: dict[tuple[str, ...], float] = {}
         self._sync_lag = self._histogram(
             f"{OURS}_sync_lag_seconds", "Delay between the scheduled and actual start of a sync.", LAG_BUCKETS
@@ -149,6 +155,10 @@ class PrometheusMonitor:
     def sync_postponed(self, reason: str) -> None:
         """Count a sync that was requeued without a decision."""
         self._postponed.labels(reason).inc()
+
+    def stale_sync_skipped(self) -> None:
+        """Count a sync that was skipped because the HPA cache is behind the last status write."""
+        self._stale_skips.labels("autoscaling", "horizontalpodautoscalers").inc()
 
     def watch_restarted(self, resource: str, reason: str) -> None:
         """Count a watch that ended abnormally or needed a relist."""

@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 from controller.server.listener import Listener
 from controller.server.routes.metrics import SAMPLES_PER_ITERATION, metrics_route, parts
 from controller.telemetry.families import gauge
-from controller.telemetry.loop_lag import BUSY_LOOK_S, LOOK_S, LoopLag
+from controller.telemetry.loop_lag import PROBE_INTERVAL_S, LoopLag
 from controller.telemetry.monitor import PrometheusMonitor
 from tests.support.control_loop.tasks import LoopIterations
 from tests.support.unread import is_cut_off_unread
@@ -213,29 +213,29 @@ async def test_the_lag_of_a_loop_that_has_nothing_to_do_is_none() -> None:
     watching.cancel()
     await asyncio.wait([watching])
     name = "hpa_controller_event_loop_lag_seconds"
-    assert built.get_sample_value(f"{name}_count") == round(10 / LOOK_S)
-    assert built.get_sample_value(f"{name}_bucket", {"le": "0.001"}) == round(10 / LOOK_S)
+    assert built.get_sample_value(f"{name}_count") == round(10 / PROBE_INTERVAL_S)
+    assert built.get_sample_value(f"{name}_bucket", {"le": "0.001"}) == round(10 / PROBE_INTERVAL_S)
 
 
 @pytest.mark.looptime
 async def test_a_loop_that_computes_much_is_looked_at_more_often() -> None:
     built = CollectorRegistry()
-    watching = asyncio.create_task(LoopLag(built, itertools.count(0.0, LOOK_S).__next__).run())
-    await asyncio.sleep(LOOK_S + 10.01)
+    watching = asyncio.create_task(LoopLag(built, itertools.count(0.0, PROBE_INTERVAL_S).__next__).run())
+    await asyncio.sleep(PROBE_INTERVAL_S + 10.01)
     watching.cancel()
     await asyncio.wait([watching])
-    assert built.get_sample_value("hpa_controller_event_loop_held_seconds_count") == 1 + round(10 / BUSY_LOOK_S)
+    assert built.get_sample_value("hpa_controller_event_loop_held_seconds_count") == 1 + round(10 / PROBE_INTERVAL_S)
 
 
 @pytest.mark.parametrize(("computed", "held"), [(itertools.repeat(7.0), False), (itertools.count(0.0, 60.0), True)])
 async def test_of_a_late_loop_only_what_it_computed_counts_as_held(computed: Iterator[float], *, held: bool) -> None:
     built = CollectorRegistry()
     watching = asyncio.create_task(LoopLag(built, lambda: next(computed)).run())
-    await asyncio.sleep(LOOK_S / 2)
-    time.sleep(2 * LOOK_S)  # noqa: ASYNC251 - it stands still
-    await asyncio.sleep(LOOK_S / 2)
+    await asyncio.sleep(PROBE_INTERVAL_S / 2)
+    time.sleep(2 * PROBE_INTERVAL_S)  # noqa: ASYNC251 - it stands still
+    await asyncio.sleep(PROBE_INTERVAL_S / 2)
     watching.cancel()
     await asyncio.wait([watching])
     lag_s = built.get_sample_value("hpa_controller_event_loop_lag_seconds_sum") or 0.0
-    assert lag_s > LOOK_S
+    assert lag_s > PROBE_INTERVAL_S
     assert built.get_sample_value("hpa_controller_event_loop_held_seconds_sum") == (lag_s if held else 0.0)

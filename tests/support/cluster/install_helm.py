@@ -1,0 +1,66 @@
+"""Install Helm 3 and Helm 4 from conda-forge into the tool cache. Run by `make e2e-tools`."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.support.cluster.programs import ProgramError, cache_folder
+
+VERSIONS = {3: (3, 19, 0), 4: (4, 2, 0)}
+"""The version to install for each major release. A newer binary in the cache is also accepted."""
+
+
+def find_helm(major: int) -> Path:
+    """Return the path of the cached Helm binary.
+
+    Raises:
+        ProgramError: The binary is missing or has the wrong version.
+    """
+    path = cache_folder() / f"helm{major}"
+    if not _is_usable(path, major):
+        raise ProgramError(f"{path} is missing or has the wrong version: run `make e2e-tools`")
+    return path
+
+
+def install_helm(major: int) -> Path:
+    """Install one Helm release with micromamba unless it is cached, and return its path.
+
+    Raises:
+        ProgramError: micromamba is missing or failed.
+    """
+    path, version = cache_folder() / f"helm{major}", ".".join(map(str, VERSIONS[major]))
+    if _is_usable(path, major):
+        return path
+    alternative = f"copy a Helm {major} binary ({version} or newer) to {path}"
+    micromamba = shutil.which("micromamba")
+    if micromamba is None:
+        raise ProgramError(f"cannot install Helm {version}: micromamba is not in PATH. Install it, or {alternative}")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=path.parent) as directory:
+        prefix = Path(directory) / "environment"
+        command = [micromamba, "create", "--yes", "--quiet", "--always-copy", "--prefix", str(prefix)]
+        command += ["--override-channels", "--channel", "conda-forge", f"kubernetes-helm={version}"]
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=600)  # noqa: S603
+        if result.returncode:
+            raise ProgramError(f"cannot install Helm {version}: {result.stderr.strip()}\nRetry, or {alternative}")
+        return (prefix / "bin" / "helm").replace(path)
+
+
+def _is_usable(path: Path, major: int) -> bool:
+    if not os.access(path, os.X_OK):
+        return False
+    result = subprocess.run([path, "version", "--short"], capture_output=True, text=True, check=False, timeout=60)  # noqa: S603
+    version = tuple(map(int, re.findall(r"\d+", result.stdout)[:3]))
+    return VERSIONS[major] <= version < (major + 1,)
+
+
+if __name__ == "__main__":
+    try:
+        for release in VERSIONS:
+            sys.stdout.write(f"Helm {release}: {install_helm(release)}\n")
+    except ProgramError as error:
+        sys.exit(str(error))
