@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 from prometheus_client import CollectorRegistry
 
 from controller.kube.rest.client import RestClient
-from controller.kube.reviews import Reviews
+from controller.kube.reviews import DelegatingAuthorizer
 from controller.server.auth import ServingCertificate, guarded
 from controller.server.listener import Check, Listener, health_route
 from controller.server.routes.metrics import metrics_route
@@ -56,7 +56,7 @@ class Server:
         self._certificate = ServingCertificate(options.metrics_cert_dir) if options.metrics_cert_dir else None
         metrics, tls = metrics_route(registry), None
         if self._certificate is not None:
-            reviews = Reviews(client, asyncio.get_running_loop().time)
+            reviews = DelegatingAuthorizer(client, asyncio.get_running_loop().time)
             metrics, tls = guarded(metrics, reviews.admission), self._certificate.context
         livez = health_route({"ping": lambda: None})
         readyz = health_route({"caches": ready}, lambda: [line for reporter in reporters for line in reporter.lines()])

@@ -8,7 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.support.cluster.programs import ProgramError, cache_folder
+from tests.support.cluster.programs import ProgramError, cache_directory
 
 VERSIONS = {3: (3, 19, 0), 4: (4, 2, 0)}
 """The version to install for each major release. A newer binary in the cache is also accepted."""
@@ -20,7 +20,7 @@ def find_helm(major: int) -> Path:
     Raises:
         ProgramError: The binary is missing or has the wrong version.
     """
-    path = cache_folder() / f"helm{major}"
+    path = cache_directory() / f"helm{major}"
     if not _is_usable(path, major):
         raise ProgramError(f"{path} is missing or has the wrong version: run `make e2e-tools`")
     return path
@@ -32,7 +32,7 @@ def install_helm(major: int) -> Path:
     Raises:
         ProgramError: micromamba is missing or failed.
     """
-    path, version = cache_folder() / f"helm{major}", ".".join(map(str, VERSIONS[major]))
+    path, version = cache_directory() / f"helm{major}", ".".join(map(str, VERSIONS[major]))
     if _is_usable(path, major):
         return path
     alternative = f"copy a Helm {major} binary ({version} or newer) to {path}"
