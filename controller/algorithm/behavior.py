@@ -3,8 +3,8 @@
 import math
 from collections.abc import Callable
 
-from controller.algorithm.details import Limit, PolicyWorking, Stabilization
-from controller.algorithm.history import History, Recommendation, changed
+from controller.algorithm.details import Limit, PolicyLimit, Stabilization
+from controller.algorithm.history import History, Recommendation, get_replicas_change_per_period
 from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX, replicas_of
 from controller.api import conditions
 from controller.api.spec import Autoscaler, Behavior, Policy, Rules, Settings
@@ -43,7 +43,7 @@ def stabilize_without_behavior(
             stabilized, highest = past.replicas, past
     change = conditions.SCALE_DOWN_STABILIZED if stabilized != desired else conditions.READY_FOR_NEW_SCALE
     result = Stabilization(desired, stabilized, change, window_ns, highest=highest)
-    return result, history.recommended(Recommendation(desired, monotonic_ns), slot)
+    return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
 
 
 def stabilize_with_behavior(
@@ -72,7 +72,7 @@ def stabilize_with_behavior(
     else:
         change = conditions.SCALE_UP_STABILIZED if desired >= replicas else conditions.SCALE_DOWN_STABILIZED
     result = Stabilization(desired, stabilized, change, down_window_ns, up_window_ns, highest, lowest)
-    return result, history.recommended(Recommendation(desired, monotonic_ns), slot)
+    return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
 
 
 def windows_ns(behavior: Behavior, settings: Settings) -> tuple[int, int]:
@@ -136,20 +136,20 @@ def longest_period_s(rules: Rules) -> int:
 
 def _workings(
     rules: Rules, replicas: int, history: History, monotonic_ns: int, bound: _Bound
-) -> tuple[PolicyWorking, ...]:
+) -> tuple[PolicyLimit, ...]:
     """§11.5: events of both directions count, whatever the direction of the policy."""
     workings = []
     for policy in rules.policies:
         if policy.type not in ("Pods", "Percent"):
             continue
-        added = changed(history.scale_ups, policy.period_s, monotonic_ns)
-        removed = changed(history.scale_downs, policy.period_s, monotonic_ns)
+        added = get_replicas_change_per_period(history.scale_ups, policy.period_s, monotonic_ns)
+        removed = get_replicas_change_per_period(history.scale_downs, policy.period_s, monotonic_ns)
         start = replicas - added + removed
-        workings.append(PolicyWorking(policy, start, bound(start, policy)))
+        workings.append(PolicyLimit(policy, start, bound(start, policy)))
     return tuple(workings)
 
 
-def _selected(rules: Rules, workings: tuple[PolicyWorking, ...], replicas: int, *, upwards: bool) -> int:
+def _selected(rules: Rules, workings: tuple[PolicyLimit, ...], replicas: int, *, upwards: bool) -> int:
     """The bound of the policy that selectPolicy picks: Max is the one that allows the largest change (§11.5)."""
     if rules.select == "Disabled" or not workings:
         return replicas

@@ -13,9 +13,9 @@ from controller.algorithm.replica_calculator.combine import evaluate, selector_p
 from controller.algorithm.replica_calculator.context import MetricContext
 from controller.algorithm.result import Decision, MetricFailure, Path, SyncResult, Write, WriteFailed, direction
 from controller.api import conditions, events
-from controller.api.conditions import Change, applied
+from controller.api.conditions import ConditionUpdate, set_conditions
 from controller.api.observed import Observation, Scale, ScaleFailure
-from controller.api.spec import Autoscaler, tolerance_of
+from controller.api.spec import Autoscaler, tolerances_for_hpa
 from controller.api.status import Condition, Status
 from controller.util.timestamps import Now
 
@@ -43,7 +43,7 @@ def decide(autoscaler: Autoscaler, observation: Observation, history: History, n
     scale, status = observation.scale, observation.status
     if isinstance(scale, ScaleFailure):
         return _unreadable(scale, status, history, now)
-    history = begun(scale, observation, history, now)
+    history = record_initial_recommendation(scale, observation, history, now)
     path = path_before_metrics(autoscaler, scale, status)
     if path is None:
         return _by_metrics(autoscaler, scale, observation, history, now)
@@ -58,16 +58,18 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
     """
     if isinstance(write, WriteFailed):
         return _write_failed(autoscaler, previous, decision, write, now)
-    changes: tuple[Change, ...] = ()
+    changes: tuple[ConditionUpdate, ...] = ()
     emitted, history = decision.events, decision.history
     last_scale_ns, scaled_to = previous.last_scale_ns, None
     replicas, desired = decision.replicas, decision.desired
     if write is not None and replicas is not None and desired is not None:
-        changes = (conditions.rescaled(desired), _scaled_to_zero(autoscaler, replicas, desired))
-        emitted = (*emitted, events.rescaled(desired, decision.rescale_reason))
-        history = rescaled(autoscaler, history, desired - replicas, now.monotonic_ns)
+        changes = (conditions.succeeded_rescale(desired), _scaled_to_zero(autoscaler, replicas, desired))
+        emitted = (*emitted, events.successful_rescale(desired, decision.rescale_reason))
+        history = store_scale_event(autoscaler, history, desired - replicas, now.monotonic_ns)
         last_scale_ns, scaled_to = now.wall_ns, desired
-    status = _status(autoscaler, previous, decision, applied(decision.conditions, changes, now.wall_ns), last_scale_ns)
+    status = _status(
+        autoscaler, previous, decision, set_conditions(decision.conditions, changes, now.wall_ns), last_scale_ns
+    )
     reached_end = desired is not None
     return SyncResult(
         status=status,
@@ -84,31 +86,31 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
     )
 
 
-def begun(scale: Scale, observation: Observation, history: History, now: Now) -> History:
+def record_initial_recommendation(scale: Scale, observation: Observation, history: History, now: Now) -> History:
     """The history that a sync goes on from: if it is empty, with the replicas that the sync has found (§4.5)."""
     read_ns = observation.scale_read_ns
-    return history.begun(scale.replicas, now.monotonic_ns if read_ns is None else read_ns)
+    return history.with_initial_recommendation(scale.replicas, now.monotonic_ns if read_ns is None else read_ns)
 
 
-def rescaled(autoscaler: Autoscaler, history: History, change: int, monotonic_ns: int) -> History:
+def store_scale_event(autoscaler: Autoscaler, history: History, change: int, monotonic_ns: int) -> History:
     """The history after a rescale by `change` at that time; only HPAs with behavior remember it (§11.6)."""
     behavior = autoscaler.spec.behavior
     if behavior is None or change == 0:
         return history
     rules = behavior.scale_up if change > 0 else behavior.scale_down
-    return history.scaled(change, monotonic_ns, limits.longest_period_s(rules))
+    return history.with_scale_event(change, monotonic_ns, limits.longest_period_s(rules))
 
 
 def _unreadable(scale: ScaleFailure, status: Status, history: History, now: Now) -> Decision:
     """§4.4."""
-    changes = (conditions.scale_unreadable(scale.message),)
+    changes = (conditions.failed_get_scale(scale.message),)
     return Decision(
         Path.SCALE_UNREADABLE,
         replicas=None,
         desired=None,
-        conditions=applied(status.conditions, changes, now.wall_ns),
+        conditions=set_conditions(status.conditions, changes, now.wall_ns),
         history=history,
-        events=(events.scale_unreadable(scale.message),),
+        events=(events.failed_get_scale(scale.message),),
         metrics=status.metrics,
         error=scale.message,
         cause=scale.cause,
@@ -119,7 +121,7 @@ def _without_metrics(
     path: Path, autoscaler: Autoscaler, scale: Scale, status: Status, history: History, now: Now
 ) -> Decision:
     """Branches a, c and d of §4.7: no stabilization, no rate limit, no metric statuses."""
-    changes: tuple[Change, ...] = (conditions.SCALE_READ,)
+    changes: tuple[ConditionUpdate, ...] = (conditions.SCALE_READ,)
     desired, reason = 0, ""
     if path is Path.ABOVE_MAX:
         desired, reason = autoscaler.spec.replicas_max, ABOVE_MAX
@@ -133,7 +135,7 @@ def _without_metrics(
         path,
         replicas=scale.replicas,
         desired=desired,
-        conditions=applied(status.conditions, changes, now.wall_ns),
+        conditions=set_conditions(status.conditions, changes, now.wall_ns),
         history=history,
         rescale_reason=reason,
     )
@@ -148,18 +150,18 @@ def _by_metrics(autoscaler: Autoscaler, scale: Scale, observation: Observation, 
             Path.SELECTOR_REFUSED,
             replicas=scale.replicas,
             desired=None,
-            conditions=applied(status.conditions, (conditions.SCALE_READ, problem.change), now.wall_ns),
+            conditions=set_conditions(status.conditions, (conditions.SCALE_READ, problem.change), now.wall_ns),
             history=history,
             events=(problem.event,),
-            events_after_status=(events.replicas_not_computed(problem.error),),
+            events_after_status=(events.failed_compute_metrics_replicas(problem.error),),
             selector_problem=problem,
             error=problem.error,
             cause="internal",
         )
-    situation = MetricContext(scale, observation.pods, autoscaler.settings, tolerance_of(autoscaler), now)
+    situation = MetricContext(scale, observation.pods, autoscaler.settings, tolerances_for_hpa(autoscaler), now)
     evaluation = evaluate(autoscaler, observation, situation)
     failures = tuple(
-        events.metric_failed(result.reason, result.error)
+        events.failed_get_metric(result.reason, result.error)
         for result in evaluation.results
         if isinstance(result, MetricFailure)
     )
@@ -178,8 +180,8 @@ def _by_metrics(autoscaler: Autoscaler, scale: Scale, observation: Observation, 
     if evaluation.replicas is None:
         return replace(
             evaluated,
-            conditions=applied(status.conditions, (conditions.SCALE_READ, evaluation.change), now.wall_ns),
-            events_after_status=(events.replicas_not_computed(evaluation.error or ""),),
+            conditions=set_conditions(status.conditions, (conditions.SCALE_READ, evaluation.change), now.wall_ns),
+            events_after_status=(events.failed_compute_metrics_replicas(evaluation.error or ""),),
         )
     return _decided(autoscaler, scale.replicas, status, evaluated, now)
 
@@ -204,13 +206,13 @@ def _decided(autoscaler: Autoscaler, replicas: int, status: Status, evaluated: D
         conditions.SCALE_READ,
         evaluation.change,
         stabilization.change,
-        conditions.limited(limit.reason),
+        conditions.scaling_limited(limit.reason),
     )
     return replace(
         evaluated,
         path=Path.METRICS,
         desired=desired,
-        conditions=applied(status.conditions, changes, now.wall_ns),
+        conditions=set_conditions(status.conditions, changes, now.wall_ns),
         history=history,
         rescale_reason=reason,
         stabilization=stabilization,
@@ -224,15 +226,15 @@ def _write_failed(
 ) -> SyncResult:
     """§13.2: nothing is remembered as scaled, and the desired count of the status stays."""
     assert decision.desired is not None  # noqa: S101 - only a decided count is written
-    changes = (conditions.rescale_failed(write.message),)
+    changes = (conditions.failed_update_scale(write.message),)
     status = _status(
         autoscaler,
         previous,
         replace(decision, desired=None),
-        applied(decision.conditions, changes, now.wall_ns),
+        set_conditions(decision.conditions, changes, now.wall_ns),
         previous.last_scale_ns,
     )
-    failed = events.rescale_failed(decision.desired, decision.rescale_reason, write.message)
+    failed = events.failed_rescale(decision.desired, decision.rescale_reason, write.message)
     return SyncResult(
         status=status,
         status_changed=status is not previous,
@@ -295,7 +297,7 @@ def _computes_from_zero(autoscaler: Autoscaler, status: Status) -> bool:
     )
 
 
-def _scaled_to_zero(autoscaler: Autoscaler, replicas: int, desired: int) -> Change:
+def _scaled_to_zero(autoscaler: Autoscaler, replicas: int, desired: int) -> ConditionUpdate:
     """§12.4."""
     if not autoscaler.settings.gates.scale_to_zero:
         return conditions.SCALED_TO_ZERO_GONE

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from controller.algorithm.history import Recommendation
-from controller.api.conditions import Change
+from controller.api.conditions import ConditionUpdate
 from controller.api.spec import Policy
 
 # --- pods (§8) -----------------------------------------------------------------------------------
@@ -22,7 +22,7 @@ class PodGroup(enum.Enum):
     IGNORED = "ignored"
 
 
-class Verdict(enum.Enum):
+class GroupReason(enum.Enum):
     """Why a pod is in its group, in the order of the tests (§8.1, §8.2)."""
 
     DELETED = "it is being deleted"
@@ -37,24 +37,24 @@ class Verdict(enum.Enum):
     READY = "it counts"
 
 
-GROUPS: Final[dict[Verdict, PodGroup]] = {
-    Verdict.DELETED: PodGroup.IGNORED,
-    Verdict.FAILED: PodGroup.IGNORED,
-    Verdict.PENDING: PodGroup.UNREADY,
-    Verdict.NO_SAMPLE: PodGroup.MISSING,
-    Verdict.NO_READY_CONDITION: PodGroup.UNREADY,
-    Verdict.NOT_STARTED: PodGroup.UNREADY,
-    Verdict.INITIALIZING_UNREADY: PodGroup.UNREADY,
-    Verdict.SAMPLE_TOO_EARLY: PodGroup.UNREADY,
-    Verdict.NEVER_READY: PodGroup.UNREADY,
-    Verdict.READY: PodGroup.READY,
+GROUPS: Final[dict[GroupReason, PodGroup]] = {
+    GroupReason.DELETED: PodGroup.IGNORED,
+    GroupReason.FAILED: PodGroup.IGNORED,
+    GroupReason.PENDING: PodGroup.UNREADY,
+    GroupReason.NO_SAMPLE: PodGroup.MISSING,
+    GroupReason.NO_READY_CONDITION: PodGroup.UNREADY,
+    GroupReason.NOT_STARTED: PodGroup.UNREADY,
+    GroupReason.INITIALIZING_UNREADY: PodGroup.UNREADY,
+    GroupReason.SAMPLE_TOO_EARLY: PodGroup.UNREADY,
+    GroupReason.NEVER_READY: PodGroup.UNREADY,
+    GroupReason.READY: PodGroup.READY,
 }
 
 
 class Grouping(msgspec.Struct, frozen=True, gc=False):
     """Every pod's verdict, and the names that the arithmetic treats apart."""
 
-    verdicts: Mapping[str, Verdict]
+    reasons: Mapping[str, GroupReason]
     ready: int
     unready: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
@@ -92,7 +92,7 @@ class Rule(enum.Enum):
     USAGE_PER_REPLICA = "usage over the target per replica, rounded up"
 
 
-class PodsWorking(msgspec.Struct, frozen=True, gc=False):
+class PerPodDetails(msgspec.Struct, frozen=True, gc=False):
     """The arithmetic of a metric that every pod has (§7.1, §7.2).
 
     `filled_milli` holds what missing and unready pods were assumed to use, `refilled` the usage with them; it is None
@@ -107,7 +107,7 @@ class PodsWorking(msgspec.Struct, frozen=True, gc=False):
     samples: int = 0
 
 
-class TotalWorking(msgspec.Struct, frozen=True, gc=False):
+class SingleValueDetails(msgspec.Struct, frozen=True, gc=False):
     """The arithmetic of one number for the whole target (§7.3, §7.4).
 
     `pods_ready` is the count that the ratio was multiplied with, None where pods are not consulted; `replicas` the
@@ -134,14 +134,14 @@ class Stabilization(msgspec.Struct, frozen=True, gc=False):
 
     desired: int
     stabilized: int
-    change: Change
+    change: ConditionUpdate
     down_window_ns: int
     up_window_ns: int | None = None
     highest: Recommendation | None = None
     lowest: Recommendation | None = None
 
 
-class PolicyWorking(msgspec.Struct, frozen=True, gc=False):
+class PolicyLimit(msgspec.Struct, frozen=True, gc=False):
     """One policy's bound: the replicas at the start of its period, and what it allows now (§11.5)."""
 
     policy: Policy
@@ -160,4 +160,4 @@ class Limit(msgspec.Struct, frozen=True, gc=False):
     limited: int
     reason: str
     rate_limit: int | None = None
-    policies: tuple[PolicyWorking, ...] = ()
+    policies: tuple[PolicyLimit, ...] = ()

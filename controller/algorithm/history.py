@@ -38,18 +38,18 @@ class History(msgspec.Struct, frozen=True, gc=False):
     scale_ups: tuple[ScaleEvent, ...] = ()
     scale_downs: tuple[ScaleEvent, ...] = ()
 
-    def begun(self, replicas: int, monotonic_ns: int) -> "History":
+    def with_initial_recommendation(self, replicas: int, monotonic_ns: int) -> "History":
         """With the current replicas as the first recommendation, if there is no list yet (§4.5)."""
         if self.recommendations is not None:
             return self
         first = (Recommendation(replicas, monotonic_ns),)
         return History(first, self.scale_ups, self.scale_downs)
 
-    def recommended(self, recommendation: Recommendation, slot: int | None) -> "History":
+    def with_recommendation(self, recommendation: Recommendation, slot: int | None) -> "History":
         """With the recommendation in that outdated slot, or appended when there is none."""
         return History(_stored(self.recommendations or (), recommendation, slot), self.scale_ups, self.scale_downs)
 
-    def scaled(self, change: int, monotonic_ns: int, longest_period_s: int) -> "History":
+    def with_scale_event(self, change: int, monotonic_ns: int, longest_period_s: int) -> "History":
         """With a rescale remembered: `change` is new minus old replicas and not 0 (§11.6).
 
         `longest_period_s` is the longest policy period of the direction; older events of that direction are marked
@@ -62,7 +62,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return History(self.recommendations, self.scale_ups, _with_event(self.scale_downs, event, cutoff_ns))
 
 
-def changed(events: tuple[ScaleEvent, ...], period_s: int, monotonic_ns: int) -> int:
+def get_replicas_change_per_period(events: tuple[ScaleEvent, ...], period_s: int, monotonic_ns: int) -> int:
     """Replicas that the events of the last `period_s` seconds added or removed (§11.5)."""
     cutoff_ns = monotonic_ns - period_s * NANOSECONDS
     return sum(event.change for event in events if event.at_ns > cutoff_ns)

@@ -76,10 +76,10 @@ class SyncRecord(msgspec.Struct, frozen=True):
     now: Now
     decision: Decision
     write: Write | None
-    conclusion: SyncResult
+    result: SyncResult
     concluded: Now
-    withheld: BlockReason | None = None
-    taken_up: bool = False
+    blocked: BlockReason | None = None
+    restored: bool = False
 
 
 class SyncObserver(Protocol):

@@ -7,9 +7,9 @@ import enum
 
 import msgspec
 
-from controller.algorithm.details import Grouping, Limit, PodsWorking, Stabilization, TotalWorking
+from controller.algorithm.details import Grouping, Limit, PerPodDetails, SingleValueDetails, Stabilization
 from controller.algorithm.history import History
-from controller.api.conditions import Change
+from controller.api.conditions import ConditionUpdate
 from controller.api.events import Event
 from controller.api.outcome import Action, Cause
 from controller.api.spec import Tolerance
@@ -22,7 +22,7 @@ class Proposal(msgspec.Struct, frozen=True, gc=False):
     replicas: int
     name: str
     status: MetricStatus
-    working: PodsWorking | TotalWorking
+    details: PerPodDetails | SingleValueDetails
 
 
 class MetricFailure(msgspec.Struct, frozen=True, gc=False):
@@ -44,7 +44,7 @@ class SelectorProblem(msgspec.Struct, frozen=True, gc=False):
     """Why no metric was evaluated (§5)."""
 
     error: str
-    change: Change
+    change: ConditionUpdate
     event: Event
 
 
@@ -60,7 +60,7 @@ class Evaluation(msgspec.Struct, frozen=True, gc=False):
     replicas: int | None
     name: str
     error: str | None
-    change: Change
+    change: ConditionUpdate
 
 
 class Path(enum.Enum):

@@ -15,7 +15,7 @@ from controller.algorithm.behavior import windows_ns
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Written
-from controller.api.codec.status import metric_status_to
+from controller.api.codec.status import serialize_metric_status
 from controller.api.observed import (
     ExternalReading,
     ObjectReading,
@@ -32,7 +32,7 @@ from controller.util.timestamps import NANOSECONDS, Now
 
 Kind = Literal["agree", "input", "logic"]
 
-STILL_LOOKS: Final = 3
+STABLE_SYNCS: Final = 3
 WRITE_FAILED: Final = ("FailedUpdateScale",)
 """Reasons of conditions that depend on what the API server answered, which is not ours to decide."""
 
@@ -57,17 +57,23 @@ class Field(msgspec.Struct, frozen=True):
     ours: str
 
 
-class Judgement(msgspec.Struct, frozen=True):
+class StatusComparison(msgspec.Struct, frozen=True):
     """`agree`, or why not: `input` (it saw or remembered something else) or `logic` (it decided otherwise on that)."""
 
     kind: Kind
-    because: str = ""
+    reason: str = ""
     fields: tuple[Field, ...] = ()
 
 
-def judge(
-    before: Status, after: Status, candidates: Sequence[Candidate], *, slack_ns: int, remembered: bool, bracketed: bool
-) -> Judgement:
+def compare_status(
+    before: Status,
+    after: Status,
+    candidates: Sequence[Candidate],
+    *,
+    slack_ns: int,
+    has_full_history: bool,
+    bracketed: bool,
+) -> StatusComparison:
     """What to say of a status that another controller wrote.
 
     Args:
@@ -81,26 +87,28 @@ def judge(
     closest: tuple[Field, ...] | None = None
     for candidate in candidates:
         for shift_ns in (0, slack_ns, -slack_ns):
-            fields = differing(after, _status(before, after, _shifted(candidate, shift_ns)))
+            fields = diff_statuses(after, _status(before, after, _shifted(candidate, shift_ns)))
             if not fields:
-                return Judgement("agree")
+                return StatusComparison("agree")
             closest = fields if closest is None else min(closest, fields, key=len)
     fields = closest or ()
     if any(condition.reason in WRITE_FAILED for condition in after.conditions):
-        return Judgement("input", "its write of the scale failed", fields)
-    if not bracketed or not alike(*candidates[:2]):
-        return Judgement("input", "the pods, the spec or the target changed around its write", fields)
+        return StatusComparison("input", "its write of the scale failed", fields)
+    if not bracketed or not have_same_objects(*candidates[:2]):
+        return StatusComparison("input", "the pods, the spec or the target changed around its write", fields)
     numbers_agree = any(_numbers_agree(before, after, candidate) for candidate in candidates[:2])
     # Without its numbers only a world that did not move tells what it saw: three looks, because ours may lag a little.
-    if not numbers_agree and not (len(candidates) >= STILL_LOOKS and all(map(still, candidates, candidates[1:]))):
-        return Judgement("input", "it computed from other numbers", fields)
-    if not remembered:
-        return Judgement("input", "it may remember recommendations or rescales from before we watched", fields)
+    if not numbers_agree and not (
+        len(candidates) >= STABLE_SYNCS and all(map(have_same_inputs, candidates, candidates[1:]))
+    ):
+        return StatusComparison("input", "it computed from other numbers", fields)
+    if not has_full_history:
+        return StatusComparison("input", "it may remember recommendations or rescales from before we watched", fields)
     because = "it saw what we saw" if numbers_agree else "nothing has moved that we see, and its numbers are others"
-    return Judgement("logic", because, fields)
+    return StatusComparison("logic", because, fields)
 
 
-def memory_ns(autoscaler: Autoscaler) -> int:
+def lookback_ns(autoscaler: Autoscaler) -> int:
     """How far back a decision about the HPA can look: its longest window or policy period."""
     behavior, settings = autoscaler.spec.behavior, autoscaler.settings
     if behavior is None:
@@ -129,7 +137,7 @@ def _numbers_agree(before: Status, after: Status, candidate: Candidate) -> bool:
     return _same_numbers(after, ours) and not _averages_of_nothing(after) and not _averages_of_nothing(ours)
 
 
-def differing(theirs: Status, ours: Status) -> tuple[Field, ...]:
+def diff_statuses(theirs: Status, ours: Status) -> tuple[Field, ...]:
     """What two statuses do not share; messages and times are each controller's own words and clock."""
     pairs = (
         ("currentReplicas", str(theirs.replicas_current), str(ours.replicas_current)),
@@ -164,10 +172,10 @@ def _conditions(status: Status) -> str:
 
 
 def _metrics(status: Status) -> str:
-    return msgspec.json.encode([metric_status_to(metric) for metric in status.metrics]).decode()
+    return msgspec.json.encode([serialize_metric_status(metric) for metric in status.metrics]).decode()
 
 
-def alike(one: Candidate, other: Candidate) -> bool:
+def have_same_objects(one: Candidate, other: Candidate) -> bool:
     """Whether nothing but the numbers of the metrics can have changed between the two."""
     left, right = one.observation, other.observation
     return (
@@ -179,10 +187,10 @@ def alike(one: Candidate, other: Candidate) -> bool:
     )
 
 
-def still(one: Candidate, other: Candidate) -> bool:
+def have_same_inputs(one: Candidate, other: Candidate) -> bool:
     """Whether the numbers have not changed either; when they were taken does not matter."""
     readings = zip(one.observation.readings, other.observation.readings, strict=False)
-    return alike(one, other) and all(_values(left) == _values(right) for left, right in readings)
+    return have_same_objects(one, other) and all(_values(left) == _values(right) for left, right in readings)
 
 
 def _place(scale: Scale | ScaleFailure) -> tuple[str, ...]:

@@ -33,7 +33,7 @@ _METADATA: Final = msgspec.json.Decoder(_Metadata)
 _NONE: Final = Queries()
 
 
-def queries_of(metadata: bytes) -> Queries:
+def get_queries(metadata: bytes) -> Queries:
     """What the annotation of an HPA says, from the JSON of its metadata; never raises."""
     if b"queries" not in metadata:
         return _NONE

@@ -18,7 +18,7 @@ SCALING_LIMITED: Final = "ScalingLimited"
 SCALED_TO_ZERO: Final = "ScaledToZero"
 
 
-class Change(msgspec.Struct, frozen=True, gc=False):
+class ConditionUpdate(msgspec.Struct, frozen=True, gc=False):
     """A condition to be set. `status` None takes a condition of that type out of the list (§12.3)."""
 
     type: str
@@ -27,7 +27,9 @@ class Change(msgspec.Struct, frozen=True, gc=False):
     message: str = ""
 
 
-def applied(conditions: tuple[Condition, ...], changes: Iterable[Change], wall_ns: int) -> tuple[Condition, ...]:
+def set_conditions(
+    conditions: tuple[Condition, ...], changes: Iterable[ConditionUpdate], wall_ns: int
+) -> tuple[Condition, ...]:
     """The conditions after the changes, in order of first insertion; times move only with the status (§15.1)."""
     result = list(conditions)
     for change in changes:
@@ -54,33 +56,37 @@ def _index_of(condition_type: str, conditions: list[Condition]) -> int | None:
     return None
 
 
-SCALE_READ: Final = Change(ABLE_TO_SCALE, "True", "SucceededGetScale", "the current scale of the target was read")
-READY_FOR_NEW_SCALE: Final = Change(
+SCALE_READ: Final = ConditionUpdate(
+    ABLE_TO_SCALE, "True", "SucceededGetScale", "the current scale of the target was read"
+)
+READY_FOR_NEW_SCALE: Final = ConditionUpdate(
     ABLE_TO_SCALE, "True", "ReadyForNewScale", "recommended size matches current size or may be applied at once"
 )
-SCALE_UP_STABILIZED: Final = Change(
+SCALE_UP_STABILIZED: Final = ConditionUpdate(
     ABLE_TO_SCALE,
     "True",
     "ScaleUpStabilized",
     "a lower recommendation within the scale-up window holds the size",
 )
-SCALE_DOWN_STABILIZED: Final = Change(
+SCALE_DOWN_STABILIZED: Final = ConditionUpdate(
     ABLE_TO_SCALE,
     "True",
     "ScaleDownStabilized",
     "a higher recommendation within the scale-down window holds the size",
 )
-SCALING_DISABLED: Final = Change(
+SCALING_DISABLED: Final = ConditionUpdate(
     SCALING_ACTIVE, "False", "ScalingDisabled", "scaling is paused while the target has zero replicas"
 )
-SCALED_TO_ZERO_SET: Final = Change(SCALED_TO_ZERO, "True", "ScaledToZero", "the autoscaler scaled the target to zero")
-NOT_SCALED_TO_ZERO: Final = Change(
+SCALED_TO_ZERO_SET: Final = ConditionUpdate(
+    SCALED_TO_ZERO, "True", "ScaledToZero", "the autoscaler scaled the target to zero"
+)
+NOT_SCALED_TO_ZERO: Final = ConditionUpdate(
     SCALED_TO_ZERO,
     "False",
     "NotScaledToZero",
     "the autoscaler last scaled the target to a size above zero, or may not to zero",
 )
-SCALED_TO_ZERO_GONE: Final = Change(SCALED_TO_ZERO, None)
+SCALED_TO_ZERO_GONE: Final = ConditionUpdate(SCALED_TO_ZERO, None)
 
 _LIMIT_TEXTS: Final = {
     "TooFewReplicas": "the recommended size is less than the minimum replica count",
@@ -91,35 +97,37 @@ _LIMIT_TEXTS: Final = {
 }
 
 
-def scale_unreadable(error: str) -> Change:
+def failed_get_scale(error: str) -> ConditionUpdate:
     """§4.4."""
-    return Change(ABLE_TO_SCALE, "False", "FailedGetScale", f"the scale of the target cannot be read: {error}")
+    return ConditionUpdate(ABLE_TO_SCALE, "False", "FailedGetScale", f"the scale of the target cannot be read: {error}")
 
 
-def rescaled(replicas: int) -> Change:
+def succeeded_rescale(replicas: int) -> ConditionUpdate:
     """§13.3."""
-    return Change(ABLE_TO_SCALE, "True", "SucceededRescale", f"the target was scaled to {replicas}")
+    return ConditionUpdate(ABLE_TO_SCALE, "True", "SucceededRescale", f"the target was scaled to {replicas}")
 
 
-def rescale_failed(error: str) -> Change:
+def failed_update_scale(error: str) -> ConditionUpdate:
     """§13.2."""
-    return Change(ABLE_TO_SCALE, "False", "FailedUpdateScale", f"the scale of the target cannot be written: {error}")
+    return ConditionUpdate(
+        ABLE_TO_SCALE, "False", "FailedUpdateScale", f"the scale of the target cannot be written: {error}"
+    )
 
 
 @lru_cache(maxsize=1000)
-def valid_metric(name: str) -> Change:
+def valid_metric_found(name: str) -> ConditionUpdate:
     """§6.1; `name` is the reported metric's."""
-    return Change(SCALING_ACTIVE, "True", "ValidMetricFound", f"a replica count was computed from {name}")
+    return ConditionUpdate(SCALING_ACTIVE, "True", "ValidMetricFound", f"a replica count was computed from {name}")
 
 
-def metric_failed(reason: str, error: str) -> Change:
+def failed_get_metric(reason: str, error: str) -> ConditionUpdate:
     """§6.2; `error` is the inner error of the first metric that failed."""
-    return Change(SCALING_ACTIVE, "False", reason, f"the HPA was unable to compute the replica count: {error}")
+    return ConditionUpdate(SCALING_ACTIVE, "False", reason, f"the HPA was unable to compute the replica count: {error}")
 
 
-def selector_missing() -> Change:
+def selector_missing() -> ConditionUpdate:
     """§5.1."""
-    return Change(
+    return ConditionUpdate(
         SCALING_ACTIVE,
         "False",
         "InvalidSelector",
@@ -127,17 +135,19 @@ def selector_missing() -> Change:
     )
 
 
-def selector_invalid(error: str) -> Change:
+def invalid_selector(error: str) -> ConditionUpdate:
     """§5.2."""
-    return Change(SCALING_ACTIVE, "False", "InvalidSelector", error)
+    return ConditionUpdate(SCALING_ACTIVE, "False", "InvalidSelector", error)
 
 
-def selector_ambiguous(text: str) -> Change:
+def ambiguous_selector(text: str) -> ConditionUpdate:
     """§5.4."""
-    return Change(SCALING_ACTIVE, "False", "AmbiguousSelector", text)
+    return ConditionUpdate(SCALING_ACTIVE, "False", "AmbiguousSelector", text)
 
 
 @cache
-def limited(reason: str) -> Change:
+def scaling_limited(reason: str) -> ConditionUpdate:
     """§10.4, §11.4: `reason` DesiredWithinRange means not limited."""
-    return Change(SCALING_LIMITED, "False" if reason == "DesiredWithinRange" else "True", reason, _LIMIT_TEXTS[reason])
+    return ConditionUpdate(
+        SCALING_LIMITED, "False" if reason == "DesiredWithinRange" else "True", reason, _LIMIT_TEXTS[reason]
+    )

@@ -13,7 +13,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
     message: str
 
 
-def scale_unreadable(error: str) -> Event:
+def failed_get_scale(error: str) -> Event:
     """§4.4."""
     return Event("Warning", "FailedGetScale", error)
 
@@ -23,36 +23,36 @@ def selector_required() -> Event:
     return Event("Warning", "SelectorRequired", "selector is required")
 
 
-def selector_invalid(error: str) -> Event:
+def invalid_selector(error: str) -> Event:
     """§5.2."""
     return Event("Warning", "InvalidSelector", error)
 
 
-def selector_ambiguous(text: str) -> Event:
+def ambiguous_selector(text: str) -> Event:
     """§5.4."""
     return Event("Warning", "AmbiguousSelector", text)
 
 
-def metric_failed(reason: str, error: str) -> Event:
+def failed_get_metric(reason: str, error: str) -> Event:
     """§6.2: one for each failing metric, with its inner error."""
     return Event("Warning", reason, error)
 
 
-def replicas_not_computed(error: str) -> Event:
+def failed_compute_metrics_replicas(error: str) -> Event:
     """§4.8: after the status write."""
     return Event("Warning", "FailedComputeMetricsReplicas", error)
 
 
-def rescaled(replicas: int, reason: str) -> Event:
+def successful_rescale(replicas: int, reason: str) -> Event:
     """§13.3; the reason may be empty (§4.11)."""
     return Event("Normal", "SuccessfulRescale", f"New size: {replicas}; reason: {reason}")
 
 
-def rescale_failed(replicas: int, reason: str, error: str) -> Event:
+def failed_rescale(replicas: int, reason: str, error: str) -> Event:
     """§13.2."""
     return Event("Warning", "FailedRescale", f"New size: {replicas}; reason: {reason}; error: {error}")
 
 
-def status_not_written(error: str) -> Event:
+def failed_update_status(error: str) -> Event:
     """§14.5."""
     return Event("Warning", "FailedUpdateStatus", error)

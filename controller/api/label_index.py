@@ -50,7 +50,7 @@ class LabelGroups(Generic[G]):
         """All that has to be freed one day, groups last."""
         return [*self._by_label, *self._by_label.values(), *self._groups, *self._groups.values()]
 
-    def of(self, labels: Mapping[str, str]) -> G:
+    def get_or_create(self, labels: Mapping[str, str]) -> G:
         """The group with exactly these labels, a new one if there is none yet."""
         identity = _in_order(labels)
         group = self._groups.get(identity)

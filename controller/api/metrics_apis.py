@@ -31,7 +31,7 @@ class MetricsApi(msgspec.Struct, frozen=True):
     types: tuple[str, ...]
     versions: tuple[str, ...]
     family: str
-    what: str
+    description: str
     provider: str
 
     @property
@@ -39,11 +39,11 @@ class MetricsApi(msgspec.Struct, frozen=True):
         """Its API group."""
         return self.versions[0].partition("/")[0]
 
-    def asked_for(self, metrics: tuple[MetricSpec, ...]) -> bool:
+    def is_used_by(self, metrics: tuple[MetricSpec, ...]) -> bool:
         """Whether one of these metrics is read from it."""
         return any(isinstance(metric, self.kinds) for metric in metrics)
 
-    def has_told(self, status: Status) -> bool:
+    def is_reported_in(self, status: Status) -> bool:
         """Whether an HPA's last sync had such metrics, wherever from: from Prometheus, or by a query of its own."""
         active = status.condition(SCALING_ACTIVE)
         scales = active is not None and active.status == "True"

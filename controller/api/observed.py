@@ -23,7 +23,7 @@ class Scale(msgspec.Struct, frozen=True, tag="Scale", gc=False):
     uid: str = ""
     version: str = ""
 
-    def decides_like(self, other: "Scale") -> bool:
+    def is_equivalent(self, other: "Scale") -> bool:
         """Whether a decision made from the other scale holds for this one, too."""
         return (self.uid, self.replicas, self.status_replicas, self.selector) == (
             other.uid,
@@ -187,7 +187,7 @@ def sample_times(reading: Reading) -> Iterator[tuple[str, int | None]]:
 _timestamp_ns: Final = attrgetter("timestamp_ns")
 
 
-def dated(reading: Reading) -> tuple[list[int], int]:
+def known_sample_times(reading: Reading) -> tuple[list[int], int]:
     """When the samples were taken of which somebody knows, and of how many nobody does; see `sample_times`."""
     if isinstance(reading, ResourceReading) and not reading.undated:
         # Nearly every reading of every sync, and asked for several times: so without a pair for each of the pods.

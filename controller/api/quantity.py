@@ -223,12 +223,12 @@ def milli(text: str) -> int:
     return parse(text).milli()
 
 
-def of_milli(value_milli: int, quantity_format: Format = Format.DECIMAL_SI) -> Quantity:
+def from_milli(value_milli: int, quantity_format: Format = Format.DECIMAL_SI) -> Quantity:
     """The quantity of so many milli-units, to be reported in a status (§6.4)."""
     return Quantity(value_milli, _MILLI_EXPONENT, quantity_format)
 
 
-def milli_of_nano(value_nano: int) -> int:
+def nano_to_milli(value_nano: int) -> int:
     """Milli-units of so many nano-units, rounded away from zero and saturated to int64 (§18.6)."""
     return saturate(_scaled(value_nano, _NANO_EXPONENT - _MILLI_EXPONENT))
 

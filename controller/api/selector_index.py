@@ -86,7 +86,7 @@ class SelectorIndex:
         if registered is not None and name in registered.selectors:
             registered.set(name, selector)
 
-    def sharing(self, namespace: str, label_sets: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
+    def find_matching(self, namespace: str, label_sets: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
         """Keys of all HPAs whose selectors match pods with any of these label sets, sorted (§5.4)."""
         registered = self._namespaces.get(namespace)
         if registered is None:

@@ -200,12 +200,12 @@ class Tolerance(msgspec.Struct, frozen=True, gc=False):
     down: float
     up: float
 
-    def holds(self, ratio: float) -> bool:
+    def is_within(self, ratio: float) -> bool:
         """Whether the ratio is within tolerance, both ends included; NaN never is."""
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
 
-def tolerance_of(autoscaler: Autoscaler) -> Tolerance:
+def tolerances_for_hpa(autoscaler: Autoscaler) -> Tolerance:
     """The tolerances in force for an HPA (§1.3)."""
     settings, behavior = autoscaler.settings, autoscaler.spec.behavior
     down = up = settings.tolerance

@@ -11,7 +11,7 @@ from typing import Final, NoReturn, TextIO
 
 import rich.console
 
-from controller.api.codec.errors import escaped
+from controller.api.codec.errors import escape_controls
 from controller.util.files import describe_error
 
 DONE: Final = 0
@@ -47,7 +47,7 @@ def program() -> str:
 def complain(message: str, code: int) -> int:
     """Write one line about what is wrong to standard error; gives the exit code back."""
     # It may quote what somebody wrote, which a terminal must not obey.
-    sys.stderr.write(f"{program()}: {escaped(' '.join(message.splitlines()))}\n")
+    sys.stderr.write(f"{program()}: {escape_controls(' '.join(message.splitlines()))}\n")
     return code
 
 

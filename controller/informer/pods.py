@@ -57,7 +57,7 @@ class _Namespace:
                 group.pods[pod.name] = pod
                 return
             self.remove(pod.name)
-        group = self.groups.of(pod.labels)
+        group = self.groups.get_or_create(pod.labels)
         if not group.pods:
             self._selected.clear()
         group.pods[pod.name] = pod

@@ -189,7 +189,7 @@ def decode_watched_autoscaler(
         same_spec, spec_text = before.spec, before.spec_text
     spec, status, problem = _EMPTY_SPEC, Status(), None
     try:
-        spec, status = encoded.decoded(same_spec, None if echoes is None else echoes.heard(bytes(encoded.status)))
+        spec, status = encoded.decode(same_spec, None if echoes is None else echoes.heard(bytes(encoded.status)))
     except DecodeError as error:
         problem, spec_text = str(error), b""
     watched = HorizontalPodAutoscaler(

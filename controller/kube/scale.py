@@ -7,7 +7,7 @@ import msgspec
 import structlog
 
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, scale_to
+from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, serialize_scale
 from controller.api.objects import ScaleReading
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.spec import Reference
@@ -134,7 +134,9 @@ class KubeScales:
         first: ApiError | None = None
         for resource in await self._resources(group, target.kind):
             body = msgspec.json.encode(
-                scale_to(resource.scale_api_version, resource.scale_kind, namespace, target.name, scale, replicas)
+                serialize_scale(
+                    resource.scale_api_version, resource.scale_kind, namespace, target.name, scale, replicas
+                )
             )
             try:
                 answer = await self._client.write(

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from controller.api.codec.echoes import Echoes
-from controller.api.codec.status import status_to
+from controller.api.codec.status import serialize_status
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.kube.flowcontrol import RequestClass
@@ -30,7 +30,7 @@ class KubeStatusWriter:
     async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
         """See ports.StatusWriter. The spec is left out: the server keeps its own."""
         path = _NAMESPACES + path_of(autoscaler.namespace, "horizontalpodautoscalers", autoscaler.name, "status")
-        encoded = msgspec.json.encode(status_to(status))
+        encoded = msgspec.json.encode(serialize_status(status))
         self._echoes.expect(encoded, status)
         await self._client.write("PUT", path, RequestClass.STATUS, _body(autoscaler, encoded), may_send=may_send)
 

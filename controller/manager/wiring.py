@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncObserver
-from controller.api.annotations import queries_of
+from controller.api.annotations import get_queries
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
 from controller.informer.factory import SOCKET_SILENCE_S, InformerFactory
@@ -224,7 +224,7 @@ class Components:
         observers: tuple[SyncObserver, ...],
     ) -> Reconciler:
         settings = self.settings
-        looked_for = (queries_of,) if settings.sources.query_annotations else ()
+        looked_for = (get_queries,) if settings.sources.query_annotations else ()
         return Reconciler(
             autoscalers=self.autoscalers,
             alive=self.watches.alive,

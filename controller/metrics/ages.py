@@ -5,7 +5,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from controller.api.observed import PodsReading, ReadFailure, Reading, ResourceReading, dated, sample_times
+from controller.api.observed import PodsReading, ReadFailure, Reading, ResourceReading, known_sample_times, sample_times
 from controller.util.duration import format_duration
 from controller.util.timestamps import NANOSECONDS
 
@@ -39,7 +39,7 @@ class Ages:
 
     def checked(self, family: str, source: str, reading: Reading) -> Reading:
         """The reading without samples that are too old, or whose age nobody knows; a failure where none is left."""
-        times, undated = dated(reading)
+        times, undated = known_sample_times(reading)
         now_ns = self._wall_ns()
         if times:
             self._instruments.sample_aged(family, source, max(0, now_ns - min(times)) / NANOSECONDS)

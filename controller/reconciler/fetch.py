@@ -74,7 +74,7 @@ class Fetcher:
             return Gathered(Observation(scale, status), began_s)
         namespace = autoscaler.namespace
         self._rivals.store(namespace, autoscaler.name, selector)
-        overlapping = self._rivals.sharing(namespace, self._pods.labels_matching(namespace, selector))
+        overlapping = self._rivals.find_matching(namespace, self._pods.labels_matching(namespace, selector))
         if len(overlapping) > 1:
             return Gathered(Observation(scale, status, overlapping=overlapping), began_s)
         queries = self._queries_of(metadata)

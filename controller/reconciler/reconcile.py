@@ -14,7 +14,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from controller.algorithm.decision import conclude, decide, rescaled
+from controller.algorithm.decision import conclude, decide, store_scale_event
 from controller.algorithm.history import History
 from controller.algorithm.record import SCALE_FIRST, STATUS_SECOND, SyncObserver, SyncRecord, Turn, WriteGate
 from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed
@@ -158,7 +158,7 @@ class Reconciler:
         history = History() if memory is None or first else memory.history
         rescales = self._mandate.rescales(watched.key)
         for rescale in rescales:
-            history = rescaled(autoscaler, history, rescale.change, rescale.at_ns)
+            history = store_scale_event(autoscaler, history, rescale.change, rescale.at_ns)
         reading = await self._scales.read(watched.namespace, watched.spec.target, live=first)
         taken_up = False
         if self._past is not None and history.recommendations is None and isinstance(reading.scale, Scale):
@@ -247,7 +247,7 @@ class Reconciler:
             except WriteBlocked:
                 return None
             except ApiError as error:
-                self._sink.emit(watched, events.status_not_written(str(error)))
+                self._sink.emit(watched, events.failed_update_status(str(error)))
                 return f"failed to update status for {watched.name}: {error}"
             except NotLeading as error:
                 # The scale may have been written before: that must still be counted and logged.

@@ -107,7 +107,7 @@ class Scaling:
 
 
 def _same(decided_on: Scale | ScaleFailure, fresh: Scale | ScaleFailure) -> bool:
-    return isinstance(decided_on, Scale) and isinstance(fresh, Scale) and decided_on.decides_like(fresh)
+    return isinstance(decided_on, Scale) and isinstance(fresh, Scale) and decided_on.is_equivalent(fresh)
 
 
 def _scale(reading: ScaleReading) -> Scale:

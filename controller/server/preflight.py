@@ -118,9 +118,11 @@ def _apis(
     for api in METRICS_APIS:
         if api.family not in from_apis or any(version in cluster.served for version in api.versions):
             continue
-        asking = [one.key for one in autoscalers if api.asked_for(one.spec.metrics) and not api.has_told(one.status)]
+        asking = [
+            one.key for one in autoscalers if api.is_used_by(one.spec.metrics) and not api.is_reported_in(one.status)
+        ]
         if asking:
-            text = f"{api.group} is not served, but {_counted(asking)} scale on {api.what}; {api.provider}"
+            text = f"{api.group} is not served, but {_counted(asking)} scale on {api.description}; {api.provider}"
             yield Finding(api.group, text, problem=True)
 
 

@@ -10,9 +10,9 @@ import pytest
 
 from controller.api.codec.autoscalers import decode_autoscaler
 from controller.api.codec.echoes import Echoes
-from controller.api.codec.status import status_to
+from controller.api.codec.status import serialize_status
 from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE
-from controller.api.quantity import Format, of_milli, parse, stored_form
+from controller.api.quantity import Format, from_milli, parse, stored_form
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier, Reference
 from controller.api.status import Condition, MetricStatus, Status
@@ -160,13 +160,15 @@ async def test_a_status_comes_back_to_the_byte_as_it_was_sent(control_plane: Con
         replicas_desired=3,
         last_scale_ns=since_ns,
         metrics=(
-            MetricStatus("Resource", "cpu", average_value=of_milli(123), average_utilization=61),
-            MetricStatus("ContainerResource", "memory", "app", average_value=of_milli(132_000 << 20, Format.BINARY_SI)),
-            MetricStatus("Pods", metric=identifier, average_value=of_milli(1_500)),
+            MetricStatus("Resource", "cpu", average_value=from_milli(123), average_utilization=61),
             MetricStatus(
-                "Object", metric=identifier, described=Reference("Service", "web", "v1"), value=of_milli(2_000)
+                "ContainerResource", "memory", "app", average_value=from_milli(132_000 << 20, Format.BINARY_SI)
             ),
-            MetricStatus("External", metric=identifier, average_value=of_milli(7)),
+            MetricStatus("Pods", metric=identifier, average_value=from_milli(1_500)),
+            MetricStatus(
+                "Object", metric=identifier, described=Reference("Service", "web", "v1"), value=from_milli(2_000)
+            ),
+            MetricStatus("External", metric=identifier, average_value=from_milli(7)),
         ),
         conditions=(
             Condition(ABLE_TO_SCALE, "True", "ReadyForNewScale", "recommended size matches current size", since_ns),
@@ -178,11 +180,11 @@ async def test_a_status_comes_back_to_the_byte_as_it_was_sent(control_plane: Con
     admin = control_plane.admin
     before = await created_autoscaler(admin, namespace)
     for sent in (status, Status(replicas_desired=1)):
-        body = {"metadata": {"name": "web", "namespace": namespace}, "status": status_to(sent)}
+        body = {"metadata": {"name": "web", "namespace": namespace}, "status": serialize_status(sent)}
         after = await admin.replace(autoscalers.path(namespace, "web", "status"), body)
         assert after["metadata"]["uid"] == before["metadata"]["uid"]
         echoes = Echoes()
-        echoes.expect(msgspec.json.encode(status_to(sent)), sent)
+        echoes.expect(msgspec.json.encode(serialize_status(sent)), sent)
         raw = await control_plane.kubectl("get", "--raw", autoscalers.path(namespace, "web"))
         assert echoes.heard(bytes(decode_autoscaler(raw.encode()).status)) == sent
 

@@ -137,8 +137,8 @@ class Run:
     def _synced(self, sync: SyncRecord) -> None:
         if sync.autoscaler.name == _GOOD:
             self._decided_s.append(asyncio.get_running_loop().time())
-            if sync.conclusion.scaled_to is not None:
-                self._wanted.add(sync.conclusion.scaled_to)
+            if sync.result.scaled_to is not None:
+                self._wanted.add(sync.result.scaled_to)
                 self.figures.turns += 1
 
     async def _pour(self, cluster: Cluster, proxy: Proxy) -> None:

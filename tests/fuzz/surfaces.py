@@ -13,8 +13,8 @@ from controller.analysis.lint.admission import DefaultGates
 from controller.analysis.lint.lint import lint
 from controller.analysis.lint.load import documents
 from controller.analysis.recording import timeline
-from controller.analysis.recording.course import grouped
 from controller.analysis.recording.lines import RecordingError
+from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.annotations import read_queries
 from controller.api.codec.errors import DecodeError
@@ -22,7 +22,7 @@ from controller.api.codec.objects import decode_bookmark, decode_list, decode_wa
 from controller.api.codec.samples import decode_external_values, decode_metric_values
 from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.promql.literals import PromqlError
-from controller.api.promql.queries import confined
+from controller.api.promql.queries import restrict_to_namespace
 from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
 from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.framing import Lines, LineTooLong
@@ -148,7 +148,7 @@ def _queries(data: bytes) -> Said:
     messages = [found.problem] if found.problem else []
     for query in found.by_metric.values():
         try:
-            confined(query, "shop")
+            restrict_to_namespace(query, "shop")
         except PromqlError as error:
             messages.append(str(error))
     return Said(taken=not messages, messages=tuple(messages), placed=False)
@@ -168,13 +168,13 @@ def _replay(data: bytes) -> Said:
     path.write_bytes(data)
     notes: list[str] = []
     try:
-        [opening] = grouped([path])
+        [opening] = group_recordings([path])
         course = opening()
         notes = course.notes
         for frame in course.frames((AS_RECORDED, Variant("what if", ("tolerance=0.2",)))):
-            for moment in frame.moments:
+            for moment in frame.syncs:
                 scaled_to = None if moment.outcome is None else moment.outcome.scaled_to
-                timeline.line(frame.t, scaled_to, moment.decision, frame.hpa)
+                timeline.format_line(frame.t, scaled_to, moment.decision, frame.hpa)
                 msgspec.json.encode(moment.outcome)
     except RecordingError as error:
         notes = [*notes, str(error)]

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from controller.algorithm.details import Grouping, PodsWorking, Rule, TotalWorking, Usage
-from controller.algorithm.replica_calculator.ratio import ratio_of, replicas_of
+from controller.algorithm.details import Grouping, PerPodDetails, Rule, SingleValueDetails, Usage
+from controller.algorithm.replica_calculator.ratio import ieee_divide, replicas_of
 from controller.api.quantity import INT64_MAX, INT64_MIN
 from controller.api.spec import Tolerance
 
@@ -17,7 +17,7 @@ class PodsProposal(msgspec.Struct, frozen=True, gc=False):
     """Replicas from a metric that every pod has, with the working."""
 
     replicas: int
-    working: PodsWorking
+    working: PerPodDetails
 
 
 def replicas_from_pods(
@@ -38,17 +38,17 @@ def replicas_from_pods(
         return None
     scale_up_with_unready = bool(grouping.unready) and usage.ratio > 1.0
     if not scale_up_with_unready and not grouping.missing:
-        if tolerance.holds(usage.ratio):
-            return PodsProposal(replicas, PodsWorking(grouping, usage, Rule.WITHIN_TOLERANCE))
+        if tolerance.is_within(usage.ratio):
+            return PodsProposal(replicas, PerPodDetails(grouping, usage, Rule.WITHIN_TOLERANCE))
         proposed = replicas_of(usage.ratio * grouping.ready)
-        return PodsProposal(proposed, PodsWorking(grouping, usage, Rule.RATIO_TIMES_READY))
+        return PodsProposal(proposed, PerPodDetails(grouping, usage, Rule.RATIO_TIMES_READY))
     filled_milli = _filled(grouping, usage.ratio, assumed_below_milli)
     samples = {**values_milli, **filled_milli}
     refilled = usage_of(samples)
     if refilled is None:
         return None
     proposed, rule = _guarded(replicas, usage.ratio, refilled.ratio, len(samples), tolerance)
-    return PodsProposal(proposed, PodsWorking(grouping, usage, rule, filled_milli, refilled, len(samples)))
+    return PodsProposal(proposed, PerPodDetails(grouping, usage, rule, filled_milli, refilled, len(samples)))
 
 
 def _filled(grouping: Grouping, ratio: float, assumed_below_milli: Callable[[str], int]) -> dict[str, int]:
@@ -63,7 +63,7 @@ def _filled(grouping: Grouping, ratio: float, assumed_below_milli: Callable[[str
 
 def _guarded(replicas: int, ratio: float, refilled: float, samples: int, tolerance: Tolerance) -> tuple[int, Rule]:
     """§7.1 steps 8 and 9: assumptions may slow a change down, never turn it around."""
-    if tolerance.holds(refilled):
+    if tolerance.is_within(refilled):
         return replicas, Rule.FILLED_WITHIN_TOLERANCE
     if (ratio < 1.0 < refilled) or (ratio > 1.0 > refilled):
         return replicas, Rule.FILLED_FLIPPED
@@ -75,35 +75,35 @@ def _guarded(replicas: int, ratio: float, refilled: float, samples: int, toleran
 
 def replicas_from_total(
     replicas: int, usage_milli: int, target_milli: int, tolerance: Tolerance, pods_ready: int | None
-) -> tuple[int, TotalWorking] | None:
+) -> tuple[int, SingleValueDetails] | None:
     """§7.3: one number against a target for the whole. None when pods have to be counted and there are none."""
-    ratio = ratio_of(float(usage_milli), float(target_milli))
+    ratio = ieee_divide(float(usage_milli), float(target_milli))
     if replicas == 0:
-        return replicas_of(ratio), TotalWorking(usage_milli, target_milli, ratio, Rule.RATIO_FROM_ZERO)
-    if tolerance.holds(ratio):
-        return replicas, TotalWorking(usage_milli, target_milli, ratio, Rule.WITHIN_TOLERANCE)
+        return replicas_of(ratio), SingleValueDetails(usage_milli, target_milli, ratio, Rule.RATIO_FROM_ZERO)
+    if tolerance.is_within(ratio):
+        return replicas, SingleValueDetails(usage_milli, target_milli, ratio, Rule.WITHIN_TOLERANCE)
     if pods_ready is None:
         return None
-    working = TotalWorking(usage_milli, target_milli, ratio, Rule.RATIO_TIMES_READY, pods_ready=pods_ready)
+    working = SingleValueDetails(usage_milli, target_milli, ratio, Rule.RATIO_TIMES_READY, pods_ready=pods_ready)
     return replicas_of(ratio * pods_ready), working
 
 
 def replicas_from_average(
     status_replicas: int, usage_milli: int, target_milli: int, tolerance: Tolerance, *, summed: bool
-) -> tuple[int, int, TotalWorking]:
+) -> tuple[int, int, SingleValueDetails]:
     """§7.4: replicas, the reported average in milli-units, and the working.
 
     `status_replicas` is S. `summed`: the usage is a sum of External series, which may have been saturated.
     """
-    ratio = ratio_of(float(usage_milli), float(target_milli) * float(status_replicas))
-    if tolerance.holds(ratio):
+    ratio = ieee_divide(float(usage_milli), float(target_milli) * float(status_replicas))
+    if tolerance.is_within(ratio):
         proposed, rule = status_replicas, Rule.WITHIN_TOLERANCE
     else:
         proposed, rule = (
-            replicas_of(ratio_of(float(usage_milli), float(target_milli))),
+            replicas_of(ieee_divide(float(usage_milli), float(target_milli))),
             Rule.USAGE_PER_REPLICA,
         )
-    working = TotalWorking(usage_milli, target_milli, ratio, rule, replicas=status_replicas)
+    working = SingleValueDetails(usage_milli, target_milli, ratio, rule, replicas=status_replicas)
     saturated = summed and float(usage_milli) >= _INT64_LIMIT
     return proposed, INT64_MAX if saturated else _reported_average(usage_milli, status_replicas), working
 

@@ -4,7 +4,7 @@ from controller.algorithm.replica_calculator.context import MetricContext
 from controller.algorithm.replica_calculator.replicas import propose
 from controller.algorithm.result import Evaluation, MetricFailure, Proposal, SelectorProblem
 from controller.api import conditions, events, selectors
-from controller.api.conditions import Change
+from controller.api.conditions import ConditionUpdate
 from controller.api.observed import Observation, Scale
 from controller.api.spec import Autoscaler, MetricSpec
 from controller.api.status import MetricStatus
@@ -20,13 +20,13 @@ def selector_problem(scale: Scale, overlapping: tuple[str, ...]) -> SelectorProb
         selectors.parse(scale.selector)
     except selectors.SelectorError as error:
         text = f"the selector of the target's scale cannot be used: {error}"
-        return SelectorProblem(text, conditions.selector_invalid(text), events.selector_invalid(text))
+        return SelectorProblem(text, conditions.invalid_selector(text), events.invalid_selector(text))
     if len(overlapping) > 1:
         text = (
             f"pods that the selector {scale.selector!r} matches are controlled by several autoscalers: "
             f"[{' '.join(overlapping)}]"
         )
-        return SelectorProblem(text, conditions.selector_ambiguous(text), events.selector_ambiguous(text))
+        return SelectorProblem(text, conditions.ambiguous_selector(text), events.ambiguous_selector(text))
     return None
 
 
@@ -47,9 +47,9 @@ def evaluate(autoscaler: Autoscaler, observation: Observation, situation: Metric
     error = _combined_error(failures, metrics)
     if len(failures) == len(results) or (failures and best < situation.scale.replicas):
         first = failures[0]
-        change: Change = conditions.metric_failed(first.reason, first.error)
+        change: ConditionUpdate = conditions.failed_get_metric(first.reason, first.error)
         return Evaluation(results, situation.tolerance, None, name, error, change)
-    return Evaluation(results, situation.tolerance, best, name, error, conditions.valid_metric(name))
+    return Evaluation(results, situation.tolerance, best, name, error, conditions.valid_metric_found(name))
 
 
 def statuses(evaluation: Evaluation) -> tuple[MetricStatus, ...]:

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
-from controller.algorithm.details import Grouping, PodsWorking
+from controller.algorithm.details import Grouping, PerPodDetails
 from controller.algorithm.replica_calculator import arithmetic, ratio
 from controller.algorithm.replica_calculator.context import NO_PODS, MetricContext, failure, read_error, selector_error
 from controller.algorithm.replica_calculator.pods import group
@@ -12,7 +12,7 @@ from controller.algorithm.replica_calculator.requests import requests_milli
 from controller.algorithm.result import MetricFailure, Proposal
 from controller.api import quantity
 from controller.api.observed import PodsReading, PodUsage, Reading, ResourceReading, Sample
-from controller.api.quantity import Format, of_milli
+from controller.api.quantity import Format, from_milli
 from controller.api.spec import ContainerResourceMetric, PodsMetric, ResourceMetric, Target
 from controller.api.status import MetricStatus
 
@@ -43,7 +43,7 @@ def from_resource(
         type="ContainerResource" if isinstance(metric, ContainerResourceMetric) else "Resource",
         resource=metric.name,
         container=container,
-        average_value=of_milli(usage.average_milli, resource_format),
+        average_value=from_milli(usage.average_milli, resource_format),
         average_utilization=usage.utilization,
     )
     return Proposal(outcome.replicas, _resource_name(metric, by_value=by_value), status, outcome.working)
@@ -122,8 +122,8 @@ def from_pods(metric: PodsMetric, reading: Reading | None, situation: MetricCont
             return fail(f"unable to get metric {metric.metric.name}: custom metrics API: {read_error(reading)}")
     if isinstance(outcome, MetricFailure):
         return fail(outcome.error, grouping=outcome.grouping)
-    working: PodsWorking = outcome.working
-    status = MetricStatus("Pods", metric=metric.metric, average_value=of_milli(working.usage.average_milli))
+    working: PerPodDetails = outcome.working
+    status = MetricStatus("Pods", metric=metric.metric, average_value=from_milli(working.usage.average_milli))
     return Proposal(outcome.replicas, f"pods metric {metric.metric.name}", status, working)
 
 

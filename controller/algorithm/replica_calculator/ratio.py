@@ -9,7 +9,7 @@ from controller.algorithm.details import Usage
 REPLICAS_MAX: Final = 2**31 - 1
 
 
-def ratio_of(usage: float, target: float) -> float:
+def ieee_divide(usage: float, target: float) -> float:
     """`usage / target` as IEEE 754 has it: a target of 0 gives an infinity or NaN instead of an exception."""
     if target != 0:
         return usage / target
@@ -51,7 +51,7 @@ def utilization(usage_milli: Mapping[str, int], requests_milli: Mapping[str, int
         total_milli=total_milli,
         counted=counted,
         average_milli=truncated_quotient(total_milli, counted),
-        ratio=ratio_of(float(percent), float(target_percent)),
+        ratio=ieee_divide(float(percent), float(target_percent)),
         requested_milli=requested_milli,
         utilization=percent,
     )
@@ -65,5 +65,5 @@ def average(values_milli: Collection[int], target_milli: int) -> Usage:
         total_milli=total_milli,
         counted=len(values_milli),
         average_milli=average_milli,
-        ratio=ratio_of(float(average_milli), float(target_milli)),
+        ratio=ieee_divide(float(average_milli), float(target_milli)),
     )

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from controller.api.observed import Container, Pod, PodRequests
-from controller.api.quantity import milli_of_nano
+from controller.api.quantity import nano_to_milli
 
 
 def requests_milli(pods: Iterable[Pod], resource: str, container: str, *, pod_level: bool) -> Mapping[str, int] | str:
@@ -32,13 +32,13 @@ def _of_pod(requests: PodRequests, resource: str, container: str, *, pod_level: 
         return _of_container(requests, resource, container)
     if pod_level and has_pod_level(requests):
         total_nano = effective_nano(requests, resource)
-        return f"missing pod-level request for {resource} in Pod" if total_nano is None else milli_of_nano(total_nano)
+        return f"missing pod-level request for {resource} in Pod" if total_nano is None else nano_to_milli(total_nano)
     total_milli = 0
     for counted in _counted(requests):
         request_nano = counted.requests_nano.get(resource)
         if request_nano is None:
             return f"missing request for {resource} in container {counted.name} of Pod"
-        total_milli += milli_of_nano(request_nano)
+        total_milli += nano_to_milli(request_nano)
     return total_milli
 
 
@@ -48,7 +48,7 @@ def _of_container(requests: PodRequests, resource: str, container: str) -> int |
             request_nano = counted.requests_nano.get(resource)
             if request_nano is None:
                 return f"missing request for {resource} in container {container} of Pod"
-            return milli_of_nano(request_nano)
+            return nano_to_milli(request_nano)
     return f"container {container} not found in Pod"
 
 

@@ -11,7 +11,7 @@ from controller.algorithm.replica_calculator.pods import count_ready
 from controller.algorithm.result import MetricFailure, Proposal
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, Reading
-from controller.api.quantity import of_milli
+from controller.api.quantity import from_milli
 from controller.api.spec import ExternalMetric, MetricIdentifier, ObjectMetric
 from controller.api.status import MetricStatus
 
@@ -93,7 +93,7 @@ def _total(
     if outcome is None:
         return fail(_NO_READY_COUNT)
     proposed, working = outcome
-    return Proposal(proposed, name, msgspec.structs.replace(status, value=of_milli(usage_milli)), working)
+    return Proposal(proposed, name, msgspec.structs.replace(status, value=from_milli(usage_milli)), working)
 
 
 def _average(
@@ -109,7 +109,7 @@ def _average(
     proposed, average_milli, working = arithmetic.replicas_from_average(
         situation.scale.status_replicas, usage_milli, target_milli, situation.tolerance, summed=summed
     )
-    reported = msgspec.structs.replace(status, average_value=of_milli(average_milli))
+    reported = msgspec.structs.replace(status, average_value=from_milli(average_milli))
     return Proposal(proposed, name, reported, working)
 
 

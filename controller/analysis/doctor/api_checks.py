@@ -15,7 +15,7 @@ def metrics_apis(facts: Facts) -> Iterator[Finding]:
         if facts.from_apis is not None and api.family not in facts.from_apis:
             continue
         asking = tuple(
-            one.key for one in facts.patients if api.asked_for(one.spec.metrics) and not api.has_told(one.status)
+            one.key for one in facts.patients if api.is_used_by(one.spec.metrics) and not api.is_reported_in(one.status)
         )
         if not asking:
             continue
@@ -39,6 +39,6 @@ def needed(patients: Sequence[CheckedHPA]) -> tuple[str, ...]:
     return tuple(
         version
         for api in METRICS_APIS
-        if any(api.asked_for(one.spec.metrics) for one in patients)
+        if any(api.is_used_by(one.spec.metrics) for one in patients)
         for version in api.versions
     )

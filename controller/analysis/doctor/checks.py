@@ -70,7 +70,7 @@ def _overlapping(facts: Facts) -> Iterator[Finding]:
     others: dict[str, dict[str, tuple[CheckedHPA, CheckedHPA]]] = {}
     for owner in by_key.values():
         labels = facts.targets[owner.target].labels
-        for key in rivals.sharing(owner.namespace, (labels,)) if labels else ():
+        for key in rivals.find_matching(owner.namespace, (labels,)) if labels else ():
             wide = by_key[key]
             if wide.target != owner.target:
                 others.setdefault(wide.key, {}).setdefault(owner.key, (wide, owner))

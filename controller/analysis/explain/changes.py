@@ -6,8 +6,8 @@ from typing import Literal, assert_never
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.decision import decide, path_before_metrics, rescaled
-from controller.algorithm.details import PodsWorking
+from controller.algorithm.decision import decide, path_before_metrics, store_scale_event
+from controller.algorithm.details import PerPodDetails
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Proposal
 from controller.analysis.explain.readings import pods_of, values_milli, with_reading_total
@@ -144,13 +144,13 @@ def counted(moment: Moment, decision: Decision, index: int) -> dict[str, int]:
     if decision.evaluation is None or index >= len(moment.observation.readings):
         return {}
     result, reading = decision.evaluation.results[index], moment.observation.readings[index]
-    if not isinstance(result, Proposal) or not isinstance(result.working, PodsWorking):
+    if not isinstance(result, Proposal) or not isinstance(result.details, PerPodDetails):
         return {}
-    grouping = result.working.grouping
+    grouping = result.details.grouping
     unusable = {*grouping.unready, *grouping.ignored}
-    if result.working.usage.requested_milli is not None:
+    if result.details.usage.requested_milli is not None:
         # A utilization is that of known pods only; averages take what is read of others, too.
-        unusable |= pods_of(reading) - grouping.verdicts.keys()
+        unusable |= pods_of(reading) - grouping.reasons.keys()
     metric = moment.autoscaler.metrics[index]
     return {pod: milli for pod, milli in values_milli(reading, metric).items() if pod not in unusable}
 
@@ -173,7 +173,7 @@ def _with_replicas(moment: Moment, replicas: int) -> Moment:
     if not isinstance(scale, Scale) or scale.replicas == replicas:
         return moment
     left = moment.decided().history
-    history = rescaled(moment.autoscaler, left, replicas - scale.replicas, moment.now.monotonic_ns)
+    history = store_scale_event(moment.autoscaler, left, replicas - scale.replicas, moment.now.monotonic_ns)
     # By the next sync the target has followed: totals of External and Object metrics are shared by all (§7.4).
     seen = replace(moment.observation, scale=replace(scale, replicas=replicas, status_replicas=replicas))
     return replace(moment, observation=seen, history=history)

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from controller.algorithm.details import PodsWorking
+from controller.algorithm.details import PerPodDetails
 from controller.algorithm.result import Decision, Proposal
 from controller.analysis.explain.changes import MetricReads, Moment, counted, with_total
 from controller.analysis.explain.wording import amount, metric_name, resource_of
@@ -51,8 +51,8 @@ def level_of(moment: Moment, decision: Decision, index: int) -> Level | None:
     result, target = decision.evaluation.results[index], _target(moment.autoscaler.metrics[index])
     if not isinstance(result, Proposal) or target is None:
         return None
-    working = result.working
-    if isinstance(working, PodsWorking):
+    working = result.details
+    if isinstance(working, PerPodDetails):
         shares, usage = counted(moment, decision, index), working.usage
         if usage.utilization is not None and usage.requested_milli is not None:
             wanted = target.average_utilization or 0

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import Literal
 
-from controller.algorithm.details import Limit, PolicyWorking, Stabilization
+from controller.algorithm.details import Limit, PolicyLimit, Stabilization
 from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.algorithm.result import Decision
 from controller.analysis.explain.changes import Moment
@@ -121,7 +121,7 @@ def _policies(moment: Moment, decision: Decision, limit: Limit) -> Iterator[str]
     yield f"selectPolicy {select}: the rate limit is {limit.rate_limit}"
 
 
-def _policy(working: PolicyWorking) -> str:
+def _policy(working: PolicyLimit) -> str:
     policy = working.policy
     unit = "%" if policy.type == "Percent" else "pod" if policy.value == 1 else "pods"
     return (

@@ -4,15 +4,24 @@ import math
 from collections.abc import Mapping
 from typing import Final
 
-from controller.algorithm.details import GROUPS, Grouping, PodGroup, PodsWorking, Rule, TotalWorking, Usage, Verdict
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX, ratio_of
+from controller.algorithm.details import (
+    GROUPS,
+    Grouping,
+    GroupReason,
+    PerPodDetails,
+    PodGroup,
+    Rule,
+    SingleValueDetails,
+    Usage,
+)
+from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX, ieee_divide
 from controller.algorithm.result import Decision, MetricFailure, Proposal
 from controller.analysis.explain.changes import Moment
 from controller.analysis.explain.levels import level_of, told
 from controller.analysis.explain.remedies import remedy
 from controller.analysis.explain.sections import MetricTold, PodTold
 from controller.analysis.explain.wording import amount, amounts, metric_name, resource_of
-from controller.api.observed import PodsReading, ReadFailure, Reading, ResourceReading, dated
+from controller.api.observed import PodsReading, ReadFailure, Reading, ResourceReading, known_sample_times
 from controller.api.spec import MetricSpec, Tolerance, metric_type
 from controller.util.timestamps import NANOSECONDS
 
@@ -42,7 +51,7 @@ def binding_index(decision: Decision) -> int | None:
 
 def ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:
     """How old the youngest and the oldest sample are in seconds, of those that say so; None when none does."""
-    stamps, _ = dated(reading)
+    stamps, _ = known_sample_times(reading)
     if not stamps:
         return None
     return tuple(round((wall_ns - stamp) / NANOSECONDS, 1) for stamp in (max(stamps), min(stamps)))  # type: ignore[return-value]
@@ -68,16 +77,16 @@ def _told(moment: Moment, decision: Decision, index: int, *, binds: bool) -> Met
             origin=origin,
             remedy=remedy(metric, result.error, origin),
         )
-    level, working = level_of(moment, decision, index), result.working
+    level, working = level_of(moment, decision, index), result.details
     current = told(level, metric, level.level) if level is not None else ""
     target = told(level, metric, level.target) if level is not None else ""
-    if isinstance(working, PodsWorking):
+    if isinstance(working, PerPodDetails):
         used, pods = _pods(working.grouping, metric, working, left_out)
         lines, ratio = _of_pods(working, metric, evaluation.tolerance, target, result.replicas), working.usage.ratio
     else:
         used, pods = None, ()
         lines, ratio = _of_total(working, metric, evaluation.tolerance, result.replicas), working.ratio
-    assumed = _assumed(working.refilled, metric) if isinstance(working, PodsWorking) else ""
+    assumed = _assumed(working.refilled, metric) if isinstance(working, PerPodDetails) else ""
     return MetricTold(
         name,
         kind,
@@ -103,7 +112,7 @@ def _left_out(reading: Reading) -> Mapping[str, str]:
 
 
 def _of_pods(
-    working: PodsWorking, metric: MetricSpec, tolerance: Tolerance, target: str, replicas: int
+    working: PerPodDetails, metric: MetricSpec, tolerance: Tolerance, target: str, replicas: int
 ) -> tuple[str, ...]:
     resource = resource_of(metric)
     lines = [f"{_usage(working.usage, resource)}; target {target}: ratio {_ratio(working.usage.ratio)}"]
@@ -123,7 +132,7 @@ def _of_pods(
     return tuple(lines)
 
 
-def _of_total(working: TotalWorking, metric: MetricSpec, tolerance: Tolerance, replicas: int) -> tuple[str, ...]:
+def _of_total(working: SingleValueDetails, metric: MetricSpec, tolerance: Tolerance, replicas: int) -> tuple[str, ...]:
     resource = resource_of(metric)
     usage, target = amount(working.usage_milli, resource), amount(working.target_milli, resource)
     if working.replicas is None:
@@ -138,7 +147,7 @@ def _of_total(working: TotalWorking, metric: MetricSpec, tolerance: Tolerance, r
         case Rule.RATIO_TIMES_READY:
             second = _product(working.ratio, working.pods_ready or 0, "ready", replicas)
         case Rule.USAGE_PER_REPLICA:
-            quotient = ratio_of(float(working.usage_milli), float(working.target_milli))
+            quotient = ieee_divide(float(working.usage_milli), float(working.target_milli))
             second = f"{usage} / {target}, rounded up → {_capped(quotient, replicas)}"
         case rule:
             second = f"{rule.value} → {_capped(working.ratio, replicas)}"
@@ -191,7 +200,7 @@ def _ratio(ratio: float) -> str:
 
 
 def _pods(
-    grouping: Grouping | None, metric: MetricSpec, working: PodsWorking | None, left_out: Mapping[str, str]
+    grouping: Grouping | None, metric: MetricSpec, working: PerPodDetails | None, left_out: Mapping[str, str]
 ) -> tuple[int | None, tuple[PodTold, ...]]:
     """How many pods count as they are, and the others with the reason, by group."""
     if grouping is None:
@@ -202,11 +211,11 @@ def _pods(
         PodTold(
             pod,
             GROUPS[verdict].value,
-            left_out.get(pod, verdict.value) if verdict is Verdict.NO_SAMPLE else verdict.value,
+            left_out.get(pod, verdict.value) if verdict is GroupReason.NO_SAMPLE else verdict.value,
             f"counted as {amount(filled[pod], resource)}" if pod in filled else "",
         )
-        for pod, verdict in grouping.verdicts.items()
-        if verdict is not Verdict.READY
+        for pod, verdict in grouping.reasons.items()
+        if verdict is not GroupReason.READY
     ]
     order = [group.value for group in (PodGroup.MISSING, PodGroup.UNREADY, PodGroup.IGNORED)]
     told_pods.sort(key=lambda pod: (order.index(pod.group), pod.name))

@@ -56,7 +56,7 @@ def remedy(metric: MetricSpec, error: str, origin: str = "") -> str:
 
     `origin` is the source that was asked if not a metrics API, as in MetricTold.
     """
-    api = next((api for api in METRICS_APIS if api.asked_for((metric,))), None)
+    api = next((api for api in METRICS_APIS if api.is_used_by((metric,))), None)
     if api is None:
         return ""
     remedies = _OF_PODS if origin else _OF_PODS + _OF_APIS

@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from controller.algorithm.details import PodsWorking
+from controller.algorithm.details import PerPodDetails
 from controller.algorithm.result import Decision, Path, Proposal
 from controller.analysis.explain.metrics import ages_s, binding_index
 from controller.analysis.explain.wording import amount, metric_name, resource_of
@@ -117,8 +117,8 @@ def summarised(
     if index is not None and decision.evaluation is not None:
         metric, result = metrics[index], decision.evaluation.results[index]
         assert isinstance(result, Proposal)  # noqa: S101 - only a proposal binds
-        working = result.working
-        if isinstance(working, PodsWorking):
+        working = result.details
+        if isinstance(working, PerPodDetails):
             usage = working.usage
             asked = getattr(metric, "target", None)
             percent = usage.utilization is not None

@@ -4,7 +4,7 @@ import math
 from typing import Final
 
 from controller.algorithm.behavior import windows_ns
-from controller.algorithm.details import PodsWorking, Rule
+from controller.algorithm.details import PerPodDetails, Rule
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
 from controller.analysis.explain.alternatives import Alternative, Alternatives, Spent, Trials, holds
 from controller.analysis.explain.changes import (
@@ -24,7 +24,7 @@ from controller.analysis.explain.changes import (
 from controller.analysis.explain.levels import Level, level_of, named, told
 from controller.analysis.explain.limits import disabled
 from controller.analysis.explain.wording import clock_from, duration, metric_name, replicas
-from controller.api.spec import Tolerance, tolerance_of
+from controller.api.spec import Tolerance, tolerances_for_hpa
 from controller.util.timestamps import NANOSECONDS
 
 INSTANTS_MAX: Final = 200
@@ -136,13 +136,13 @@ class _Search:
         if decision.evaluation is None or decision.desired is None:
             return
         autoscaler = self._moment.autoscaler
-        present = tolerance_of(autoscaler)
+        present = tolerances_for_hpa(autoscaler)
         of_its_own = autoscaler.spec.behavior is not None and autoscaler.settings.gates.configurable_tolerance
         for result in decision.evaluation.results:
-            if not isinstance(result, Proposal) or result.working.rule not in _WITHIN:
+            if not isinstance(result, Proposal) or result.details.rule not in _WITHIN:
                 continue
-            working = result.working
-            ratio = (working.refilled or working.usage).ratio if isinstance(working, PodsWorking) else working.ratio
+            working = result.details
+            ratio = (working.refilled or working.usage).ratio if isinstance(working, PerPodDetails) else working.ratio
             smaller = _tighter(ratio)
             if smaller is None:
                 continue
@@ -259,7 +259,7 @@ def _tighter(ratio: float) -> float | None:
     for parts in (100, 1000, 10_000):
         most = int(abs(ratio - 1.0) * parts)
         for candidate in (most / parts, (most - 1) / parts):
-            if candidate > 0 and not Tolerance(candidate, candidate).holds(ratio):
+            if candidate > 0 and not Tolerance(candidate, candidate).is_within(ratio):
                 return candidate
     return 0.0
 

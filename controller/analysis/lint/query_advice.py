@@ -6,7 +6,7 @@ from typing import Any, Final
 from controller.analysis.lint.findings import Advice
 from controller.api.annotations import ANNOTATION, read_queries
 from controller.api.promql.literals import PromqlError
-from controller.api.promql.queries import confined
+from controller.api.promql.queries import restrict_to_namespace
 
 _PATH: Final = ("metadata", "annotations", ANNOTATION)
 _SOURCES: Final = ("pods", "object", "external")
@@ -29,7 +29,7 @@ def advise(metadata: dict[str, Any], spec: dict[str, Any]) -> Iterator[Advice]:
     with_selector = {name: bool(selector) for name, selector in _metrics(spec)}
     for name, query in queries.by_metric.items():
         try:
-            confined(query, metadata.get("namespace") or "default")
+            restrict_to_namespace(query, metadata.get("namespace") or "default")
         except PromqlError as error:
             yield Advice("query-refused", _PATH, f"the metric {name} fails where queries are allowed: {error}")
         if name not in with_selector:

@@ -7,9 +7,9 @@ import msgspec
 
 from controller.algorithm.result import Decision
 from controller.analysis.recording.compare import differences, open_quantities
-from controller.analysis.recording.course import Course, grouped
 from controller.analysis.recording.format_v1 import Outcome
-from controller.analysis.recording.timeline import clock, why
+from controller.analysis.recording.source import ReplaySource, group_recordings
+from controller.analysis.recording.timeline import format_reasons, format_time
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 
 DIFFERING_TICKS_SHOWN = 3
@@ -39,11 +39,11 @@ def check_file(path: Path, variant: Variant = AS_RECORDED) -> CheckResult:
     Raises:
         RecordingError: the recording cannot be read, or is malformed.
     """
-    [opened] = grouped([path])
-    return check_course(opened(), variant)
+    [opened] = group_recordings([path])
+    return check_source(opened(), variant)
 
 
-def check_course(course: Course, variant: Variant) -> CheckResult:
+def check_source(course: ReplaySource, variant: Variant) -> CheckResult:
     """The same for a recording that has been opened.
 
     Raises:
@@ -51,12 +51,12 @@ def check_course(course: Course, variant: Variant) -> CheckResult:
     """
     comparison = _Comparison(course.name)
     for frame in course.frames((variant,)):
-        [moment] = frame.moments
+        [moment] = frame.syncs
         if moment.outcome is not None:
             named = "" if course.hpa else f"{frame.hpa} "
             comparison.take(named, frame.t, frame.recorded, moment.outcome, moment.decision)
     result = comparison.result()
-    result.notes, result.damaged = course.notes, bool(course.passed_over)
+    result.notes, result.damaged = course.notes, bool(course.skipped_lines)
     return result
 
 
@@ -80,7 +80,9 @@ class _Comparison:
         if found:
             result.differing += 1
             if result.differing <= DIFFERING_TICKS_SHOWN:
-                result.lines.extend(_shown(f"{named}t={clock(t_s).removesuffix(' s')}", found, why(decision)))
+                result.lines.extend(
+                    _shown(f"{named}t={format_time(t_s).removesuffix(' s')}", found, format_reasons(decision))
+                )
 
     def result(self) -> CheckResult:
         result = self._result

@@ -16,7 +16,7 @@ BYTES_MAX_LEAST: Final = 1024 * 1024
 class RecordSettings(msgspec.Struct, frozen=True):
     """Where recordings go, and how many bytes of them are kept."""
 
-    folder: Path
+    directory: Path
     bytes_max: int
 
 

@@ -6,7 +6,14 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.analysis.recording.lines import FORMAT_V1, RecordingError, check_format, decoded, first_line, read_lines
+from controller.analysis.recording.lines import (
+    FORMAT_V1,
+    RecordingError,
+    check_format,
+    decode_line,
+    first_line,
+    read_lines,
+)
 from controller.api.codec.schemas import Int32
 
 
@@ -159,7 +166,7 @@ class Recording:
         first = first_line(path, self._lines)
         # Before anything else of it: another version may have other fields.
         check_format(path, *first, (FORMAT_V1,))
-        self.header: Header = decoded(path, *first, _HEADER)
+        self.header: Header = decode_line(path, *first, _HEADER)
 
     def ticks(self) -> Iterator[tuple[int, Tick]]:
         """Line number and tick, once, in order.
@@ -169,7 +176,7 @@ class Recording:
         """
         previous: int | None = None
         for number, line in self._lines:
-            tick = decoded(self.path, number, line, _TICK)
+            tick = decode_line(self.path, number, line, _TICK)
             if previous is not None and tick.t <= previous:
                 raise RecordingError(
                     f"{self.path}:{number}: t is {tick.t}, after {previous} on the tick before; ticks must be in order"

@@ -14,7 +14,7 @@ from controller.algorithm.history import History
 from controller.algorithm.result import SyncResult, Write
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.lines import FORMAT_V2
-from controller.api.codec.status import status_to
+from controller.api.codec.status import serialize_status
 from controller.api.observed import Observation, Pod, PodRequests, Readiness, Reading, Scale, ScaleFailure
 from controller.api.spec import Rules, Settings, Spec
 from controller.api.status import Status
@@ -47,7 +47,7 @@ class Header(msgspec.Struct, omit_defaults=True, kw_only=True):
     hpa: str = ""
 
 
-class SeenPod(msgspec.Struct, frozen=True, omit_defaults=True):
+class RecordedPod(msgspec.Struct, frozen=True, omit_defaults=True):
     """A pod; its requests are `templates[template]` of the tick. Labels are left out: only matching pods are here."""
 
     name: str
@@ -75,7 +75,7 @@ class Tick(msgspec.Struct, omit_defaults=True):
     status: Status
     history: History
     templates: tuple[PodRequests, ...] = ()
-    pods: tuple[SeenPod, ...] = ()
+    pods: tuple[RecordedPod, ...] = ()
     readings: tuple[Reading, ...] = ()
     overlapping: tuple[str, ...] = ()
     write: Write | None = None
@@ -97,7 +97,7 @@ class Tick(msgspec.Struct, omit_defaults=True):
         return Observation(self.scale, self.status, pods, self.readings, self.overlapping, self.scale_read_ns)
 
 
-def header(
+def encode_header(
     *, program: str, began: Now, settings: Settings, sync_period_ns: int, run: str, part: int = 1, hpa: str = ""
 ) -> bytes:
     """A header's line; see Header."""
@@ -119,7 +119,7 @@ def header(
     )
 
 
-def tick(
+def encode_tick(
     *,
     key: str,
     spec: Spec,
@@ -127,11 +127,11 @@ def tick(
     history: History,
     now: Now,
     write: Write | None,
-    conclusion: SyncResult,
+    result: SyncResult,
     concluded: Now,
     began: Now,
-    withheld: str = "",
-    taken_up: bool = False,
+    blocked: str = "",
+    restored: bool = False,
 ) -> bytes:
     """A sync's line.
 
@@ -145,7 +145,7 @@ def tick(
         index = templates.setdefault(id(pod.requests), len(requests))
         if index == len(requests):
             requests.append(pod.requests)
-        pods.append(SeenPod(pod.name, pod.phase, index, pod.deleted, pod.started_ns, pod.ready))
+        pods.append(RecordedPod(pod.name, pod.phase, index, pod.deleted, pod.started_ns, pod.ready))
     scale = observation.scale
     return _line(
         Tick(
@@ -163,17 +163,17 @@ def tick(
             readings=observation.readings,
             overlapping=observation.overlapping,
             write=write,
-            withheld=withheld,
-            taken_up=taken_up,
+            withheld=blocked,
+            taken_up=restored,
             scale_read_ns=observation.scale_read_ns,
-            outcome=outcome_of(conclusion),
+            outcome=build_outcome(result),
         )
     )
 
 
-def outcome_of(conclusion: SyncResult) -> Outcome | None:
+def build_outcome(conclusion: SyncResult) -> Outcome | None:
     """What a sync came to, as version 1 has it; None when a time of the status is beyond what can be printed."""
-    status = told(conclusion.status)
+    status = status_without_messages(conclusion.status)
     if status is None:
         return None
     events = (*conclusion.events, *conclusion.events_after_status)
@@ -185,10 +185,10 @@ def outcome_of(conclusion: SyncResult) -> Outcome | None:
     )
 
 
-def told(status: Status) -> dict[str, Any] | None:
+def status_without_messages(status: Status) -> dict[str, Any] | None:
     """A status as an outcome holds it: JSON without the messages of conditions; None when a time has no date."""
     try:
-        body = status_to(status)
+        body = serialize_status(status)
     except ValueError:
         return None
     for condition in body.get("conditions", ()):

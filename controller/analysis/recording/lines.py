@@ -111,7 +111,7 @@ def check_format(path: Path, number: int, line: bytes, known: tuple[str, ...]) -
     if not line.lstrip().startswith(b"{"):
         raise RecordingError(f"{path}:{number}: {_NO_RECORDING}")
     try:
-        found: str = decoded(path, number, line, _VERSION).format
+        found: str = decode_line(path, number, line, _VERSION).format
     except CutOffError:
         raise
     except RecordingError as error:
@@ -124,7 +124,7 @@ def check_format(path: Path, number: int, line: bytes, known: tuple[str, ...]) -
     return found
 
 
-def decoded(path: Path, number: int, line: bytes, decoder: Any) -> Any:
+def decode_line(path: Path, number: int, line: bytes, decoder: Any) -> Any:
     """What the decoder makes of a line.
 
     Raises:

@@ -5,14 +5,14 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.decision import conclude, decide, rescaled
+from controller.algorithm.decision import conclude, decide, store_scale_event
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Write, Written
 from controller.analysis.recording.format_v1 import Outcome
-from controller.analysis.recording.format_v2 import Tick, outcome_of, told
-from controller.api.codec.autoscalers import status_from
+from controller.analysis.recording.format_v2 import Tick, build_outcome, status_without_messages
+from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.status import status_to
+from controller.api.codec.status import serialize_status
 from controller.api.observed import (
     ExternalReading,
     ObjectReading,
@@ -39,7 +39,7 @@ from controller.api.status import Status
 NOT_RECORDED: Final = ReadFailure("the recording has no answer for this metric")
 
 
-def decided_again(tick: Tick, settings: Settings) -> tuple[Outcome | None, Decision]:
+def replay_tick(tick: Tick, settings: Settings) -> tuple[Outcome | None, Decision]:
     """What is decided on the values of a tick, and all of its reasons; the outcome is None where it cannot be printed.
 
     Raises:
@@ -49,7 +49,7 @@ def decided_again(tick: Tick, settings: Settings) -> tuple[Outcome | None, Decis
     decision = decide(autoscaler, tick.observation(), tick.history, tick.now)
     # Where other rules than the recorded ones would leave the scale alone, nothing can have come of a write.
     write = tick.write if decision.rescales else None
-    return outcome_of(conclude(autoscaler, tick.status, decision, write, tick.concluded)), decision
+    return build_outcome(conclude(autoscaler, tick.status, decision, write, tick.concluded)), decision
 
 
 class _Memory(msgspec.Struct, frozen=True):
@@ -78,18 +78,18 @@ class _Memory(msgspec.Struct, frozen=True):
 def _as_stored(status: Status) -> Status:
     """A status as it comes back once it is written: quantities may have another form (100000000 becomes 100M)."""
     try:
-        return status_from(status_to(status))
+        return parse_status(serialize_status(status))
     except ValueError:
         return status  # it has a time without a date
 
 
 def _stored_as(status: Status, written: dict[str, Any]) -> bool:
     """Whether a status is what was written."""
-    found = told(status)
+    found = status_without_messages(status)
     if found is None or found == written:
         return found is not None
     try:
-        return status_from(found) == status_from(written)
+        return parse_status(found) == parse_status(written)
     except DecodeError:
         return False
 
@@ -120,7 +120,7 @@ class WhatIf:
         status = tick.status if memory is None else memory.status_at(tick)
         history = _history(autoscaler, tick, memory)
         seen = tick.observation()
-        readings = seen.readings if self._spec is None else answers(tick.spec, seen.readings, spec)
+        readings = seen.readings if self._spec is None else remap_readings(tick.spec, seen.readings, spec)
         observation = replace(seen, status=status, readings=readings)
         decision = decide(autoscaler, observation, history, tick.now)
         conclusion = conclude(autoscaler, status, decision, _write(tick, decision), tick.concluded)
@@ -132,7 +132,7 @@ class WhatIf:
             tick.outcome,
             bool(tick.withheld),
         )
-        return outcome_of(conclusion), decision
+        return build_outcome(conclusion), decision
 
 
 def _history(autoscaler: Autoscaler, tick: Tick, memory: _Memory | None) -> History:
@@ -148,7 +148,7 @@ def _history(autoscaler: Autoscaler, tick: Tick, memory: _Memory | None) -> Hist
     for sign, rescales in ((1, recorded.scale_ups), (-1, recorded.scale_downs)):
         for rescale in rescales:
             if rescale.at_ns > memory.until_ns:
-                history = rescaled(autoscaler, history, sign * rescale.change, rescale.at_ns)
+                history = store_scale_event(autoscaler, history, sign * rescale.change, rescale.at_ns)
     return history
 
 
@@ -158,10 +158,10 @@ def _remembered(autoscaler: Autoscaler, tick: Tick, before: History, after: Hist
     scaled_to = None if tick.outcome is None else tick.outcome.scaled_to
     if scaled_to is None or not isinstance(tick.scale, Scale):
         return kept
-    return rescaled(autoscaler, kept, scaled_to - tick.scale.replicas, tick.concluded.monotonic_ns)
+    return store_scale_event(autoscaler, kept, scaled_to - tick.scale.replicas, tick.concluded.monotonic_ns)
 
 
-def answers(recorded: Spec, readings: tuple[Reading, ...], asked: Spec) -> tuple[Reading, ...]:
+def remap_readings(recorded: Spec, readings: tuple[Reading, ...], asked: Spec) -> tuple[Reading, ...]:
     """The recorded answers in the order of another spec's metrics; a question that was not asked has none."""
     by_question: dict[object, Reading] = {}
     for metric, reading in zip(recorded.metrics or DEFAULT_METRICS, readings, strict=False):

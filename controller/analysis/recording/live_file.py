@@ -13,7 +13,7 @@ from controller.analysis.recording.lines import (
     CutOffError,
     RecordingError,
     check_format,
-    decoded,
+    decode_line,
     first_line,
     read_lines,
 )
@@ -40,7 +40,7 @@ class LiveRecording:
         """
         self.path = path
         self.notes: list[str] = []
-        self.passed_over = 0
+        self.skipped_lines = 0
         self._lines = read_lines(path)
         self.header = _header_of(path, self._lines)
 
@@ -58,7 +58,7 @@ class LiveRecording:
         try:
             for number, line in self._lines:
                 try:
-                    found: Tick = decoded(self.path, number, line, _TICK)
+                    found: Tick = decode_line(self.path, number, line, _TICK)
                 except CutOffError:
                     raise
                 except RecordingError as error:
@@ -78,10 +78,10 @@ class LiveRecording:
             self.notes.append(f"{error}; partial: the {rest} used")
 
     def _pass_over(self, number: int, problem: str) -> None:
-        self.passed_over += 1
-        if self.passed_over <= DAMAGED_LINES_SHOWN:
+        self.skipped_lines += 1
+        if self.skipped_lines <= DAMAGED_LINES_SHOWN:
             self.notes.append(f"{problem}; partial: this line is passed over")
-        elif self.passed_over == DAMAGED_LINES_SHOWN + 1:
+        elif self.skipped_lines == DAMAGED_LINES_SHOWN + 1:
             self.notes.append(f"{self.path}:{number}: partial: this and all further damaged lines are passed over")
 
 
@@ -98,5 +98,5 @@ def header_of(path: Path) -> Header:
 def _header_of(path: Path, lines: Iterator[tuple[int, bytes]]) -> Header:
     first = first_line(path, lines)
     check_format(path, *first, (FORMAT_V2,))
-    found: Header = decoded(path, *first, _HEADER)
+    found: Header = decode_line(path, *first, _HEADER)
     return found

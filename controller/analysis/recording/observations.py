@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from controller.analysis.recording import format_v1 as form
-from controller.api.codec.errors import located, wire_errors
+from controller.api.codec.errors import convert_field, raises_decode_error
 from controller.api.observed import (
     Container,
     ContainerUsage,
@@ -38,14 +38,14 @@ DEFAULT_WINDOW_S = 60
 _NOT_LISTED = ReadFailure("the recording has no answer for this metric")
 
 
-class PodsSeen:
+class RecordedPods:
     """The pods of a recording, kept up to date tick by tick."""
 
     def __init__(self, start_ns: int) -> None:
         self._start_ns = start_ns
         self._pods: dict[str, Pod] = {}
 
-    @wire_errors
+    @raises_decode_error
     def update(self, changes: Mapping[str, form.Pod | None]) -> None:
         """Take in a tick's changes; None removes a pod.
 
@@ -56,14 +56,14 @@ class PodsSeen:
             if pod is None:
                 self._pods.pop(name, None)
             else:
-                self._pods[name] = located(f"pods.{name}", partial(_pod, name, self._start_ns), pod)
+                self._pods[name] = convert_field(f"pods.{name}", partial(_pod, name, self._start_ns), pod)
 
     def matching(self, selector: Selector) -> tuple[Pod, ...]:
         """The pods that the selector matches, in name order."""
         return tuple(pod for _, pod in sorted(self._pods.items()) if selector.matches(pod.labels))
 
 
-@wire_errors
+@raises_decode_error
 def readings(metrics: tuple[MetricSpec, ...], answers: form.Metrics, start_ns: int) -> tuple[Reading, ...]:
     """One reading per metric of the spec.
 
@@ -77,16 +77,18 @@ def _reading(metric: MetricSpec, answers: form.Metrics, start_ns: int) -> Readin
     match metric:
         case ResourceMetric() | ContainerResourceMetric():
             answer = answers.resource or form.ResourceAnswer()
-            return located("metrics.resource", partial(_resource, start_ns), answer)
+            return convert_field("metrics.resource", partial(_resource, start_ns), answer)
         case PodsMetric():
             name = metric.metric.name
-            return located(f"metrics.pods.{name}", partial(_pods, start_ns), (answers.pods or {}).get(name))
+            return convert_field(f"metrics.pods.{name}", partial(_pods, start_ns), (answers.pods or {}).get(name))
         case ObjectMetric():
             key = f"{metric.described.kind}/{metric.described.name}/{metric.metric.name}"
-            return located(f"metrics.object.{key}", partial(_object, start_ns), (answers.object or {}).get(key))
+            return convert_field(f"metrics.object.{key}", partial(_object, start_ns), (answers.object or {}).get(key))
         case ExternalMetric():
             name = metric.metric.name
-            return located(f"metrics.external.{name}", partial(_external, start_ns), (answers.external or {}).get(name))
+            return convert_field(
+                f"metrics.external.{name}", partial(_external, start_ns), (answers.external or {}).get(name)
+            )
         case _:
             return _NOT_LISTED
 

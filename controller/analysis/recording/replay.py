@@ -6,11 +6,11 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed, Written
 from controller.analysis.recording import format_v1 as form
-from controller.analysis.recording.observations import PodsSeen, readings
+from controller.analysis.recording.observations import RecordedPods, readings
 from controller.api import selectors
-from controller.api.codec.autoscalers import spec_from, status_from
-from controller.api.codec.errors import DecodeError, located
-from controller.api.codec.status import status_to
+from controller.api.codec.autoscalers import parse_spec, parse_status
+from controller.api.codec.errors import DecodeError, convert_field
+from controller.api.codec.status import serialize_status
 from controller.api.gates import resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, Settings
@@ -31,18 +31,18 @@ class Replay:
         Raises:
             DecodeError: the header's HPA or start is malformed.
         """
-        metadata = located("hpa.metadata", _metadata, header.hpa.get("metadata"))
+        metadata = convert_field("hpa.metadata", _metadata, header.hpa.get("metadata"))
         self._spec_replaced = spec is not None
         self._autoscaler = Autoscaler(
             str(metadata.get("namespace") or "default"),
             str(metadata.get("name") or header.name),
-            spec_from(spec) if spec is not None else located("hpa.spec", spec_from, header.hpa.get("spec")),
+            parse_spec(spec) if spec is not None else convert_field("hpa.spec", parse_spec, header.hpa.get("spec")),
             settings or settings_of(header.settings),
         )
-        self._start_ns = located("start", parse_rfc3339, header.start)
-        self._status = located("hpa.status", status_from, header.hpa.get("status"))
+        self._start_ns = convert_field("start", parse_rfc3339, header.start)
+        self._status = convert_field("hpa.status", parse_status, header.hpa.get("status"))
         self._history = History()
-        self._pods = PodsSeen(self._start_ns)
+        self._pods = RecordedPods(self._start_ns)
 
     def step(self, tick: form.Tick) -> tuple[form.Outcome, Decision]:
         """What is decided at a tick, and all of its reasons.
@@ -54,13 +54,13 @@ class Replay:
             self._autoscaler = Autoscaler(
                 self._autoscaler.namespace,
                 self._autoscaler.name,
-                located("hpaSpec", spec_from, tick.hpa_spec),
+                convert_field("hpaSpec", parse_spec, tick.hpa_spec),
                 self._autoscaler.settings,
             )
         self._pods.update(tick.pods or {})
         instant_ns = self._start_ns + tick.t * NANOSECONDS
         # A status holds times of this sync, so they have to be printable.
-        located("t", format_rfc3339, instant_ns)
+        convert_field("t", format_rfc3339, instant_ns)
         now = Now(instant_ns, instant_ns)
         observation = self._observe(tick)
         decision = decide(self._autoscaler, observation, self._history, now)
@@ -82,7 +82,7 @@ class Replay:
 
     def _outcome(self, conclusion: SyncResult) -> form.Outcome:
         events = (*conclusion.events, *conclusion.events_after_status)
-        status = status_to(self._status)
+        status = serialize_status(self._status)
         for condition in status.get("conditions", ()):
             condition.pop("message", None)
         return form.Outcome(

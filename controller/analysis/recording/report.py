@@ -9,8 +9,8 @@ import msgspec
 from controller.algorithm.result import Decision
 from controller.analysis.html_report import COLOURS, STEPS, layout, page, trace
 from controller.analysis.recording import timeline
-from controller.analysis.recording.course import Frame
-from controller.analysis.recording.differing import CAVEAT, Row, Tally, row
+from controller.analysis.recording.source import Frame
+from controller.analysis.recording.variant_diff import CAVEAT, Row, VariantStats, compare_variants
 from controller.analysis.recording.variants import Variant
 
 CHARTS_MAX: Final = 60
@@ -28,7 +28,7 @@ class _Story(msgspec.Struct):
     wished: list[list[int | None]] = []
     ratios: dict[str, list[float | None]] = {}
     rows: list[Row] = []
-    tallies: list[Tally] = []
+    tallies: list[VariantStats] = []
     differing: int = 0
     left_out: int = 0
 
@@ -49,7 +49,7 @@ class Report:
         """What is taken from now on is of this recording; another one may have the same name."""
         self._recordings.append(recording)
 
-    def take(self, frame: Frame) -> None:
+    def add(self, frame: Frame) -> None:
         """Add a sync."""
         key = len(self._recordings), frame.hpa
         story = self._stories.get(key)
@@ -57,16 +57,16 @@ class Report:
             if len(self._stories) >= CHARTS_MAX:
                 self._not_drawn.add(key)
                 return
-            tallies = [Tally(index) for index in range(len(self._variants))]
+            tallies = [VariantStats(index) for index in range(len(self._variants))]
             story = self._stories[key] = _Story(wished=[[] for _ in self._variants], tallies=tallies)
-        found = row(frame)
-        for tally, moment in zip(story.tallies, frame.moments[1:], strict=True):
-            tally.take(found, moment.decision)
+        found = compare_variants(frame)
+        for tally, moment in zip(story.tallies, frame.syncs[1:], strict=True):
+            tally.add(found, moment.decision)
         story.differing += found.differs
         if len(story.times) >= self._syncs_max:
             story.left_out += 1
             return
-        _remember(story, found, frame.moments[0].decision)
+        _remember(story, found, frame.syncs[0].decision)
 
     def note(self, text: str) -> None:
         """Say what is missing or damaged."""
@@ -100,13 +100,13 @@ class Report:
         for variant, tally in zip(self._variants, story.tallies, strict=True):
             first = tally.first
             text = (
-                tally.alike()
+                tally.describe_agreement()
                 if first is None
-                else f"differs in {tally.differing} of {tally.syncs} syncs, first at {timeline.clock(first.t)}; "
-                f"{tally.span()}"
+                else f"differs in {tally.differing} of {tally.syncs} syncs, first at {timeline.format_time(first.t)}; "
+                f"{tally.describe_range()}"
             )
-            if tally.unanswered:
-                text += f"; partial: in {tally.unanswered} of them it asks for a metric that was not recorded"
+            if tally.missing_metrics:
+                text += f"; partial: in {tally.missing_metrics} of them it asks for a metric that was not recorded"
             yield f"<p><b>{html.escape(variant.label)}</b>: {text}</p>"
         if not story.rows:
             return
@@ -140,7 +140,7 @@ def _remember(story: _Story, found: Row, decision: Decision) -> None:
     story.times.append(round(found.t, 3))
     story.replicas.append(found.replicas)
     story.recorded.append(found.desired)
-    for column, wish in zip(story.wished, found.wishes, strict=True):
+    for column, wish in zip(story.wished, found.variants, strict=True):
         column.append(wish.desired)
     for name, ratio in timeline.ratios(decision).items():
         column_of = story.ratios.setdefault(name, [])
@@ -151,10 +151,10 @@ def _remember(story: _Story, found: Row, decision: Decision) -> None:
 
 
 def _table_row(found: Row) -> str:
-    cells = [timeline.clock(found.t), _count(found.replicas), _count(found.desired)]
-    cells += [_count(wish.desired) + (f" ({wish.by:+d})" if wish.by else "") for wish in found.wishes]
+    cells = [timeline.format_time(found.t), _count(found.replicas), _count(found.desired)]
+    cells += [_count(wish.desired) + (f" ({wish.delta:+d})" if wish.delta else "") for wish in found.variants]
     numbers = "".join(f'<td class="n">{cell}</td>' for cell in cells)
-    reasons = "<br>".join(html.escape(wish.why) for wish in found.wishes if wish.differs)
+    reasons = "<br>".join(html.escape(wish.reason) for wish in found.variants if wish.differs)
     return f"<tr>{numbers}<td>{reasons}</td></tr>"
 
 

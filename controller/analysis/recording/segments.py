@@ -19,7 +19,7 @@ _FAST: Final = 1
 _TRAILER_BYTES: Final = 32
 
 
-class Segments:
+class SegmentWriter:
     """Files of one run, gzip-compressed, the next one begun when one is full, the oldest of the folder deleted.
 
     What has been appended can be read at once, and after a crash: the compressor is flushed after every batch. Where a

@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping
 from typing import Final
 
-from controller.algorithm.details import PodsWorking
+from controller.algorithm.details import PerPodDetails
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
 from controller.api.selectors import debug_text
 
@@ -12,14 +12,14 @@ BAR_MAX: Final = 24
 """How many replicas a bar can show."""
 
 
-def line(t_s: float, scaled_to: int | None, decision: Decision, hpa: str = "", *, bars: bool = False) -> str:
+def format_line(t_s: float, scaled_to: int | None, decision: Decision, hpa: str = "", *, bars: bool = False) -> str:
     """Time, the HPA if it is named, replicas (drawn as well, if there is room for that) and why, in that order."""
     named = f"{hpa:<24} " if hpa else ""
-    drawn = f"{bar(decision.replicas or 0, scaled_to):<{BAR_MAX}} " if bars else ""
-    return f"{clock(t_s):>9}  {named}{change(scaled_to, decision):<13} {drawn}{why(decision)}"
+    drawn = f"{format_bar(decision.replicas or 0, scaled_to):<{BAR_MAX}} " if bars else ""
+    return f"{format_time(t_s):>9}  {named}{format_change(scaled_to, decision):<13} {drawn}{format_reasons(decision)}"
 
 
-def bar(replicas: int, scaled_to: int | None) -> str:
+def format_bar(replicas: int, scaled_to: int | None) -> str:
     """A block for every replica: those that stay, those that come (▒), those that go (·); the end is cut off (…)."""
     after = replicas if scaled_to is None else scaled_to
     blocks = min(replicas, after, BAR_MAX), min(after, BAR_MAX), min(replicas, BAR_MAX)
@@ -28,12 +28,12 @@ def bar(replicas: int, scaled_to: int | None) -> str:
     return drawn if max(replicas, after) <= BAR_MAX else drawn[:-1] + "…"
 
 
-def clock(t_s: float) -> str:
+def format_time(t_s: float) -> str:
     """Seconds since the start, with a tenth where there is a fraction."""
     return f"{t_s:.0f} s" if t_s == int(t_s) else f"{t_s:.1f} s"
 
 
-def change(scaled_to: int | None, decision: Decision) -> str:
+def format_change(scaled_to: int | None, decision: Decision) -> str:
     """The replicas that were there, and what they were scaled to or (✗) could not be."""
     replicas = "?" if decision.replicas is None else str(decision.replicas)
     if scaled_to is not None:
@@ -41,7 +41,7 @@ def change(scaled_to: int | None, decision: Decision) -> str:
     return f"{replicas} ✗ {decision.desired}" if decision.rescales else replicas
 
 
-def why(decision: Decision) -> str:
+def format_reasons(decision: Decision) -> str:
     """The reasons of a decision, in the order in which they took effect."""
     if decision.path is not Path.METRICS:
         return f"{decision.path.value}{_errors(decision)}"
@@ -70,8 +70,8 @@ def ratios(decision: Decision) -> Mapping[str, float]:
     found: dict[str, float] = {}
     for result in () if decision.evaluation is None else decision.evaluation.results:
         if isinstance(result, Proposal):
-            working = result.working
-            found[_named(result)] = working.usage.ratio if isinstance(working, PodsWorking) else working.ratio
+            working = result.details
+            found[_named(result)] = working.usage.ratio if isinstance(working, PerPodDetails) else working.ratio
     return found
 
 

@@ -38,7 +38,7 @@ class Variant(msgspec.Struct, frozen=True):
 AS_RECORDED: Final = Variant("recorded")
 
 
-def varied(recorded: Settings, assignments: Iterable[str]) -> Settings:
+def override_settings(recorded: Settings, assignments: Iterable[str]) -> Settings:
     """The recorded settings with `NAME=VALUE` assignments in force.
 
     Names are those of a version 1 header's settings and of feature gates; durations are Go durations.

@@ -8,9 +8,9 @@ import msgspec
 
 from controller.api import quantity
 from controller.api.codec import autoscaler_schemas as shape
-from controller.api.codec.errors import each, located, wire_errors
+from controller.api.codec.errors import convert_field, convert_items, raises_decode_error
 from controller.api.codec.objects import Identity
-from controller.api.codec.schemas import SOURCE_KEYS, Camel, QuantityText, selector_from, shared
+from controller.api.codec.schemas import SOURCE_KEYS, Camel, QuantityText, convert_selector, intern_value
 from controller.api.spec import (
     DEFAULT_METRICS,
     DEFAULT_RULES_DOWN,
@@ -39,8 +39,8 @@ R = TypeVar("R")
 # --- from JSON -----------------------------------------------------------------------------------
 
 
-@wire_errors
-def spec_from(body: Any) -> Spec:
+@raises_decode_error
+def parse_spec(body: Any) -> Spec:
     """The spec from a JSON value such as `hpa["spec"]`, completed as the API server does where fields are absent (§21).
 
     Raises:
@@ -49,8 +49,8 @@ def spec_from(body: Any) -> Spec:
     return _spec(msgspec.convert(body, shape.Spec))
 
 
-@wire_errors
-def status_from(body: Any) -> Status:
+@raises_decode_error
+def parse_status(body: Any) -> Status:
     """The status from a JSON value such as `hpa["status"]`; None and {} are an empty one.
 
     Raises:
@@ -64,8 +64,8 @@ def _spec(wire: shape.Spec) -> Spec:
         target=_reference(wire.scale_target_ref),
         replicas_max=wire.max_replicas,
         replicas_min=wire.min_replicas,
-        metrics=shared(each("metrics", _metric, wire.metrics)) if wire.metrics else DEFAULT_METRICS,
-        behavior=None if wire.behavior is None else shared(located("behavior", _behavior, wire.behavior)),
+        metrics=intern_value(convert_items("metrics", _metric, wire.metrics)) if wire.metrics else DEFAULT_METRICS,
+        behavior=None if wire.behavior is None else intern_value(convert_field("behavior", _behavior, wire.behavior)),
     )
 
 
@@ -73,7 +73,7 @@ def _metric(wire: shape.Metric) -> MetricSpec:
     source = wire.source()
     if source is None:
         return UnknownMetric(wire.type)
-    target = located(f"{SOURCE_KEYS[wire.type]}.target", _target, source.target)
+    target = convert_field(f"{SOURCE_KEYS[wire.type]}.target", _target, source.target)
     identifier = _identifier(source.metric)
     match wire.type:
         case "Resource":
@@ -100,7 +100,7 @@ def _target(wire: shape.Target | None) -> Target:
 
 
 def _amount(field: str, convert: Callable[[str], R], wire: QuantityText | None) -> R | None:
-    return None if wire is None else located(field, convert, str(wire))
+    return None if wire is None else convert_field(field, convert, str(wire))
 
 
 def _reference(wire: shape.Reference) -> Reference:
@@ -110,13 +110,13 @@ def _reference(wire: shape.Reference) -> Reference:
 def _identifier(wire: shape.Identifier | None) -> MetricIdentifier:
     if wire is None:
         return MetricIdentifier("")
-    return MetricIdentifier(wire.name, None if wire.selector is None else selector_from(wire.selector))
+    return MetricIdentifier(wire.name, None if wire.selector is None else convert_selector(wire.selector))
 
 
 def _behavior(wire: shape.Behavior) -> Behavior:
     return Behavior(
-        located("scaleUp", lambda rules: _rules(rules, DEFAULT_RULES_UP), wire.scale_up),
-        located("scaleDown", lambda rules: _rules(rules, DEFAULT_RULES_DOWN), wire.scale_down),
+        convert_field("scaleUp", lambda rules: _rules(rules, DEFAULT_RULES_UP), wire.scale_up),
+        convert_field("scaleDown", lambda rules: _rules(rules, DEFAULT_RULES_DOWN), wire.scale_down),
     )
 
 
@@ -140,16 +140,18 @@ def _status(wire: shape.Status) -> Status:
     return Status(
         replicas_current=wire.current_replicas or 0,
         replicas_desired=wire.desired_replicas or 0,
-        last_scale_ns=located("lastScaleTime", parse_rfc3339, wire.last_scale_time) if wire.last_scale_time else None,
-        metrics=each("currentMetrics", _metric_status, wire.current_metrics or ()),
-        conditions=each("conditions", _condition, wire.conditions or ()),
+        last_scale_ns=convert_field("lastScaleTime", parse_rfc3339, wire.last_scale_time)
+        if wire.last_scale_time
+        else None,
+        metrics=convert_items("currentMetrics", _metric_status, wire.current_metrics or ()),
+        conditions=convert_items("conditions", _condition, wire.conditions or ()),
         observed_generation=wire.observed_generation,
     )
 
 
 def _condition(wire: shape.Condition) -> Condition:
     changed = wire.last_transition_time
-    changed_ns = located("lastTransitionTime", parse_rfc3339, changed) if changed else ZERO_TIME_NS
+    changed_ns = convert_field("lastTransitionTime", parse_rfc3339, changed) if changed else ZERO_TIME_NS
     # The same few texts stand in thousands of HPAs.
     type_, status, reason, message = map(sys.intern, (wire.type, wire.status, wire.reason, wire.message))
     return Condition(type_, status, reason, message, changed_ns, wire.observed_generation)
@@ -164,7 +166,7 @@ def _metric_status(wire: shape.Metric) -> MetricStatus:
         type=sys.intern(wire.type),
         resource=sys.intern(source.name),
         container=sys.intern(source.container),
-        metric=None if source.metric is None else shared(_identifier(source.metric)),
+        metric=None if source.metric is None else intern_value(_identifier(source.metric)),
         described=None if source.described_object is None else _reference(source.described_object),
         value=_amount(f"{place}.value", quantity.parse, current.value),
         average_value=_amount(f"{place}.averageValue", quantity.parse, current.average_value),
@@ -190,8 +192,8 @@ class _ManagedFields(Camel):
 _OBJECT = msgspec.json.Decoder(_Object)
 _MANAGED_FIELDS = msgspec.json.Decoder(list[_ManagedFields] | None)
 _IDENTITY = msgspec.json.Decoder(Identity)
-_decode_spec = wire_errors(msgspec.json.Decoder(shape.Spec).decode)
-_decode_status = wire_errors(msgspec.json.Decoder(shape.Status | None).decode)
+_decode_spec = raises_decode_error(msgspec.json.Decoder(shape.Spec).decode)
+_decode_status = raises_decode_error(msgspec.json.Decoder(shape.Status | None).decode)
 
 
 class EncodedAutoscaler(msgspec.Struct, frozen=True, gc=False):
@@ -208,21 +210,23 @@ class EncodedAutoscaler(msgspec.Struct, frozen=True, gc=False):
     spec: msgspec.Raw
     status: msgspec.Raw
 
-    @wire_errors
-    def decoded(self, spec: Spec | None = None, status: Status | None = None) -> tuple[Spec, Status]:
+    @raises_decode_error
+    def decode(self, spec: Spec | None = None, status: Status | None = None) -> tuple[Spec, Status]:
         """Spec and status; given are those that are known, and need not be decoded.
 
         Raises:
             DecodeError: a field is missing, of the wrong type, no quantity or no time.
         """
         if spec is None:
-            spec = located("spec", _spec, located("spec", _decode_spec, self.spec))
+            spec = convert_field("spec", _spec, convert_field("spec", _decode_spec, self.spec))
         if status is None:
-            status = located("status", _status, located("status", _decode_status, self.status) or shape.Status())
+            status = convert_field(
+                "status", _status, convert_field("status", _decode_status, self.status) or shape.Status()
+            )
         return spec, status
 
 
-@wire_errors
+@raises_decode_error
 def decode_autoscaler(body: bytes) -> EncodedAutoscaler:
     """An encoded HPA.
 

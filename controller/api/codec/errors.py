@@ -20,10 +20,10 @@ _NOT_PRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff
 
 def printable(text: str, characters_max: int = MESSAGE_CHARACTERS_MAX) -> str:
     """Foreign text fit for one line of a log: its beginning, with control characters and lone surrogates escaped."""
-    return escaped(text if len(text) <= characters_max else f"{text[:characters_max]}…")
+    return escape_controls(text if len(text) <= characters_max else f"{text[:characters_max]}…")
 
 
-def escaped(text: str) -> str:
+def escape_controls(text: str) -> str:
     """The whole text without what a terminal would take for orders, or for the end of the line."""
     return _NOT_PRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
 
@@ -46,7 +46,7 @@ class DecodeError(ValueError):
         return DecodeError(self.problem, f"{field}.{self.path}" if self.path else field)
 
 
-def located(field: str, convert: Callable[[T], R], value: T) -> R:
+def convert_field(field: str, convert: Callable[[T], R], value: T) -> R:
     """The converted value of a field, or a DecodeError that says which field it was."""
     try:
         return convert(value)
@@ -56,16 +56,16 @@ def located(field: str, convert: Callable[[T], R], value: T) -> R:
         raise DecodeError(str(error), field) from error
 
 
-def each(field: str, convert: Callable[[T], R], values: Collection[T]) -> tuple[R, ...]:
+def convert_items(field: str, convert: Callable[[T], R], values: Collection[T]) -> tuple[R, ...]:
     """The converted values of a list, or a DecodeError that says which entry it was."""
     try:
         return tuple([convert(value) for value in values])
     except ValueError:
         # Once more, keeping track of places: that would be too dear where nothing is wrong.
-        return tuple(located(f"{field}[{index}]", convert, value) for index, value in enumerate(values))
+        return tuple(convert_field(f"{field}[{index}]", convert, value) for index, value in enumerate(values))
 
 
-def wire_errors(decoder: Callable[P, R]) -> Callable[P, R]:
+def raises_decode_error(decoder: Callable[P, R]) -> Callable[P, R]:
     """The decoder, raising DecodeError for whatever hostile input makes a library raise."""
 
     @functools.wraps(decoder)

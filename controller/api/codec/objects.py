@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import DecodeError, printable, wire_errors
+from controller.api.codec.errors import DecodeError, printable, raises_decode_error
 from controller.util.timestamps import parse_rfc3339
 
 
@@ -96,7 +96,7 @@ class ConfigMap(msgspec.Struct):
     data: dict[str, str] | None = None
 
 
-SAID_CHARACTERS_MAX: Final = 1_000
+STATUS_MESSAGE_CHARACTERS_MAX: Final = 1_000
 """How much of a server's message is kept: refused objects are explained at length."""
 
 INITIAL_EVENTS_END: Final = "k8s.io/initial-events-end"
@@ -112,41 +112,41 @@ _BOOKMARK: Final = msgspec.json.Decoder(BookmarkObject)
 def decode_status(body: bytes) -> Status:
     """The Status in an error's body; whatever is no Status becomes one whose message is the body's beginning.
 
-    The message is one line of at most SAID_CHARACTERS_MAX characters of the server's.
+    The message is one line of at most STATUS_MESSAGE_CHARACTERS_MAX characters of the server's.
     """
     try:
         status = _STATUS.decode(body)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         status = Status(message=body[:200].decode("utf-8", "replace").strip())
-    status.message = printable(" ".join(status.message.split()), SAID_CHARACTERS_MAX)
+    status.message = printable(" ".join(status.message.split()), STATUS_MESSAGE_CHARACTERS_MAX)
     return status
 
 
-@wire_errors
+@raises_decode_error
 def decode_list(body: bytes) -> ObjectList:
     """A list's parts. Raises DecodeError if it is none."""
     return _LIST.decode(body)
 
 
-@wire_errors
+@raises_decode_error
 def decode_config_map(body: bytes) -> ConfigMap:
     """A ConfigMap. Raises DecodeError if it is none."""
     return _CONFIG_MAP.decode(body)
 
 
-@wire_errors
+@raises_decode_error
 def decode_identity(body: bytes) -> Identity:
     """Which object it is. Raises DecodeError if it does not say even that."""
     return _IDENTIFIED.decode(body).metadata
 
 
-@wire_errors
+@raises_decode_error
 def decode_watch_line(line: bytes) -> WatchLine:
     """A watch line's parts. Raises DecodeError if it is none."""
     return _LINE.decode(line)
 
 
-@wire_errors
+@raises_decode_error
 def decode_bookmark(body: bytes) -> tuple[str, bool]:
     """A bookmark's resourceVersion, and whether it ends the initial events (§20.2). Raises DecodeError."""
     metadata = _BOOKMARK.decode(body).metadata

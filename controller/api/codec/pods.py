@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import DecodeError, each, located, wire_errors
-from controller.api.codec.schemas import NOTHING, Camel, QuantityText, labels_from
+from controller.api.codec.errors import DecodeError, convert_field, convert_items, raises_decode_error
+from controller.api.codec.schemas import RAW_NULL, Camel, QuantityText, decode_labels
 from controller.api.observed import Container, Pod, PodRequests, Readiness
 from controller.api.quantity import parse
 from controller.util.timestamps import ZERO_TIME_NS, parse_rfc3339
@@ -20,7 +20,7 @@ class _Metadata(Camel):
     namespace: str = ""
     resource_version: str = ""
     deletion_timestamp: str | None = None
-    labels: msgspec.Raw = NOTHING
+    labels: msgspec.Raw = RAW_NULL
 
 
 class _Resources(Camel):
@@ -29,7 +29,7 @@ class _Resources(Camel):
 
 class _Container(Camel):
     name: str
-    resources: msgspec.Raw = NOTHING
+    resources: msgspec.Raw = RAW_NULL
     restart_policy: str | None = None
 
 
@@ -62,7 +62,7 @@ _DECODER: Final = msgspec.json.Decoder(_Pod)
 _RESOURCES: Final = msgspec.json.Decoder(_Resources | None)
 
 
-@wire_errors
+@raises_decode_error
 def decode_pod(body: bytes) -> tuple[str, Pod, str]:
     """Namespace, pod and resourceVersion of an encoded pod.
 
@@ -73,7 +73,7 @@ def decode_pod(body: bytes) -> tuple[str, Pod, str]:
     metadata, spec, status = wire.metadata, wire.spec or _Spec(), wire.status or _Status()
     pod = Pod(
         name=metadata.name,
-        labels=labels_from(bytes(metadata.labels)),
+        labels=decode_labels(bytes(metadata.labels)),
         phase=sys.intern(status.phase),
         requests=_requests(
             _signature(spec.containers),
@@ -82,7 +82,9 @@ def decode_pod(body: bytes) -> tuple[str, Pod, str]:
             _items(spec.overhead),
         ),
         deleted=metadata.deletion_timestamp is not None,
-        started_ns=None if status.start_time is None else located("status.startTime", parse_rfc3339, status.start_time),
+        started_ns=None
+        if status.start_time is None
+        else convert_field("status.startTime", parse_rfc3339, status.start_time),
         ready=_ready(status.conditions or ()),
     )
     return sys.intern(metadata.namespace), pod, metadata.resource_version
@@ -122,26 +124,26 @@ def _signature(containers: list[_Container] | None) -> _Signature:
 def _requests(containers: _Signature, init_containers: _Signature, pod_level: _Items, overhead: _Items) -> PodRequests:
     """The requests, one value for all pods of a template."""
     return PodRequests(
-        each("spec.containers", _container, containers),
-        each("spec.initContainers", _container, init_containers),
-        located("spec.resources.requests", _nano, pod_level),
-        located("spec.overhead", _nano, overhead),
+        convert_items("spec.containers", _container, containers),
+        convert_items("spec.initContainers", _container, init_containers),
+        convert_field("spec.resources.requests", _nano, pod_level),
+        convert_field("spec.overhead", _nano, overhead),
     )
 
 
 def _container(signature: tuple[str, bytes, bool]) -> Container:
     name, resources, restartable = signature
-    return Container(sys.intern(name), located("resources", _requested, resources), restartable)
+    return Container(sys.intern(name), convert_field("resources", _requested, resources), restartable)
 
 
-@wire_errors
+@raises_decode_error
 def _requested(encoded: bytes) -> dict[str, int]:
     resources = _RESOURCES.decode(encoded)
-    return located("requests", _nano, _items(resources.requests)) if resources is not None else {}
+    return convert_field("requests", _nano, _items(resources.requests)) if resources is not None else {}
 
 
 def _nano(items: _Items) -> dict[str, int]:
-    return {sys.intern(resource): located(resource, _amount, text) for resource, text in items}
+    return {sys.intern(resource): convert_field(resource, _amount, text) for resource, text in items}
 
 
 def _amount(text: QuantityText) -> int:

@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import DecodeError, each, located, wire_errors
-from controller.api.codec.schemas import NOTHING, Camel, QuantityText
+from controller.api.codec.errors import DecodeError, convert_field, convert_items, raises_decode_error
+from controller.api.codec.schemas import RAW_NULL, Camel, QuantityText
 from controller.api.codec.slices import ARRAY
 from controller.api.observed import ContainerUsage, ExternalReading, PodUsage, Sample
 from controller.api.quantity import milli
@@ -27,7 +27,7 @@ class _Named(Camel):
 
 
 class _Labels(Camel):
-    labels: msgspec.Raw = NOTHING
+    labels: msgspec.Raw = RAW_NULL
 
 
 class _Labelled(Camel):
@@ -88,8 +88,8 @@ _METRIC_VALUES: Final = msgspec.json.Decoder(_MetricValueList)
 _EXTERNAL_VALUES: Final = msgspec.json.Decoder(_ExternalValueList)
 
 
-@wire_errors
-def labels_as_written(items: Iterable[msgspec.Raw]) -> list[bytes]:
+@raises_decode_error
+def extract_raw_labels(items: Iterable[msgspec.Raw]) -> list[bytes]:
     """The labels of each of the items, a PodMetrics; nothing else of them is looked at.
 
     Raises:
@@ -99,8 +99,10 @@ def labels_as_written(items: Iterable[msgspec.Raw]) -> list[bytes]:
     return [bytes(decode(item).metadata.labels) for item in items]
 
 
-@wire_errors
-def placed_in(namespaces: Container[str], items: Iterable[msgspec.Raw]) -> list[tuple[str, bytes, msgspec.Raw]]:
+@raises_decode_error
+def filter_by_namespace(
+    namespaces: Container[str], items: Iterable[msgspec.Raw]
+) -> list[tuple[str, bytes, msgspec.Raw]]:
     """Of the items, each a PodMetrics, those that are in one of the namespaces, after it and the labels as written.
 
     The others are hardly looked at, so that they cost little.
@@ -142,13 +144,13 @@ def _of_pod(encoded: msgspec.Raw, error: DecodeError) -> DecodeError:
     return DecodeError(f"metrics of {whose}: {error.problem}", error.path)
 
 
-@wire_errors
+@raises_decode_error
 def _name(encoded: msgspec.Raw) -> str:
     name: str = _NAMED.decode(encoded).metadata.name
     return name
 
 
-@wire_errors
+@raises_decode_error
 def _pod_usages(array: bytes | bytearray) -> list[PodUsage]:
     return [_pod_usage(item) for item in _ALL_POD_METRICS.decode(array)]
 
@@ -160,7 +162,7 @@ def _pod_usage_of(encoded: msgspec.Raw) -> PodUsage:
         raise _of_pod(encoded, error) from error
 
 
-@wire_errors
+@raises_decode_error
 def _decoded_pod_usage(encoded: msgspec.Raw) -> PodUsage:
     return _pod_usage(_POD_METRICS.decode(encoded))
 
@@ -187,7 +189,7 @@ def _used(container: _ContainerUsage) -> ContainerUsage:
     return ContainerUsage(sys.intern(container.name), usage_milli)
 
 
-@wire_errors
+@raises_decode_error
 def decode_metric_values(body: bytes) -> list[tuple[str, Sample]]:
     """Name of the described object and sample of each item of a MetricValueList, v1beta1 or v1beta2 (§18.2).
 
@@ -199,7 +201,7 @@ def decode_metric_values(body: bytes) -> list[tuple[str, Sample]]:
         return [_named_sample(item) for item in items]
     except ValueError:
         # Once more, keeping track of places: that would be too dear where nothing is wrong.
-        return list(each("items", _located_sample, items))
+        return list(convert_items("items", _located_sample, items))
 
 
 def _named_sample(item: _MetricValue) -> tuple[str, Sample]:
@@ -208,8 +210,8 @@ def _named_sample(item: _MetricValue) -> tuple[str, Sample]:
 
 
 def _located_sample(item: _MetricValue) -> tuple[str, Sample]:
-    located("value", milli, _text(item.value))
-    located("timestamp", parse_rfc3339, _ANY_TIME if item.timestamp is None else item.timestamp)
+    convert_field("value", milli, _text(item.value))
+    convert_field("timestamp", parse_rfc3339, _ANY_TIME if item.timestamp is None else item.timestamp)
     return _named_sample(item)
 
 
@@ -218,7 +220,7 @@ def _window_ns(item: _MetricValue) -> int:
     return DEFAULT_WINDOW_NS if seconds is None else seconds * NANOSECONDS
 
 
-@wire_errors
+@raises_decode_error
 def decode_external_values(body: bytes) -> ExternalReading:
     """All series of an ExternalMetricValueList (§18.5).
 
@@ -226,18 +228,18 @@ def decode_external_values(body: bytes) -> ExternalReading:
         DecodeError: not such a list, or an item is malformed.
     """
     items = _EXTERNAL_VALUES.decode(body).items or ()
-    times_ns = [at_ns for at_ns in each("items", _external_ns, items) if at_ns is not None]
+    times_ns = [at_ns for at_ns in convert_items("items", _external_ns, items) if at_ns is not None]
     # They are used together, so they are as old as the oldest one.
     oldest_ns = min(times_ns) if items and len(times_ns) == len(items) else None
-    return ExternalReading(each("items", _external_milli, items), oldest_ns)
+    return ExternalReading(convert_items("items", _external_milli, items), oldest_ns)
 
 
 def _external_ns(item: _ExternalValue) -> int | None:
-    return None if item.timestamp is None else located("timestamp", parse_rfc3339, item.timestamp)
+    return None if item.timestamp is None else convert_field("timestamp", parse_rfc3339, item.timestamp)
 
 
 def _external_milli(item: _ExternalValue) -> int:
-    return located("value", milli, _text(item.value))
+    return convert_field("value", milli, _text(item.value))
 
 
 def _text(value: QuantityText | None) -> str:

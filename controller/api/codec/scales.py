@@ -6,8 +6,8 @@ from typing import Any, Final, Literal
 import msgspec
 
 from controller.api import selectors
-from controller.api.codec.errors import located, wire_errors
-from controller.api.codec.schemas import Camel, Int32, Selector, selector_from
+from controller.api.codec.errors import convert_field, raises_decode_error
+from controller.api.codec.schemas import Camel, Int32, Selector, convert_selector
 from controller.api.observed import Scale
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement, SelectorError
 
@@ -78,7 +78,7 @@ class NamedScale(msgspec.Struct, frozen=True, gc=False):
     scale: Scale
 
 
-@wire_errors
+@raises_decode_error
 def decode_scale(body: bytes) -> Scale:
     """The answer of `GET …/scale`; replicas that are absent are 0.
 
@@ -90,13 +90,13 @@ def decode_scale(body: bytes) -> Scale:
     return Scale(
         replicas=spec.replicas or 0,
         status_replicas=status.replicas or 0,
-        selector=located("status.selector", _read_selector, status.selector) if status.selector else "",
+        selector=convert_field("status.selector", _read_selector, status.selector) if status.selector else "",
         uid=wire.metadata.uid,
         version=wire.metadata.resource_version,
     )
 
 
-@wire_errors
+@raises_decode_error
 def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deployment"]) -> NamedScale:
     """The scale that an encoded object would answer, without asking for it.
 
@@ -111,7 +111,7 @@ def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deploym
         metadata, status = controller.metadata, controller.status
         replicas = None if controller.spec is None else controller.spec.replicas
         labels = {} if controller.spec is None else controller.spec.selector or {}
-        text = located("spec.selector", _text_of, LabelSelector(tuple(sorted(labels.items()))))
+        text = convert_field("spec.selector", _text_of, LabelSelector(tuple(sorted(labels.items()))))
     else:
         workload = _WORKLOAD.decode(body)
         metadata, status = workload.metadata, workload.status
@@ -127,7 +127,9 @@ def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deploym
     return NamedScale(sys.intern(metadata.namespace), sys.intern(metadata.name), scale)
 
 
-def scale_to(api_version: str, kind: str, namespace: str, name: str, scale: Scale, replicas: int) -> dict[str, Any]:
+def serialize_scale(
+    api_version: str, kind: str, namespace: str, name: str, scale: Scale, replicas: int
+) -> dict[str, Any]:
     """The body of a scale write: the read scale with other replicas, its uid and version as preconditions (§13.1)."""
     return {
         "apiVersion": api_version,
@@ -168,7 +170,7 @@ def _selector_text(wire: Selector | None) -> str:
     """As the API server prints it; no selector matches nothing and prints like an empty one."""
     if wire is None:
         return ""
-    return located("spec.selector", _text_of, selector_from(wire))
+    return convert_field("spec.selector", _text_of, convert_selector(wire))
 
 
 def _text_of(selector: LabelSelector) -> str:

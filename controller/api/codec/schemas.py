@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from controller.api.codec.errors import located, wire_errors
+from controller.api.codec.errors import convert_field, raises_decode_error
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 
 V = TypeVar("V", bound=Hashable)
@@ -31,7 +31,7 @@ QuantityText = str | int | float
 """A quantity as JSON allows it: a string, or a bare number."""
 
 
-NOTHING: Final = msgspec.Raw(b"null")
+RAW_NULL: Final = msgspec.Raw(b"null")
 """What stands for a field that is left encoded and absent."""
 
 _LABELS: Final = msgspec.json.Decoder(dict[str, str] | None)
@@ -56,7 +56,7 @@ class Selector(Camel):
     match_expressions: list[Requirement] | None = None
 
 
-def selector_from(shape: Selector) -> LabelSelector:
+def convert_selector(shape: Selector) -> LabelSelector:
     """The selector as written, its labels sorted."""
     return LabelSelector(
         tuple(sorted((shape.match_labels or {}).items())),
@@ -76,7 +76,7 @@ class Labels(dict[str, str]):
 _LABEL_SETS: Final[WeakValueDictionary[bytes, Labels]] = WeakValueDictionary()
 
 
-def labels_from(encoded: bytes) -> Labels:
+def decode_labels(encoded: bytes) -> Labels:
     """The labels, one value for all objects that have the same in the same order, for as long as there are any.
 
     Raises:
@@ -85,19 +85,19 @@ def labels_from(encoded: bytes) -> Labels:
     known = _LABEL_SETS.get(encoded)
     if known is not None:
         return known
-    said = located("metadata.labels", _decode_labels, encoded) or {}
+    said = convert_field("metadata.labels", _decode_labels, encoded) or {}
     labels = Labels((sys.intern(key), sys.intern(value)) for key, value in said.items())
     _LABEL_SETS[encoded] = labels
     return labels
 
 
-@wire_errors
+@raises_decode_error
 def _decode_labels(encoded: bytes) -> dict[str, str] | None:
     labels: dict[str, str] | None = _LABELS.decode(encoded)
     return labels
 
 
-def shared(value: V) -> V:
+def intern_value(value: V) -> V:
     """The value, as one object for all who say the same: thousands of HPAs do, of their metrics and behavior."""
     return cast("V", _first_of_its_kind(value))
 

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.errors import wire_errors
+from controller.api.codec.errors import raises_decode_error
 from controller.api.codec.schemas import Camel
 
 SLICE_BYTES: Final = 64 * 1024
@@ -43,7 +43,7 @@ class ItemSlices:
         self._enough = SLICE_BYTES
         self._border: re.Pattern[bytes] | None = None
 
-    @wire_errors
+    @raises_decode_error
     def feed(self, part: bytes | memoryview) -> list[msgspec.Raw]:
         """The items that this part completes, or none as long as it is not worth while.
 
@@ -71,7 +71,7 @@ class ItemSlices:
         self._keep(bytes(text), 2 * len(text))
         return []
 
-    @wire_errors
+    @raises_decode_error
     def end(self) -> list[msgspec.Raw]:
         """The items that are left.
 

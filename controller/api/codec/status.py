@@ -9,7 +9,7 @@ from controller.api.status import Condition, MetricStatus, Status
 from controller.util.timestamps import ZERO_TIME_NS, format_rfc3339
 
 
-def status_to(status: Status) -> dict[str, Any]:
+def serialize_status(status: Status) -> dict[str, Any]:
     """The status as the API server stores it: zero values left out where Go leaves them out, no metrics as null.
 
     Fields are in its order, too, so that nearly all of what we send comes back to the byte (see echoes).
@@ -22,7 +22,7 @@ def status_to(status: Status) -> dict[str, Any]:
     if status.replicas_current:
         body["currentReplicas"] = status.replicas_current
     body["desiredReplicas"] = status.replicas_desired
-    body["currentMetrics"] = [metric_status_to(metric) for metric in status.metrics] or None
+    body["currentMetrics"] = [serialize_metric_status(metric) for metric in status.metrics] or None
     if status.conditions:
         body["conditions"] = [_condition_to(condition) for condition in status.conditions]
     return body
@@ -40,7 +40,7 @@ def _condition_to(condition: Condition) -> dict[str, Any]:
     return body
 
 
-def metric_status_to(status: MetricStatus) -> dict[str, Any]:
+def serialize_metric_status(status: MetricStatus) -> dict[str, Any]:
     """An entry of `status.currentMetrics` as JSON, fields in the API server's order."""
     if status.type not in SOURCE_KEYS:
         return {"type": status.type}
@@ -60,11 +60,11 @@ def metric_status_to(status: MetricStatus) -> dict[str, Any]:
     if status.type == "ContainerResource":
         source["container"] = status.container
     if status.described is not None:
-        source["describedObject"] = reference_to(status.described)
+        source["describedObject"] = serialize_reference(status.described)
     return {"type": status.type, SOURCE_KEYS[status.type]: source}
 
 
-def reference_to(reference: Reference) -> dict[str, Any]:
+def serialize_reference(reference: Reference) -> dict[str, Any]:
     """A cross-version object reference as JSON."""
     body = {"kind": reference.kind, "name": reference.name}
     if reference.api_version:

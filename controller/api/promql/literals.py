@@ -88,7 +88,7 @@ def needs_no_escape(text: str) -> bool:
     return text.isprintable() and '"' not in text and "\\" not in text
 
 
-def quoted(text: str) -> str:
+def quote_string(text: str) -> str:
     """The text as a string literal that every PromQL parser reads as it is meant."""
     if needs_no_escape(text):
         return f'"{text}"'

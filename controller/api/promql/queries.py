@@ -28,7 +28,7 @@ class Query(msgspec.Struct, frozen=True):
     selectors: tuple[Selector, ...] | None
 
 
-def confined(query: str, namespace: str) -> Query:
+def restrict_to_namespace(query: str, namespace: str) -> Query:
     """The query with `namespace="…"` in every selector, beside the matchers that it has.
 
     What it computes afterwards cannot reach further: label_replace and the like change the labels of results, and all
@@ -42,7 +42,7 @@ def confined(query: str, namespace: str) -> Query:
     return _understood(query, namespace)
 
 
-def understood(query: str) -> Query:
+def parse_query(query: str) -> Query:
     """The query as it is. Raises PromqlError."""
     return _understood(query, "")
 

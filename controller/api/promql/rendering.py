@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 import promql_parser as parsed
 
-from controller.api.promql.literals import Masked, PromqlError, quoted
+from controller.api.promql.literals import Masked, PromqlError, quote_string
 
 Forced = tuple[tuple[str, str], ...]
 """Labels and the values that they must have."""
@@ -44,7 +44,7 @@ class Renderer:
 
     def __init__(self, masked: Masked, forced: Forced) -> None:
         self._masked = masked
-        self._forced = tuple(f"{label}={quoted(value)}" for label, value in forced)
+        self._forced = tuple(f"{label}={quote_string(value)}" for label, value in forced)
         self.selectors: list[Selector] = []
         self.shifted = False
         self._subqueries = 0
@@ -55,7 +55,7 @@ class Renderer:
             case parsed.NumberLiteral():
                 return _number(node.val)
             case parsed.StringLiteral():
-                return quoted(self._masked.string(node.val))
+                return quote_string(self._masked.string(node.val))
             case parsed.VectorSelector():
                 return self._selector(node)
             case parsed.MatrixSelector():
@@ -99,7 +99,7 @@ class Renderer:
     def _matcher(self, matcher: parsed.Matcher) -> str:
         if not _LABEL.fullmatch(matcher.name):
             raise PromqlError("names of labels in quotes are not taken")
-        return f"{matcher.name}{_MATCH[_member(matcher.op)]}{quoted(self._masked.string(matcher.value))}"
+        return f"{matcher.name}{_MATCH[_member(matcher.op)]}{quote_string(self._masked.string(matcher.value))}"
 
     def _subquery(self, node: parsed.SubqueryExpr) -> str:
         if node.range is None:

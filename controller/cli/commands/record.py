@@ -19,8 +19,8 @@ from controller.analysis.doctor.findings import plural
 from controller.analysis.explain.answer import Refusal
 from controller.analysis.recording import timeline
 from controller.analysis.recording.format_v2 import Header, Tick
-from controller.analysis.recording.live import decided_again
-from controller.api.codec.errors import UNDECODABLE, escaped, printable
+from controller.analysis.recording.live import replay_tick
+from controller.api.codec.errors import UNDECODABLE, escape_controls, printable
 from controller.api.spec import Settings
 from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, UNREAD, complain, nobody_reads, say
 from controller.cli.remote.flags import add_hpa, add_whereabouts, hpa_of, misnamed, whereabouts_of
@@ -167,12 +167,12 @@ class _Taken:
     def _shown(self, line: bytes, settings: Settings) -> None:
         try:
             tick = msgspec.json.decode(line, type=Tick)
-            outcome, decision = decided_again(tick, settings)
-            text = timeline.line(tick.t, None if outcome is None else outcome.scaled_to, decision)
+            outcome, decision = replay_tick(tick, settings)
+            text = timeline.format_line(tick.t, None if outcome is None else outcome.scaled_to, decision)
         except (*UNDECODABLE, LookupError, ArithmeticError) as error:
             text = f"recorded, but another version has to show it: {printable(str(error))}"
         try:
-            say(escaped(text))
+            say(escape_controls(text))
             sys.stdout.flush()
         except BrokenPipeError:
             nobody_reads()  # the recording goes on for as long as was asked for

@@ -11,7 +11,7 @@ import msgspec
 
 from controller.analysis.explain.compared import PATH, Comparison, Difference, Differences
 from controller.analysis.explain.wording import metrics_status
-from controller.api.codec.autoscalers import status_from
+from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError, printable
 from controller.cli.output import BAD_INPUT, complain, say
 from controller.cli.remote.flags import add_hpa, add_whereabouts, count_between, hpa_of, misnamed, whereabouts_of
@@ -125,7 +125,7 @@ def _difference(one: Difference, width: int) -> Iterator[str]:
 def _metrics_in_words(theirs: str, ours: str) -> tuple[str, str]:
     """Both `currentMetrics`; as they are where words do not tell them apart, or another version wrote them."""
     try:
-        words = [metrics_status(status_from({METRICS: msgspec.json.decode(text)}).metrics) for text in (theirs, ours)]
+        words = [metrics_status(parse_status({METRICS: msgspec.json.decode(text)}).metrics) for text in (theirs, ours)]
     except (msgspec.DecodeError, DecodeError):
         return theirs, ours
     return (theirs, ours) if words[0] == words[1] else (words[0], words[1])

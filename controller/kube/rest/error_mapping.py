@@ -9,7 +9,7 @@ import aiohttp
 import msgspec
 from aiohttp.http import HttpProcessingError
 
-from controller.api.codec.errors import DecodeError, printable, wire_errors
+from controller.api.codec.errors import DecodeError, printable, raises_decode_error
 from controller.api.codec.objects import Status, decode_status
 from controller.kube.errors import (
     ApiError,
@@ -99,7 +99,7 @@ def decode_response(body: bytes, shape: type[T], what: str) -> T:
         raise ServerFailure(f"{what} cannot be decoded: {error}", _OK) from error
 
 
-@wire_errors
+@raises_decode_error
 def _decoded(body: bytes, shape: type[T]) -> T:
     return msgspec.json.decode(body, type=shape)
 

@@ -10,7 +10,7 @@ from controller.lab.apiserver.objects.resources import copied
 from controller.lab.apiserver.objects.selectors import LabelSelector, structured_selector
 from controller.lab.controllers import rollout
 from controller.lab.controllers.deployment_status import deployment_status
-from controller.lab.controllers.ownership import reference_to
+from controller.lab.controllers.ownership import serialize_reference
 from controller.lab.controllers.pod_status import is_active
 from controller.lab.controllers.rollout import Bounds, Part
 
@@ -140,7 +140,7 @@ class Deployments:
             "namespace": namespace,
             "labels": dict(labels),
             "annotations": {**_inherited(deployment), **_sizes(deployment)},
-            "ownerReferences": [reference_to(deployment)],
+            "ownerReferences": [serialize_reference(deployment)],
         }
         spec = {"replicas": 0, "selector": selector, "template": template}
         created = self._cluster.create(_REPLICA_SETS, {"metadata": metadata, "spec": spec})

@@ -18,7 +18,7 @@ def controller_of(obj: Object) -> Object | None:
     return next((reference for reference in references if reference.get("controller")), None)
 
 
-def reference_to(owner: Object) -> Object:
+def serialize_reference(owner: Object) -> Object:
     """The reference that makes an owner the controller of an object."""
     return {
         "apiVersion": owner["apiVersion"],
@@ -71,7 +71,7 @@ class Claims:
                 continue
             if selector.matches(orphan["metadata"].get("labels") or {}):
                 others = orphan["metadata"].get("ownerReferences") or ()
-                claimed.append(self._own(resource, orphan, [*others, reference_to(owner)]))
+                claimed.append(self._own(resource, orphan, [*others, serialize_reference(owner)]))
         return claimed
 
     def _own(self, resource: str, obj: Object, references: Iterable[Object]) -> Object:

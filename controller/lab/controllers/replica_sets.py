@@ -8,7 +8,7 @@ import msgspec
 
 from controller.lab.apiserver.objects.resources import copied, nested
 from controller.lab.apiserver.objects.selectors import LabelSelector, plain_selector, structured_selector
-from controller.lab.controllers.ownership import reference_to
+from controller.lab.controllers.ownership import serialize_reference
 from controller.lab.controllers.pod_status import is_active, is_leaving, is_ready, unavailable_s
 
 if TYPE_CHECKING:
@@ -159,7 +159,7 @@ def _is_number_of_pods(owner: Object, paths: ScalePaths) -> bool:
 def pod_from(template: Object, owner: Object, *, name: str = "", generate_name: str = "") -> Object:
     """A pod of a template that belongs to an owner."""
     metadata = copied(template.get("metadata") or {})
-    metadata |= {"namespace": owner["metadata"]["namespace"], "ownerReferences": [reference_to(owner)]}
+    metadata |= {"namespace": owner["metadata"]["namespace"], "ownerReferences": [serialize_reference(owner)]}
     metadata |= {"name": name} if name else {"generateName": generate_name}
     metadata.pop("creationTimestamp", None)
     return {"metadata": metadata, "spec": copied(template["spec"])}

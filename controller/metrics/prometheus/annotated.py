@@ -8,7 +8,7 @@ from controller.api import selectors
 from controller.api.annotations import ANNOTATION
 from controller.api.observed import ExternalReading, ObjectReading, Pod, PodsReading, ReadFailure, Reading, Sample
 from controller.api.promql.literals import PromqlError
-from controller.api.promql.queries import Query, confined
+from controller.api.promql.queries import Query, restrict_to_namespace
 from controller.api.selectors import Selector
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
@@ -47,7 +47,7 @@ class AnnotatedMetrics:
         """The answer to a question with a query; whatever is wrong is a failure that names annotation and metric."""
         where = f"annotation {ANNOTATION}, metric {question.metric.name}"
         try:
-            return await self._read(question, confined(question.query or "", question.namespace))
+            return await self._read(question, restrict_to_namespace(question.query or "", question.namespace))
         except PrometheusError as error:
             message, cause = f"{where}: {error}", error.cause
         except (PromqlError, selectors.SelectorError) as error:

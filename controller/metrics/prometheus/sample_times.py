@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from controller.api.promql.literals import PromqlError
-from controller.api.promql.queries import Query, understood
+from controller.api.promql.queries import Query, parse_query
 from controller.api.promql.rendering import Selector
 from controller.metrics.prometheus.answers import PrometheusError, Vector
 from controller.metrics.prometheus.server import Asked
@@ -72,7 +72,7 @@ class SampleTimes:
         if not self._enabled:
             return Times()
         try:
-            selectors = (understood(query) if isinstance(query, str) else query).selectors
+            selectors = (parse_query(query) if isinstance(query, str) else query).selectors
         except PromqlError as error:
             self._complaints.say("the age of samples is not known", str(error), "age parser")
             return Times()

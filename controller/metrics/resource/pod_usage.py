@@ -10,8 +10,8 @@ from typing import Final, Protocol
 import msgspec
 
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.samples import decode_pod_usages, labels_as_written, placed_in
-from controller.api.codec.schemas import labels_from
+from controller.api.codec.samples import decode_pod_usages, extract_raw_labels, filter_by_namespace
+from controller.api.codec.schemas import decode_labels
 from controller.api.codec.slices import CLOSED, ItemSlices
 from controller.api.label_index import LabelGroups
 from controller.api.observed import PodUsage
@@ -136,7 +136,7 @@ class LabelSets:
         """
         known = self._by_writing.get(written)
         if known is None:
-            known = self._groups.of(labels_from(written))
+            known = self._groups.get_or_create(decode_labels(written))
             known.written.append(written)
             self._by_writing[written] = known
         return known.labels
@@ -222,7 +222,7 @@ async def list_in(client: InParts, path: str, usages: Usages, query: Mapping[str
     """
 
     def take(items: Sequence[msgspec.Raw]) -> None:
-        usages.add(zip(labels_as_written(items), items, strict=True))
+        usages.add(zip(extract_raw_labels(items), items, strict=True))
 
     await _list(client, path, take, query)
 
@@ -237,7 +237,7 @@ async def list_across(client: InParts, path: str, wanted: Container[str]) -> Map
     usages: defaultdict[str, Usages] = defaultdict(Usages)
 
     def take(items: Iterable[msgspec.Raw]) -> None:
-        for namespace, placed in groupby(placed_in(wanted, items), itemgetter(0)):
+        for namespace, placed in groupby(filter_by_namespace(wanted, items), itemgetter(0)):
             usages[namespace].add((labels, item) for _, labels, item in placed)
 
     await _list(client, path, take)

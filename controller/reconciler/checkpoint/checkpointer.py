@@ -120,14 +120,14 @@ class Checkpointer:
 
     def __call__(self, sync: SyncRecord) -> None:
         """Keep what a sync has left; see ports.SyncObserver."""
-        history, scale = sync.conclusion.history, sync.observation.scale
+        history, scale = sync.result.history, sync.observation.scale
         if history.recommendations is None or not isinstance(scale, Scale):
             return
         if sync.now.monotonic_ns < self._since_ns:
             return  # it began in an earlier term, and somebody else may have decided since
         if not sync.autoscaler.same_uid(self._autoscalers.get(sync.autoscaler.key)):
             return  # it went, or was made anew, while the sync was in hand: nobody would forget it again
-        scaled_to = sync.conclusion.scaled_to
+        scaled_to = sync.result.scaled_to
         replicas = scale.replicas if scaled_to is None else scaled_to
         stabilization = sync.decision.stabilization
         asked = None if stabilization is None else stabilization.desired

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.decision import rescaled
+from controller.algorithm.decision import store_scale_event
 from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
@@ -97,7 +97,7 @@ def resumed(
         history = _caught_up(autoscaler, status, replicas, missing, record.synced_ns, history, now)
     gap = now.wall_ns - record.synced_ns > max(GAP_PERIODS * period_ns, GAP_LEAST_NS)
     if gap or record.partial or not history.recommendations:
-        return history.recommended(Recommendation(replicas, now.monotonic_ns), None)
+        return history.with_recommendation(Recommendation(replicas, now.monotonic_ns), None)
     return history
 
 
@@ -131,7 +131,7 @@ def _caught_up(
         at_ns = now.monotonic_ns - max(0, now.wall_ns - last_ns - NANOSECONDS)
     else:
         return history
-    return rescaled(autoscaler, history, missing, at_ns)
+    return store_scale_event(autoscaler, history, missing, at_ns)
 
 
 def _since(history: History, monotonic_ns: int) -> History:

@@ -14,7 +14,7 @@ from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Path
 from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.observed import dated
+from controller.api.observed import known_sample_times
 from controller.telemetry.families import Samples, counter, gauge
 from controller.telemetry.monitor import OURS
 from controller.util.timestamps import NANOSECONDS
@@ -64,7 +64,7 @@ class AlertMetrics:
             self._last.pop(key, None)
         else:
             self._last[key] = trouble
-        replicas, scaled_to = sync.decision.replicas, sync.conclusion.scaled_to
+        replicas, scaled_to = sync.decision.replicas, sync.result.scaled_to
         if scaled_to is not None and replicas is not None:
             self._rescaled(key, up=scaled_to > replicas)
 
@@ -131,7 +131,7 @@ def _named(key: str) -> tuple[str, str]:
 def _inactive(sync: SyncRecord) -> tuple[str, str] | None:
     """The condition that keeps the HPA from scaling, and its reason."""
     for kind in (ABLE_TO_SCALE, SCALING_ACTIVE):
-        condition = sync.conclusion.status.condition(kind)
+        condition = sync.result.status.condition(kind)
         if condition is not None and condition.status == "False":
             return kind, condition.reason
     return None
@@ -141,7 +141,7 @@ def _held_at_max(sync: SyncRecord) -> bool:
     if sync.decision.path not in _ASKED:
         return False  # the condition is that of an earlier sync, and nothing asks for more now
     spec = sync.autoscaler.spec
-    limited = sync.conclusion.status.condition(SCALING_LIMITED)
+    limited = sync.result.status.condition(SCALING_LIMITED)
     if limited is None or limited.status != "True" or limited.reason != _TOO_MANY:
         return False
     return spec.replicas_max > (1 if spec.replicas_min is None else spec.replicas_min)
@@ -149,7 +149,7 @@ def _held_at_max(sync: SyncRecord) -> bool:
 
 def _age_s(sync: SyncRecord) -> float | None:
     """The age of the oldest of the metrics, each as old as its newest sample; None if that is nothing to tell of."""
-    newest = [max(times) for times, _ in map(dated, sync.observation.readings) if times]
+    newest = [max(times) for times, _ in map(known_sample_times, sync.observation.readings) if times]
     if not newest:
         return None
     age_s = (sync.now.wall_ns - min(newest)) / NANOSECONDS

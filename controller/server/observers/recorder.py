@@ -13,7 +13,7 @@ import structlog
 from controller.algorithm.record import SyncRecord
 from controller.analysis.recording import format_v2
 from controller.analysis.recording.flags import RecordSettings
-from controller.analysis.recording.segments import Segments
+from controller.analysis.recording.segments import SegmentWriter
 from controller.api.spec import Settings
 from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS, Now
@@ -58,7 +58,7 @@ class Source:
 
     def header(self, part: int = 1, hpa: str = "") -> bytes:
         """The first line of a file."""
-        return format_v2.header(
+        return format_v2.encode_header(
             program=WRITER,
             began=self._began,
             settings=self._settings,
@@ -74,18 +74,18 @@ class Source:
         Raises:
             ValueError: a text in it is not Unicode.
         """
-        return format_v2.tick(
+        return format_v2.encode_tick(
             key=sync.autoscaler.key,
             spec=sync.autoscaler.spec,
             observation=sync.observation,
             history=sync.history,
             now=sync.now,
             write=sync.write,
-            conclusion=sync.conclusion,
+            result=sync.result,
             concluded=sync.concluded,
             began=self._began,
-            withheld="" if sync.withheld is None else sync.withheld.reason,
-            taken_up=sync.taken_up,
+            blocked="" if sync.blocked is None else sync.blocked.reason,
+            restored=sync.restored,
         )
 
 
@@ -101,9 +101,11 @@ class Recorder:
         self, settings: RecordSettings, source: Source, *, time_s: Callable[[], float] = time.monotonic
     ) -> None:
         """`time_s`: of the machine, whatever the loop's time is: it spaces out complaints."""
-        self._folder = settings.folder
+        self._folder = settings.directory
         self._source = source
-        self._segments = Segments(settings.folder, source.stem, header=source.header, bytes_max=settings.bytes_max)
+        self._segments = SegmentWriter(
+            settings.directory, source.stem, header=source.header, bytes_max=settings.bytes_max
+        )
         self._time_s = time_s
         self._pending: deque[SyncRecord] = deque()
         self._stopping = threading.Event()

@@ -8,8 +8,16 @@ import structlog
 
 from controller.algorithm.history import History
 from controller.algorithm.record import ForeignWrite, SyncRecord
-from controller.analysis.compare import Candidate, Judgement, Kind, differing, judge, memory_ns, still
-from controller.analysis.recording.timeline import why
+from controller.analysis.compare import (
+    Candidate,
+    Kind,
+    StatusComparison,
+    compare_status,
+    diff_statuses,
+    have_same_inputs,
+    lookback_ns,
+)
+from controller.analysis.recording.timeline import format_reasons
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Autoscaler, Settings
 from controller.api.status import Status
@@ -36,7 +44,7 @@ class Difference(msgspec.Struct, frozen=True):
     key: str
     manager: str
     at_ns: int
-    judgement: Judgement
+    judgement: StatusComparison
     theirs: str = ""
     ours: str = ""
 
@@ -103,7 +111,7 @@ class Shadow:
             self._pending[key] = _Pending(write, None, [])
         else:
             before = self._candidate(known.last, known.last.history)
-            self._pending[key] = _Pending(write, known.last.conclusion.history, [before])
+            self._pending[key] = _Pending(write, known.last.result.history, [before])
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """See cache.Observer: what is known of an HPA goes with it."""
@@ -117,7 +125,7 @@ class Shadow:
     def __call__(self, sync: SyncRecord) -> None:
         """Hear of a sync; an observer of the reconciler."""
         key = sync.autoscaler.key
-        if sync.withheld is None:
+        if sync.blocked is None:
             self._forget(key)
             return
         known = self._known.get(key)
@@ -146,8 +154,8 @@ class Shadow:
         """Notice a status that stays although ours would have written another one, on inputs that stay, too."""
         before = self._candidate(known.last, known.last.history)
         now = self._candidate(sync, sync.history)
-        fields = differing(sync.autoscaler.status, sync.conclusion.status)
-        if not fields or sync.autoscaler.status != known.last.autoscaler.status or not still(before, now):
+        fields = diff_statuses(sync.autoscaler.status, sync.result.status)
+        if not fields or sync.autoscaler.status != known.last.autoscaler.status or not have_same_inputs(before, now):
             known.still_ns, known.still_syncs, known.told = sync.now.monotonic_ns, 0, False
             return
         known.still_syncs += 1
@@ -155,10 +163,10 @@ class Shadow:
         at_work = heard_ns - known.still_ns > 2 * self._period_ns
         if known.still_syncs >= STILL_SYNCS and at_work and not known.told and self._remembers(known, now):
             known.told = True
-            judgement = Judgement(
+            judgement = StatusComparison(
                 "logic", "it leaves the status at that although nothing has changed for syncs", fields
             )
-            theirs, ours = _words(sync.autoscaler.status), why(sync.decision)
+            theirs, ours = _words(sync.autoscaler.status), format_reasons(sync.decision)
             self._count(Difference(sync.autoscaler.key, manager, sync.now.wall_ns, judgement, theirs, ours))
 
     def _remembers(self, known: _Known | None, candidate: Candidate) -> bool:
@@ -166,7 +174,7 @@ class Shadow:
             return False
         if known.since_ns is None:
             return True
-        return candidate.now.monotonic_ns - known.since_ns >= memory_ns(candidate.autoscaler)
+        return candidate.now.monotonic_ns - known.since_ns >= lookback_ns(candidate.autoscaler)
 
     def _forget(self, key: str) -> None:
         self._known.pop(key, None)
@@ -180,17 +188,17 @@ class Shadow:
     def _judge(self, key: str, pending: _Pending, *, final: bool) -> bool:
         """Judge a write; False if the next sync may still show what its writer saw."""
         write, known = pending.write, self._known.get(key)
-        judgement = judge(
+        judgement = compare_status(
             write.before,
             write.after,
             pending.candidates,
             slack_ns=self._period_ns,
-            remembered=self._remembers(known, pending.candidates[-1]),
+            has_full_history=self._remembers(known, pending.candidates[-1]),
             bracketed=pending.history is not None and len(pending.candidates) > 1,
         )
         if judgement.kind != "agree" and not final:
             return False
-        ours = "" if known is None else why(known.last.decision)
+        ours = "" if known is None else format_reasons(known.last.decision)
         at_ns = pending.candidates[-1].now.wall_ns
         self._count(Difference(key, write.manager, at_ns, judgement, _words(write.after), ours))
         return True
@@ -208,7 +216,7 @@ class Shadow:
             hpa=found.key,
             writer=found.manager,
             difference=judgement.kind,
-            because=judgement.because,
+            because=judgement.reason,
             theirs_and_ours={field.name: f"{field.theirs} / {field.ours}" for field in judgement.fields},
         )
 

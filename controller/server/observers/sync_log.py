@@ -124,7 +124,7 @@ class SyncLog:
 
     def __call__(self, sync: SyncRecord) -> None:
         """Remember a sync; an observer of the reconciler."""
-        inputs = Inputs(sync.observation, sync.history, sync.now, sync.write, sync.withheld, sync.concluded)
+        inputs = Inputs(sync.observation, sync.history, sync.now, sync.write, sync.blocked, sync.concluded)
         try:
             text = self._encoded(inputs)
         except msgspec.MsgspecError:

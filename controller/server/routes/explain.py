@@ -10,7 +10,7 @@ from aiohttp import web
 from controller.analysis.explain.answer import LAST_DEFAULT, LAST_MAX, PATH, WORDS, Answer, Refusal, SyncTold
 from controller.analysis.explain.changes import Moment
 from controller.analysis.explain.report import explained
-from controller.analysis.recording.timeline import why
+from controller.analysis.recording.timeline import format_reasons
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.server.observers.sync_log import Packed, SyncLog, Traced
 from controller.util.flags import parse_int_in_range
@@ -101,7 +101,7 @@ def told(traced: Traced, *, detailed: bool, search: bool) -> SyncTold:
         replicas=decision.replicas,
         desired=decision.desired,
         scaled_to=conclusion.scaled_to,
-        why=why(decision),
+        why=format_reasons(decision),
         withheld=inputs.withheld,
         explained=explained(moment, inputs.write, not_written, search=search),
     )

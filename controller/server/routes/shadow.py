@@ -81,7 +81,7 @@ def _told(difference: Found) -> Difference:
         hpa=difference.key,
         writer=difference.manager,
         time=format_rfc3339_ms(difference.at_ns),
-        because=judgement.because,
+        because=judgement.reason,
         kind=judgement.kind,
         fields=judgement.fields,
         theirs=difference.theirs,

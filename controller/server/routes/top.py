@@ -45,8 +45,8 @@ class Top:
             sync.decision,
             sync.now,
             gap_s=gap_s,
-            last_scale_ns=sync.conclusion.status.last_scale_ns,
-            not_written=sync.withheld.reason if sync.withheld is not None else "",
+            last_scale_ns=sync.result.status.last_scale_ns,
+            not_written=sync.blocked.reason if sync.blocked is not None else "",
         )
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:

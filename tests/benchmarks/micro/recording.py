@@ -5,7 +5,7 @@ from pathlib import Path
 
 from controller.algorithm.record import SyncRecord
 from controller.analysis.recording.flags import RecordSettings
-from controller.analysis.recording.segments import Segments
+from controller.analysis.recording.segments import SegmentWriter
 from controller.api.spec import Settings
 from controller.server.observers.recorder import BATCH_MAX, Recorder, Source
 from controller.util.timestamps import Now
@@ -30,7 +30,7 @@ def figures() -> list[Figure]:
         settings = RecordSettings(Path(folder), BYTES_MAX)
         handover_us = per_call_us(lambda: _handed_over(Recorder(settings, source), syncs), 20) / len(syncs)
         line_us = per_call_us(lambda: source.line(syncs[-1]), 2_000)
-        segments = Segments(Path(folder), source.stem, header=source.header, bytes_max=BYTES_MAX)
+        segments = SegmentWriter(Path(folder), source.stem, header=source.header, bytes_max=BYTES_MAX)
         segments.open()
         begun = segments.bytes_written
         segments.append(lines)

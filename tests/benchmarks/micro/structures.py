@@ -90,6 +90,6 @@ def _selection_us(namespaces: int) -> float:
     def select_all() -> None:
         for namespace, selector in cases:
             cache.matching(namespace, selector)
-            rivals.sharing(namespace, cache.labels_matching(namespace, selector))
+            rivals.find_matching(namespace, cache.labels_matching(namespace, selector))
 
     return per_call_us(select_all, 3) / len(cases)

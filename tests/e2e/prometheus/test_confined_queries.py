@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 from hypothesis import HealthCheck, given, settings
 
-from controller.api.promql.queries import confined, understood
+from controller.api.promql.queries import parse_query, restrict_to_namespace
 from tests.e2e.prometheus.programs import Prometheus, make_blocks
 from tests.unit.api.promql.written import queries
 
@@ -114,9 +114,9 @@ async def test_queries_mean_what_was_written_and_reach_no_other_namespace(tmp_pa
         answered = refused = found = 0
         for query in written():
             meant = await asked(session, with_series.url, query)
-            printed = await asked(session, with_series.url, understood(query).text)
-            assert same(meant, printed), f"{query} is printed as {understood(query).text}"
-            of_nobody = confined(query, "nobody").text
+            printed = await asked(session, with_series.url, parse_query(query).text)
+            assert same(meant, printed), f"{query} is printed as {parse_query(query).text}"
+            of_nobody = restrict_to_namespace(query, "nobody").text
             # Whatever it computes for a namespace without series, it computes where there are none of these series.
             leaking = await asked(session, with_series.url, of_nobody)
             assert same(leaking, await asked(session, without.url, of_nobody)), f"{query} leaks as {of_nobody}"

@@ -288,7 +288,7 @@ async def test_with_keep_history_the_next_one_goes_on_where_the_last_one_ended(l
     async with running(where, "--keep-history") as first:
         await until(lambda: replicas(lab) == 4, "four replicas")
         await first.stopped()
-    ended = first.syncs[-1].conclusion.history.recommendations or ()
+    ended = first.syncs[-1].result.history.recommendations or ()
     async with running(where, "--keep-history") as second:
         await until(lambda: second.syncs, "the second to lead")
         begun = second.syncs[0].history.recommendations or ()
@@ -310,10 +310,10 @@ async def test_a_standby_that_takes_over_has_what_the_leader_kept(lab: LabServer
         leader, standby = (first, second) if first.syncs else (second, first)
         await until(lambda: replicas(lab) == 4, "four replicas")
         await leader.stopped()
-        ended = leader.syncs[-1].conclusion.history.recommendations or ()
+        ended = leader.syncs[-1].result.history.recommendations or ()
         await until(lambda: standby.syncs, "the other to lead")
         sync = standby.syncs[0]
-        assert sync.taken_up
+        assert sync.restored
         assert [entry.replicas for entry in sync.history.recommendations or ()] == [2, 4]
         assert abs((sync.history.recommendations or ())[-1].at_ns - ended[-1].at_ns) <= 2_000_000
         await standby.stopped()

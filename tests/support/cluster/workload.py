@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     PodStatus: TypeAlias = Callable[[Mapping[str, Any]], Mapping[str, Any] | None]
     """Makes the status of a new pod; None leaves the pod pending."""
 
-    PodsSeen: TypeAlias = Callable[[Sequence[Mapping[str, Any]]], None]
+    RecordedPods: TypeAlias = Callable[[Sequence[Mapping[str, Any]]], None]
     """Hears of the pods there are each time the player has looked at them."""
 
 _NOT_FOUND = 404
@@ -41,7 +41,7 @@ class WorkloadSimulator:
         name: str,
         *,
         pod_status: PodStatus = running_status,
-        on_pods: PodsSeen | None = None,
+        on_pods: RecordedPods | None = None,
     ) -> None:
         self._client = client
         self._kind = kind

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from controller.algorithm.result import Path, WriteFailed
 from controller.api.observed import Reading, ScaleFailure
-from controller.api.quantity import Format, of_milli
+from controller.api.quantity import Format, from_milli
 from controller.api.spec import DEFAULT_RULES_DOWN, DEFAULT_RULES_UP, Behavior
 from tests.support.builders import (
     behavior,
@@ -238,4 +238,4 @@ def test_format_of_the_status(resource: str, milli: int, printed: str, quantity_
     ).status.average_value
     assert reported is not None
     assert (str(reported), reported.format) == (printed, quantity_format)
-    assert reported == of_milli(milli)
+    assert reported == from_milli(milli)

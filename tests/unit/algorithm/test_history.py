@@ -2,7 +2,7 @@
 
 import pytest
 
-from controller.algorithm.history import History, Recommendation, ScaleEvent, changed
+from controller.algorithm.history import History, Recommendation, ScaleEvent, get_replicas_change_per_period
 from tests.support.builders import event, history, monotonic_ns
 
 MINUTE = 60
@@ -10,17 +10,19 @@ MINUTE = 60
 
 def test_a_list_begins_with_the_current_replicas() -> None:
     """§4.5."""
-    assert history().begun(5, monotonic_ns()) == history((5, 0))
+    assert history().with_initial_recommendation(5, monotonic_ns()) == history((5, 0))
 
 
 def test_a_list_begins_once() -> None:
     begun = history((3, -15), ups=[event(1, -15)])
-    assert begun.begun(5, monotonic_ns()) == begun
+    assert begun.with_initial_recommendation(5, monotonic_ns()) == begun
 
 
 def test_beginning_keeps_scale_events() -> None:
     """§3.6: scale events may be older than the recommendations."""
-    assert history(downs=[event(2, -15)]).begun(5, monotonic_ns()) == history((5, 0), downs=[event(2, -15)])
+    assert history(downs=[event(2, -15)]).with_initial_recommendation(5, monotonic_ns()) == history(
+        (5, 0), downs=[event(2, -15)]
+    )
 
 
 @pytest.mark.parametrize(
@@ -34,7 +36,7 @@ def test_beginning_keeps_scale_events() -> None:
 )
 def test_a_recommendation_takes_its_slot(slot: int | None, expected: History) -> None:
     past = history((1, -30), (2, -20), (3, -10))
-    assert past.recommended(Recommendation(9, monotonic_ns()), slot) == expected
+    assert past.with_recommendation(Recommendation(9, monotonic_ns()), slot) == expected
 
 
 UPS = [event(1, -10 * MINUTE), event(2, -9 * MINUTE), event(3, -1 * MINUTE)]
@@ -72,12 +74,12 @@ def test_a_scale_event_takes_its_slot(
         past, after = history((3, -15), ups=events, downs=other), history((3, -15), ups=expected, downs=other)
     else:
         past, after = history((3, -15), ups=other, downs=events), history((3, -15), ups=other, downs=expected)
-    assert past.scaled(change, monotonic_ns(), longest_s) == after
+    assert past.with_scale_event(change, monotonic_ns(), longest_s) == after
 
 
 def test_the_smallest_changes() -> None:
-    assert history().scaled(1, monotonic_ns(), 60) == history(ups=[event(1, 0)])
-    assert history().scaled(-1, monotonic_ns(), 60) == history(downs=[event(1, 0)])
+    assert history().with_scale_event(1, monotonic_ns(), 60) == history(ups=[event(1, 0)])
+    assert history().with_scale_event(-1, monotonic_ns(), 60) == history(downs=[event(1, 0)])
 
 
 @pytest.mark.parametrize(
@@ -87,4 +89,4 @@ def test_the_smallest_changes() -> None:
 def test_changes_of_a_period(period_s: int, expected: int) -> None:
     """§11.5: strictly younger than the period; marks do not matter."""
     events = (event(1, -600, outdated=True), event(2, -60), event(3, -30))
-    assert changed(events, period_s, monotonic_ns()) == expected
+    assert get_replicas_change_per_period(events, period_s, monotonic_ns()) == expected

@@ -22,12 +22,12 @@ INFINITE, NAN = math.inf, math.nan
     ],
 )
 def test_ratio(usage: float, target: float, expected: float) -> None:
-    assert ratio.ratio_of(usage, target) == expected
+    assert ratio.ieee_divide(usage, target) == expected
 
 
 def test_nothing_over_nothing_is_no_number() -> None:
-    assert math.isnan(ratio.ratio_of(0.0, 0.0))
-    assert math.isnan(ratio.ratio_of(NAN, 0.0))
+    assert math.isnan(ratio.ieee_divide(0.0, 0.0))
+    assert math.isnan(ratio.ieee_divide(NAN, 0.0))
 
 
 @pytest.mark.parametrize(
@@ -96,4 +96,4 @@ def test_utilization_is_capped(used_milli: int, percent: int) -> None:
     ],
 )
 def test_tolerance(down: float, up: float, value: float, within: bool) -> None:  # noqa: FBT001 - a table's column
-    assert Tolerance(down, up).holds(value) is within
+    assert Tolerance(down, up).is_within(value) is within

@@ -2,7 +2,7 @@
 
 import pytest
 
-from controller.algorithm.details import PodsWorking, Verdict
+from controller.algorithm.details import GroupReason, PerPodDetails
 from controller.api.observed import (
     ExternalReading,
     ObjectReading,
@@ -12,7 +12,7 @@ from controller.api.observed import (
     Reading,
     ResourceReading,
     Sample,
-    dated,
+    known_sample_times,
     sample_times,
 )
 from controller.api.quantity import INT64_MAX
@@ -40,9 +40,9 @@ LACKING = {"app": {"cpu": 100}, "proxy": {"memory": 50}}
 
 def present(metric: MetricSpec, *items: PodUsage) -> dict[str, int]:
     """The pods of web-0 … web-2 that have a sample; each one's value is checked as the reported average of it alone."""
-    working = proposal(metric, ResourceReading(items)).working
-    assert isinstance(working, PodsWorking)
-    found = [name for name, verdict in working.grouping.verdicts.items() if verdict is not Verdict.NO_SAMPLE]
+    working = proposal(metric, ResourceReading(items)).details
+    assert isinstance(working, PerPodDetails)
+    found = [name for name, verdict in working.grouping.reasons.items() if verdict is not GroupReason.NO_SAMPLE]
     return {name: _reported(metric, tuple(item for item in items if item.pod == name)) for name in found}
 
 
@@ -200,6 +200,6 @@ SAMPLED = (PodUsage("a", 7, 30, ()), PodUsage("b", ZERO_TIME_NS, 30, ()), PodUsa
     ],
 )
 def test_times_are_those_of_the_samples_by_pod(reading: Reading, known: list[int], unknown: int) -> None:
-    assert dated(reading) == (known, unknown)
+    assert known_sample_times(reading) == (known, unknown)
     times = [at_ns for _, at_ns in sample_times(reading)]
     assert (times.count(None), [at_ns for at_ns in times if at_ns is not None]) == (unknown, known)

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from controller.algorithm.details import PodsWorking, Rule, TotalWorking
+from controller.algorithm.details import PerPodDetails, Rule, SingleValueDetails
 from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
 from controller.api.observed import Pod, Reading
-from controller.api.quantity import INT64_MAX, INT64_MIN, of_milli
+from controller.api.quantity import INT64_MAX, INT64_MIN, from_milli
 from controller.api.spec import MetricSpec
 from tests.support.builders import (
     container,
@@ -136,8 +136,8 @@ PER_POD = {
 @pytest.mark.parametrize("case", PER_POD.values(), ids=PER_POD)
 def test_per_pod_rule(case: Case) -> None:
     result = proposal(case.metric, case.reading, replicas=case.replicas, listed=case.listed)
-    working = result.working
-    assert isinstance(working, PodsWorking)
+    working = result.details
+    assert isinstance(working, PerPodDetails)
     assert (result.replicas, working.rule) == (case.proposed, case.rule)
     assert dict(working.filled_milli) == case.filled
     assert working.samples == case.samples
@@ -246,8 +246,8 @@ def test_total_rule(case: Total) -> None:
         status_replicas=case.status_replicas,
         listed=case.listed,
     )
-    working = result.working
-    assert isinstance(working, TotalWorking)
+    working = result.details
+    assert isinstance(working, SingleValueDetails)
     assert (result.replicas, working.rule) == (case.proposed, case.rule)
     if case.ratio is not None:
         assert working.ratio == case.ratio
@@ -257,7 +257,7 @@ def test_total_rule(case: Total) -> None:
     if case.reported is not None:
         reported = result.status.average_value if result.status.value is None else result.status.value
         # Equal as quantities: the milli-units of one would be saturated, and hide a sum that was not.
-        assert reported == of_milli(case.reported)
+        assert reported == from_milli(case.reported)
 
 
 def test_an_average_over_no_replicas_is_reported_always_the_same() -> None:
@@ -271,7 +271,7 @@ def test_an_average_over_no_replicas_is_reported_always_the_same() -> None:
             (EXTERNAL_EACH, series(7, 8)),
         )
     }
-    assert reported == {of_milli(0)}
+    assert reported == {from_milli(0)}
 
 
 def test_every_rule_is_in_a_table() -> None:

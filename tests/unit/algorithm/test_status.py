@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from controller.api.conditions import Change, applied
+from controller.api.conditions import ConditionUpdate, set_conditions
 from controller.api.observed import Reading
 from controller.api.quantity import parse
 from controller.api.spec import MetricIdentifier, MetricSpec, Reference
@@ -134,27 +134,27 @@ def entry(condition_type: str, value: str, since_s: float, reason: str = "R", me
     return condition(condition_type, value, reason=reason, message=message, since_s=since_s)
 
 
-APPLIED: dict[str, tuple[tuple[Change, ...], tuple[Condition, ...]]] = {
+APPLIED: dict[str, tuple[tuple[ConditionUpdate, ...], tuple[Condition, ...]]] = {
     "nothing": ((), (A, B)),
-    "same status: time stays": ((Change("A", "True", "R", "m"),), (entry("A", "True", -100), B)),
-    "other status: time moves": ((Change("A", "False", "R", "m"),), (entry("A", "False", 0), B)),
-    "new: at the end": ((Change("C", "True", "R", "m"),), (A, B, entry("C", "True", 0))),
-    "removed": ((Change("A", None),), (B,)),
-    "removed, not there": ((Change("C", None),), (A, B)),
+    "same status: time stays": ((ConditionUpdate("A", "True", "R", "m"),), (entry("A", "True", -100), B)),
+    "other status: time moves": ((ConditionUpdate("A", "False", "R", "m"),), (entry("A", "False", 0), B)),
+    "new: at the end": ((ConditionUpdate("C", "True", "R", "m"),), (A, B, entry("C", "True", 0))),
+    "removed": ((ConditionUpdate("A", None),), (B,)),
+    "removed, not there": ((ConditionUpdate("C", None),), (A, B)),
     "in order": (
-        (Change("B", "True", "R", "m"), Change("A", "True", "R", "m")),
+        (ConditionUpdate("B", "True", "R", "m"), ConditionUpdate("A", "True", "R", "m")),
         (entry("A", "True", -100), entry("B", "True", 0)),
     ),
     "removed and set again: at the end": (
-        (Change("A", None), Change("A", "True", "R", "m")),
+        (ConditionUpdate("A", None), ConditionUpdate("A", "True", "R", "m")),
         (B, entry("A", "True", 0)),
     ),
 }
 
 
 @pytest.mark.parametrize(("changes", "expected"), APPLIED.values(), ids=APPLIED)
-def test_applied(changes: tuple[Change, ...], expected: tuple[Condition, ...]) -> None:
-    assert applied((A, B), changes, wall_ns()) == expected
+def test_applied(changes: tuple[ConditionUpdate, ...], expected: tuple[Condition, ...]) -> None:
+    assert set_conditions((A, B), changes, wall_ns()) == expected
 
 
 # --- entries (§6.4) -------------------------------------------------------------------------------------------

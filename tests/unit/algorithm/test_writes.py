@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from controller.algorithm.decision import conclude, decide, rescaled
+from controller.algorithm.decision import conclude, decide, store_scale_event
 from controller.algorithm.history import History
 from controller.algorithm.result import WriteFailed, Written, direction
 from controller.api.events import Event
@@ -214,7 +214,7 @@ def test_direction(replicas: int, compared_with: int, expected: Action) -> None:
 def test_a_change_by_nothing_is_no_scale_event() -> None:
     """§11.6: what is caught up after a restart may come to nothing; no slot is marked or taken for it."""
     past = history((1, -600), ups=[event(1, -600)], downs=[event(1, -700)])
-    assert rescaled(hpa(behavior=POLICIES), past, 0, monotonic_ns()) == past
+    assert store_scale_event(hpa(behavior=POLICIES), past, 0, monotonic_ns()) == past
 
 
 @pytest.mark.parametrize("given", [None, behavior()], ids=["without behavior", "with behavior"])

@@ -8,7 +8,15 @@ from msgspec.structs import replace
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Written
-from controller.analysis.compare import Candidate, Judgement, alike, differing, judge, memory_ns, still
+from controller.analysis.compare import (
+    Candidate,
+    StatusComparison,
+    compare_status,
+    diff_statuses,
+    have_same_inputs,
+    have_same_objects,
+    lookback_ns,
+)
 from controller.api import quantity
 from controller.api.observed import Observation, Reading
 from controller.api.spec import Autoscaler
@@ -55,16 +63,18 @@ def written(by: Candidate) -> Status:
     return conclude(by.autoscaler, BEFORE, decision, Written() if decision.rescales else None, by.now).status
 
 
-def judged(after: Status, *candidates: Candidate, remembered: bool = True, bracketed: bool = True) -> Judgement:
+def judged(after: Status, *candidates: Candidate, remembered: bool = True, bracketed: bool = True) -> StatusComparison:
     slack_ns = SLACK_S * NANOSECONDS
-    return judge(BEFORE, after, candidates, slack_ns=slack_ns, remembered=remembered, bracketed=bracketed)
+    return compare_status(
+        BEFORE, after, candidates, slack_ns=slack_ns, has_full_history=remembered, bracketed=bracketed
+    )
 
 
 def test_a_rescale_that_ours_would_have_made_agrees_although_the_count_is_another_by_now() -> None:
     after = written(look(200, 200))
     assert (after.replicas_current, after.replicas_desired) == (2, 4)
-    assert judged(after, look(200, 200), look(200, 200, replicas=4)) == Judgement("agree")
-    assert judged(after, look(200, 200, replicas=4)) == Judgement("agree")
+    assert judged(after, look(200, 200), look(200, 200, replicas=4)) == StatusComparison("agree")
+    assert judged(after, look(200, 200, replicas=4)) == StatusComparison("agree")
 
 
 @pytest.mark.parametrize("seen_at", [0, 1, 2])
@@ -100,13 +110,13 @@ def test_what_is_shown_is_the_look_that_differs_least() -> None:
 def test_a_write_of_the_scale_that_failed_is_not_ours_to_decide() -> None:
     failed = condition("AbleToScale", "False", reason="FailedUpdateScale")
     judgement = judged(replace(written(look(200, 200)), conditions=(failed,)), look(200, 200), look(200, 200))
-    assert (judgement.kind, judgement.because) == ("input", "its write of the scale failed")
+    assert (judgement.kind, judgement.reason) == ("input", "its write of the scale failed")
 
 
 def test_what_was_not_seen_from_before_and_after_is_input() -> None:
     after = replace(written(look()), replicas_desired=3)
     judgement = judged(after, look(), look(), bracketed=False)
-    assert (judgement.kind, judgement.because) == ("input", "the pods, the spec or the target changed around its write")
+    assert (judgement.kind, judgement.reason) == ("input", "the pods, the spec or the target changed around its write")
 
 
 def seeing(change: Callable[[Observation], Observation]) -> Candidate:
@@ -130,26 +140,26 @@ def test_a_world_that_changed_around_the_write_is_input(moved: Candidate) -> Non
     assert judged(after, look(), look()).kind == "logic"
     for looks in ((look(), moved), (moved, look())):
         judgement = judged(after, *looks)
-        assert (judgement.kind, judgement.because) == (
+        assert (judgement.kind, judgement.reason) == (
             "input",
             "the pods, the spec or the target changed around its write",
         )
-        assert not alike(*looks)
-        assert not still(*looks)
+        assert not have_same_objects(*looks)
+        assert not have_same_inputs(*looks)
 
 
 def test_the_count_which_the_other_writes_changes_nothing() -> None:
-    assert alike(look(), look(replicas=7))
-    assert still(look(), look(replicas=7))
+    assert have_same_objects(look(), look(replicas=7))
+    assert have_same_inputs(look(), look(replicas=7))
     after = replace(written(look()), replicas_desired=7)
     assert judged(after, look(), look(replicas=7)).kind == "logic"
 
 
 def test_other_numbers_are_input_unless_nothing_moved_for_three_looks() -> None:
     after = written(look(130, 170))
-    assert judged(after, look(), look()).because == "it computed from other numbers"
+    assert judged(after, look(), look()).reason == "it computed from other numbers"
     assert judged(after, look(), look(), look()).kind == "logic"
-    assert judged(after, look(), look(), look(110, 100)).because == "it computed from other numbers"
+    assert judged(after, look(), look(), look(110, 100)).reason == "it computed from other numbers"
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -161,7 +171,7 @@ def test_its_numbers_may_be_those_of_either_look(order: int) -> None:
 def test_what_it_may_remember_from_before_is_input() -> None:
     judgement = judged(replace(written(look()), replicas_desired=3), look(), look(), remembered=False)
     assert judgement.kind == "input"
-    assert "before we watched" in judgement.because
+    assert "before we watched" in judgement.reason
 
 
 SAME = status(condition("AbleToScale"), current=2, desired=2, metrics=written(look()).metrics)
@@ -181,7 +191,7 @@ SAME = status(condition("AbleToScale"), current=2, desired=2, metrics=written(lo
     ],
 )
 def test_what_two_statuses_do_not_share(theirs: Status, names: list[str]) -> None:
-    assert [field.name for field in differing(theirs, SAME)] == names
+    assert [field.name for field in diff_statuses(theirs, SAME)] == names
 
 
 @pytest.mark.parametrize(
@@ -197,15 +207,15 @@ def test_numbers_that_change_are_no_standstill_when_they_were_taken_does_not_mat
     read: Reading, other: Reading, later: Reading
 ) -> None:
     first, second, third = (replace(look(), observation=observation(scale(2), one)) for one in (read, other, later))
-    assert alike(first, second)
-    assert not still(first, second)
-    assert still(first, third)
+    assert have_same_objects(first, second)
+    assert not have_same_inputs(first, second)
+    assert have_same_inputs(first, third)
 
 
 def test_series_in_another_order_are_the_same() -> None:
     one, other = (replace(look(), observation=observation(scale(2), each)) for each in (series(5, 6), series(6, 5)))
-    assert still(one, other)
-    assert not alike(one, replace(look(), observation=observation(scale(2), series(5, 6, 7))))
+    assert have_same_inputs(one, other)
+    assert not have_same_objects(one, replace(look(), observation=observation(scale(2), series(5, 6, 7))))
 
 
 @pytest.mark.parametrize(
@@ -219,7 +229,7 @@ def test_series_in_another_order_are_the_same() -> None:
     ],
 )
 def test_a_decision_looks_back_as_far_as_its_longest_window_or_period(autoscaler: Autoscaler, expected_s: int) -> None:
-    assert memory_ns(autoscaler) == expected_s * NANOSECONDS
+    assert lookback_ns(autoscaler) == expected_s * NANOSECONDS
 
 
 def test_a_scale_write_that_failed_is_told_from_one_of_several_conditions() -> None:
@@ -227,7 +237,7 @@ def test_a_scale_write_that_failed_is_told_from_one_of_several_conditions() -> N
     failed = condition("AbleToScale", "False", reason="FailedUpdateScale")
     assert len(after.conditions) > 1
     found = judged(replace(after, conditions=(failed, *after.conditions[1:])), look(200, 200), look(200, 200))
-    assert found.because == "its write of the scale failed"
+    assert found.reason == "its write of the scale failed"
 
 
 QUEUE = hpa(
@@ -246,15 +256,17 @@ def woken(by: Candidate) -> Status:
     return conclude(by.autoscaler, ASLEEP, decision, Written() if decision.rescales else None, by.now).status
 
 
-def judged_asleep(after: Status, *candidates: Candidate) -> Judgement:
-    return judge(ASLEEP, after, candidates, slack_ns=SLACK_S * NANOSECONDS, remembered=True, bracketed=True)
+def judged_asleep(after: Status, *candidates: Candidate) -> StatusComparison:
+    return compare_status(
+        ASLEEP, after, candidates, slack_ns=SLACK_S * NANOSECONDS, has_full_history=True, bracketed=True
+    )
 
 
 def test_an_average_over_no_pods_tells_nothing_of_what_was_seen() -> None:
     after = woken(asleep(3))
     assert (after.replicas_current, after.replicas_desired, len(after.metrics)) == (0, 1, 1)
     assert judged_asleep(after, asleep(0), asleep(0)).kind == "input"
-    assert judged_asleep(after, asleep(0), asleep(3)) == Judgement("agree")
+    assert judged_asleep(after, asleep(0), asleep(3)) == StatusComparison("agree")
 
 
 def test_an_average_over_no_pods_need_not_be_the_same_nonsense() -> None:
@@ -262,4 +274,4 @@ def test_an_average_over_no_pods_need_not_be_the_same_nonsense() -> None:
     [metric] = after.metrics
     assert metric.average_value is not None
     nonsense = replace(after, metrics=(replace(metric, average_value=quantity.parse("-9223372036854775808m")),))
-    assert judged_asleep(nonsense, asleep(0), asleep(0)) == Judgement("agree")
+    assert judged_asleep(nonsense, asleep(0), asleep(0)) == StatusComparison("agree")

@@ -8,28 +8,28 @@ from controller.api.events import Event
 from tests.support.builders import scale
 
 EVENTS: dict[str, tuple[Event, Event]] = {
-    "FailedGetScale": (events.scale_unreadable("gone"), Event("Warning", "FailedGetScale", "gone")),
+    "FailedGetScale": (events.failed_get_scale("gone"), Event("Warning", "FailedGetScale", "gone")),
     "SelectorRequired": (events.selector_required(), Event("Warning", "SelectorRequired", "selector is required")),
-    "InvalidSelector": (events.selector_invalid("bad"), Event("Warning", "InvalidSelector", "bad")),
-    "AmbiguousSelector": (events.selector_ambiguous("two"), Event("Warning", "AmbiguousSelector", "two")),
-    "failed metric": (events.metric_failed("FailedGetX", "why"), Event("Warning", "FailedGetX", "why")),
+    "InvalidSelector": (events.invalid_selector("bad"), Event("Warning", "InvalidSelector", "bad")),
+    "AmbiguousSelector": (events.ambiguous_selector("two"), Event("Warning", "AmbiguousSelector", "two")),
+    "failed metric": (events.failed_get_metric("FailedGetX", "why"), Event("Warning", "FailedGetX", "why")),
     "FailedComputeMetricsReplicas": (
-        events.replicas_not_computed("why"),
+        events.failed_compute_metrics_replicas("why"),
         Event("Warning", "FailedComputeMetricsReplicas", "why"),
     ),
     "SuccessfulRescale": (
-        events.rescaled(4, "All metrics below target"),
+        events.successful_rescale(4, "All metrics below target"),
         Event("Normal", "SuccessfulRescale", "New size: 4; reason: All metrics below target"),
     ),
     "SuccessfulRescale without a reason": (
-        events.rescaled(4, ""),
+        events.successful_rescale(4, ""),
         Event("Normal", "SuccessfulRescale", "New size: 4; reason: "),
     ),
     "FailedRescale": (
-        events.rescale_failed(4, "x above target", "conflict"),
+        events.failed_rescale(4, "x above target", "conflict"),
         Event("Warning", "FailedRescale", "New size: 4; reason: x above target; error: conflict"),
     ),
-    "FailedUpdateStatus": (events.status_not_written("gone"), Event("Warning", "FailedUpdateStatus", "gone")),
+    "FailedUpdateStatus": (events.failed_update_status("gone"), Event("Warning", "FailedUpdateStatus", "gone")),
 }
 
 

@@ -5,7 +5,7 @@ from operator import ne
 import pytest
 
 from controller.api import quantity
-from controller.api.quantity import INT64_MAX, INT64_MIN, Format, Quantity, QuantityError, of_milli, parse
+from controller.api.quantity import INT64_MAX, INT64_MIN, Format, Quantity, QuantityError, from_milli, parse
 
 DECIMAL, BINARY, EXPONENT = Format.DECIMAL_SI, Format.BINARY_SI, Format.DECIMAL_EXPONENT
 
@@ -212,7 +212,7 @@ REPORTED = {
 
 @pytest.mark.parametrize(("milli", "quantity_format"), REPORTED)
 def test_reported(milli: int, quantity_format: Format) -> None:
-    reported = of_milli(milli, quantity_format)
+    reported = from_milli(milli, quantity_format)
     assert str(reported) == REPORTED[milli, quantity_format]
     assert reported.milli() == milli
 
@@ -242,7 +242,7 @@ def test_nano_units() -> None:
     assert parse("1Ki").nano() == 1024 * 10**9
     assert parse("1e1000").nano() == INT64_MAX * 10**9
     assert parse("-1e1000").nano() == -INT64_MAX * 10**9
-    assert [quantity.milli_of_nano(nano) for nano in (0, 1, 10**6, 10**6 + 1, -1, -(10**6) - 1)] == [0, 1, 1, 2, -1, -2]
+    assert [quantity.nano_to_milli(nano) for nano in (0, 1, 10**6, 10**6 + 1, -1, -(10**6) - 1)] == [0, 1, 1, 2, -1, -2]
 
 
 @pytest.mark.parametrize(

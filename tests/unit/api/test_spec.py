@@ -12,7 +12,7 @@ from controller.api.spec import (
     Spec,
     Tolerance,
     metric_type,
-    tolerance_of,
+    tolerances_for_hpa,
 )
 from tests.support.builders import (
     behavior,
@@ -51,7 +51,7 @@ TOLERANCES: dict[str, tuple[Behavior | None, bool, tuple[float, float]]] = {
 def test_tolerances(given: Behavior | None, gate: bool, expected: tuple[float, float]) -> None:  # noqa: FBT001 - a table's column
     """§1.3."""
     asked = hpa(behavior=given, settings=settings(tolerance=0.2, configurable_tolerance=gate))
-    assert tolerance_of(asked) == Tolerance(*expected)
+    assert tolerances_for_hpa(asked) == Tolerance(*expected)
 
 
 @pytest.mark.parametrize(("replicas_min", "expected"), [(None, 1), (0, 0), (1, 1), (5, 5)])

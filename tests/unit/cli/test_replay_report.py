@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.recording.course import grouped
 from controller.analysis.recording.report import CHARTS_MAX, ROWS_MAX, Report
+from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.observed import ReadFailure
 from controller.cli.main import main
@@ -235,11 +235,11 @@ def test_metrics_that_are_reported_as_the_same_have_lines_of_their_own(tmp_path:
 
 def drawn_with(recording: Path, *ways: Variant) -> str:
     """The page of a recording under these variants."""
-    [opening] = grouped([recording])
+    [opening] = group_recordings([recording])
     drawn = Report(ways)
     drawn.begin("live")
     for frame in opening().frames((AS_RECORDED, *ways)):
-        drawn.take(frame)
+        drawn.add(frame)
     return drawn.page("all")
 
 
@@ -279,25 +279,25 @@ def test_that_differences_are_left_out_is_said_only_where_some_are(tmp_path: Pat
     recording = tmp_path / "live.jsonl"
     recording.write_bytes(b"".join((header(CPU), *ticks(CPU, [observation(scale(2), usage(900, 900))] * ROWS_MAX))))
     ways = tuple(Variant(f"tolerance={tolerance}", (f"tolerance={tolerance}",)) for tolerance in (5, 6))
-    [opening] = grouped([recording])
+    [opening] = group_recordings([recording])
     course, drawn = opening(), Report(ways)
     drawn.begin(course.name)
     for frame in course.frames((AS_RECORDED, *ways)):
-        drawn.take(frame)
+        drawn.add(frame)
     assert "are listed" not in Page(drawn.page("all")).text
     for frame in opening().frames((AS_RECORDED, *ways)):
-        drawn.take(frame)
+        drawn.add(frame)
     assert f"only the first {ROWS_MAX} differing syncs are listed" in Page(drawn.page("more")).text
 
 
 def test_of_a_very_long_recording_the_end_is_not_drawn(tmp_path: Path) -> None:
     recording = tmp_path / "live.jsonl"
     recording.write_bytes(b"".join((header(CPU), *rising_and_falling(CPU))))
-    [opening] = grouped([recording])
+    [opening] = group_recordings([recording])
     course, drawn = opening(), Report((), syncs_max=5)
     drawn.begin(course.name)
     for frame in course.frames((AS_RECORDED,)):
-        drawn.take(frame)
+        drawn.add(frame)
     assert drawn.partial() == ["partial: the last 3 syncs of default/web are not drawn"]
     [lines] = charts(Page(drawn.page("long")))
     assert lines["replicas there"] == [2, 2, 2, 4, 4]

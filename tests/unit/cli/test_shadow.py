@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from controller.algorithm.record import ForeignWrite
-from controller.analysis.compare import Field, Judgement, Kind, differing
+from controller.analysis.compare import Field, Kind, StatusComparison, diff_statuses
 from controller.analysis.explain.compared import PATH, Compared, Comparison, Difference, Differences
 from controller.api.quantity import parse
 from controller.api.selectors import LabelSelector
@@ -35,14 +35,14 @@ def difference(hpa: str, kind: Kind = "logic") -> Difference:
     return Difference(hpa, "kcm", "2026-01-01T00:00:00.000Z", "it saw what we saw", kind, fields, "their words", "ours")
 
 
-def page(**hpas: tuple[int, int, int]) -> Comparison:
+def page(**hpas: tuple[int, int, int]) -> StatusComparison:
     compared = [
         Compared(sum(counts), Differences(counts[1], counts[2]), name.replace("_", "/"))
         for name, counts in hpas.items()
     ]
     total = Differences(sum(one.differences.input for one in compared), sum(one.differences.logic for one in compared))
     latest = [difference(one.hpa) for one in compared if one.differences.logic]
-    return Comparison(sum(one.comparisons for one in compared), total, tuple(compared), {}, tuple(latest))
+    return StatusComparison(sum(one.comparisons for one in compared), total, tuple(compared), {}, tuple(latest))
 
 
 def test_those_that_differ_come_first() -> None:
@@ -79,7 +79,7 @@ def test_a_difference_has_both_sides() -> None:
 
 def metrics_shown(theirs: list[MetricStatus], ours: list[MetricStatus]) -> list[str]:
     """What is shown of two statuses that differ in their metrics alone, as the controller tells of them."""
-    [field] = differing(Status(2, 2, metrics=tuple(theirs)), Status(2, 2, metrics=tuple(ours)))
+    [field] = diff_statuses(Status(2, 2, metrics=tuple(theirs)), Status(2, 2, metrics=tuple(ours)))
     return metrics_lines(field)
 
 
@@ -187,7 +187,7 @@ async def port() -> AsyncIterator[int]:
     shadow = Shadow(Settings(), period_s=15.0)
     shadow.counts["logic"] += 1
     shadow.by_key["shop/web"] = shadow.counts
-    judgement = Judgement("logic", "it saw what we saw", (Field("desiredReplicas", "3", "2"),))
+    judgement = StatusComparison("logic", "it saw what we saw", (Field("desiredReplicas", "3", "2"),))
     shadow.latest.append(Found("shop/web", "kcm", 5 * SECOND_NS, judgement, "theirs", "ours"))
     company = ForeignWriterDetector(
         LoopClock(), Stage().sink, ModeStore(Modes()), Stage().election, shadow=True, silence_ns=0
@@ -210,7 +210,7 @@ async def test_the_page_of_a_controller_can_be_read(port: int, capsys: pytest.Ca
 
 async def test_the_page_says_whose_words_are_whose(port: int, capsys: pytest.CaptureFixture[str]) -> None:
     assert await asyncio.to_thread(main, ["shadow", f"--introspection-address=127.0.0.1:{port}", "--output=json"]) == 0
-    [told] = msgspec.json.decode(capsys.readouterr().out, type=Comparison).latest
+    [told] = msgspec.json.decode(capsys.readouterr().out, type=StatusComparison).latest
     assert (told.writer, told.because, told.theirs, told.ours) == ("kcm", "it saw what we saw", "theirs", "ours")
     assert told.fields == (Field("desiredReplicas", "3", "2"),)
 
@@ -229,7 +229,7 @@ async def test_the_page_has_hpas_in_the_order_of_their_names(capsys: pytest.Capt
         assert await asyncio.to_thread(main, ["shadow", "--output=json", address]) == 0
     finally:
         await listener.stop()
-    shown = msgspec.json.decode(capsys.readouterr().out.splitlines()[-1], type=Comparison)
+    shown = msgspec.json.decode(capsys.readouterr().out.splitlines()[-1], type=StatusComparison)
     assert [one.hpa for one in shown.hpas] == ["mail/web", "shop/api", "shop/web"]
 
 
@@ -238,7 +238,7 @@ async def test_json_is_about_the_hpa_that_was_named(port: int, capsys: pytest.Ca
     found = []
     for words in (["shop/web"], ["web", "-n", "shop"], ["-n", "shop"], ["-n", "sho"], ["shop/other"], ["--last=0"]):
         assert await asyncio.to_thread(main, ["shadow", *words, "--output=json", address]) == 0
-        shown = msgspec.json.decode(capsys.readouterr().out, type=Comparison)
+        shown = msgspec.json.decode(capsys.readouterr().out, type=StatusComparison)
         found.append((shown.comparisons, shown.differences.logic, len(shown.hpas), len(shown.latest)))
     this, none = (1, 1, 1, 1), (0, 0, 0, 0)
     assert found == [this, this, this, none, none, (1, 1, 1, 0)]

@@ -144,7 +144,7 @@ def test_hpas_share_pods_exactly_if_their_stored_selectors_match_one_of_the_same
         for (within, name), selector_of in stored.items()
         if within == namespace and selector_of is not None and any(map(selector_of.matches, theirs))
     )
-    assert list(rivals.sharing(namespace, cache.labels_matching(namespace, own))) == expected
+    assert list(rivals.find_matching(namespace, cache.labels_matching(namespace, own))) == expected
     for hpa in list(stored):
         rivals.unregister(*hpa)
     assert rivals._namespaces == {}, "nothing remains of deleted HPAs"
@@ -201,7 +201,7 @@ def test_only_hpas_that_demand_a_label_of_the_pods_are_matched() -> None:
         rivals.register("shop", f"hpa-{app}")
         rivals.store("shop", f"hpa-{app}", counted(f"app={app}"))
     MATCHED.clear()
-    assert rivals.sharing("shop", [{"app": "7", "tier": "web"}]) == ("shop/hpa-7",)
+    assert rivals.find_matching("shop", [{"app": "7", "tier": "web"}]) == ("shop/hpa-7",)
     assert MATCHED == ["app=7"]
 
 
@@ -211,9 +211,9 @@ def test_pods_of_any_phase_count_and_without_pods_nothing_is_shared() -> None:
         rivals.register("shop", name)
         rivals.store("shop", name, selectors.parse("app=web"))
     asked = selectors.parse("app=web")
-    assert rivals.sharing("shop", cache.labels_matching("shop", asked)) == ()
+    assert rivals.find_matching("shop", cache.labels_matching("shop", asked)) == ()
     cache.put(watched_pod("done", phase="Succeeded"))
-    assert rivals.sharing("shop", cache.labels_matching("shop", asked)) == ("shop/api", "shop/web")
+    assert rivals.find_matching("shop", cache.labels_matching("shop", asked)) == ("shop/api", "shop/web")
 
 
 def test_an_hpa_is_no_rival_before_its_own_sync_has_stored_a_selector() -> None:
@@ -221,7 +221,7 @@ def test_an_hpa_is_no_rival_before_its_own_sync_has_stored_a_selector() -> None:
     rivals.register("shop", "api")
     rivals.register("shop", "web")
     rivals.store("shop", "web", selectors.parse("app=web"))
-    assert rivals.sharing("shop", [{"app": "web"}]) == ("shop/web",)
+    assert rivals.find_matching("shop", [{"app": "web"}]) == ("shop/web",)
 
 
 def test_one_namespace_is_replaced_alone() -> None:
@@ -303,7 +303,7 @@ def assert_found(rivals: SelectorIndex, stored: dict[str, str]) -> None:
     for one, other in itertools.pairwise(all_labels()):
         for asked in ([one], [one, other]):
             expected = sorted(f"shop/{name}" for name, found in parsed.items() if any(map(found.matches, asked)))
-            assert list(rivals.sharing("shop", asked)) == expected, asked
+            assert list(rivals.find_matching("shop", asked)) == expected, asked
 
 
 def test_rivals_are_found_by_whatever_selector_while_selectors_change_and_hpas_go() -> None:

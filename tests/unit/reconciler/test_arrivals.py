@@ -208,11 +208,11 @@ async def test_a_new_hpa_is_registered_and_a_deleted_one_is_no_rival_any_more() 
     porch = Porch()
     selector = selectors.parse("app=web")
     porch.rivals.store(NAMESPACE, "web", selector)
-    assert porch.rivals.sharing(NAMESPACE, [{"app": "web"}]) == (), "not yet registered"
+    assert porch.rivals.find_matching(NAMESPACE, [{"app": "web"}]) == (), "not yet registered"
     porch.cache.put(autoscaler())
     porch.rivals.store(NAMESPACE, "web", selector)
-    assert porch.rivals.sharing(NAMESPACE, [{"app": "web"}]) == (KEY,)
+    assert porch.rivals.find_matching(NAMESPACE, [{"app": "web"}]) == (KEY,)
     porch.cache.put(autoscaler(version="2"))
-    assert porch.rivals.sharing(NAMESPACE, [{"app": "web"}]) == (KEY,), "a change does not forget its selector"
+    assert porch.rivals.find_matching(NAMESPACE, [{"app": "web"}]) == (KEY,), "a change does not forget its selector"
     porch.cache.remove(autoscaler().key)
-    assert porch.rivals.sharing(NAMESPACE, [{"app": "web"}]) == ()
+    assert porch.rivals.find_matching(NAMESPACE, [{"app": "web"}]) == ()

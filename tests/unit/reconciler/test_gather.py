@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from controller.api import selectors
-from controller.api.annotations import queries_of
+from controller.api.annotations import get_queries
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Scale, ScaleFailure
 from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
@@ -157,9 +157,9 @@ async def test_nothing_is_read_for_hpas_that_share_pods() -> None:
 
 async def test_an_hpa_makes_its_selector_known_by_its_own_sync() -> None:
     field = Field()
-    assert field.rivals.sharing(NAMESPACE, [{"app": "web"}]) == ()
+    assert field.rivals.find_matching(NAMESPACE, [{"app": "web"}]) == ()
     await field.gather(CPU)
-    assert field.rivals.sharing(NAMESPACE, [{"app": "web"}]) == (KEY,)
+    assert field.rivals.find_matching(NAMESPACE, [{"app": "web"}]) == (KEY,)
 
 
 async def test_what_cannot_be_asked_is_a_failure_and_the_others_are_asked() -> None:
@@ -179,7 +179,7 @@ METADATA = b'{"annotations":{"hpa-controller.io/queries":"%s"}}'
 
 def annotated(field: Field) -> Field:
     """The same with annotations looked at; everything that is not known answers 99."""
-    field.gatherer = Fetcher(field.pods, field.metrics, field.rivals, queries_of)
+    field.gatherer = Fetcher(field.pods, field.metrics, field.rivals, get_queries)
     field.metrics.otherwise = ExternalReading((99,))
     return field
 

@@ -66,7 +66,7 @@ async def test_a_freeze_stops_writes_and_a_promotion_lets_them_go_on(order: str,
     await stage.sync()
     await stage.syncs(2)
     assert stage.taken_lines() == []
-    withheld = stage.seen[-1].withheld
+    withheld = stage.seen[-1].blocked
     assert withheld is not None
     assert withheld.reason == reason
     assert "promote" in withheld.message

@@ -23,7 +23,7 @@ async def test_a_shadow_writes_nothing_and_says_why() -> None:
     await stage.sync()
     await stage.syncs(3)
     assert stage.taken_lines() == []
-    assert [sync.withheld for sync in stage.seen] == [SHADOW] * 4
+    assert [sync.blocked for sync in stage.seen] == [SHADOW] * 4
     assert [sync.decision.desired for sync in stage.seen] == [4, 4, 4, 4]
 
 
@@ -38,7 +38,7 @@ async def watched_at_rest() -> Stage:
 
 def would_be(stage: Stage) -> Status:
     """The status that ours would have written after its last sync."""
-    return stage.seen[-1].conclusion.status
+    return stage.seen[-1].result.status
 
 
 async def other_decides(stage: Stage, **status: Any) -> None:
@@ -91,7 +91,7 @@ async def test_what_it_may_remember_from_before_we_looked_is_input() -> None:
     await other_decides(stage, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions)
     [difference] = stage.shadow.latest
     assert difference.judgement.kind == "input"
-    assert "before we watched" in difference.judgement.because
+    assert "before we watched" in difference.judgement.reason
 
 
 async def test_a_standing_status_that_ours_would_change_is_noticed_while_the_other_is_at_work() -> None:
@@ -285,7 +285,7 @@ async def test_what_was_watched_before_ours_decided_itself_is_forgotten() -> Non
     await other_decides(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
     [difference] = stage.shadow.latest
     assert difference.judgement.kind == "input"
-    assert "before we watched" in difference.judgement.because
+    assert "before we watched" in difference.judgement.reason
 
 
 async def standing(stage: Stage, *loads: int) -> None:

@@ -28,7 +28,7 @@ async def test_deciding_again_gives_what_was_decided() -> None:
         traces(sync)
     found = [packed.unpacked() for packed in traces.of("shop/web", 100)]
     assert [traced.decided()[0] for traced in found] == [sync.decision for sync in told]
-    assert [traced.decided()[1].status for traced in found] == [sync.conclusion.status for sync in told]
+    assert [traced.decided()[1].status for traced in found] == [sync.result.status for sync in told]
     assert [traced.inputs.observation for traced in found] == [sync.observation for sync in told]
     assert any(sync.write is not None for sync in told), "with rescales among them"
 

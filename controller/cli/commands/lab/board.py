@@ -9,7 +9,7 @@ import msgspec
 
 from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import MetricFailure
-from controller.analysis.recording.timeline import why
+from controller.analysis.recording.timeline import format_reasons
 from controller.lab.lab import Happening
 
 _KEPT: Final = 200
@@ -87,10 +87,10 @@ def _seen(sync: SyncRecord) -> Seen:
         key=sync.autoscaler.key,
         replicas=decision.replicas,
         desired=decision.desired,
-        scaled_to=sync.conclusion.scaled_to,
+        scaled_to=sync.result.scaled_to,
         binding=_SELECTOR.sub("", evaluation.name) if evaluation is not None else "",
-        why=_SELECTOR.sub("", why(decision)),
-        conditions={item.type: (item.status, item.reason, item.message) for item in sync.conclusion.status.conditions},
+        why=_SELECTOR.sub("", format_reasons(decision)),
+        conditions={item.type: (item.status, item.reason, item.message) for item in sync.result.status.conditions},
         metrics=tuple(metrics),
-        error=sync.conclusion.error,
+        error=sync.result.error,
     )

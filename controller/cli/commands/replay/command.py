@@ -8,12 +8,12 @@ from itertools import chain
 from pathlib import Path
 
 from controller.analysis.lint.load import UnreadableError
-from controller.analysis.recording.check import check_course
-from controller.analysis.recording.course import Course, Frame, grouped
+from controller.analysis.recording.check import check_source
 from controller.analysis.recording.lines import RecordingError, find
 from controller.analysis.recording.report import Report
-from controller.analysis.recording.variants import AS_RECORDED, NAMES, Variant, VariantError, varied
-from controller.api.codec.errors import escaped
+from controller.analysis.recording.source import Frame, ReplaySource, group_recordings
+from controller.analysis.recording.variants import AS_RECORDED, NAMES, Variant, VariantError, override_settings
+from controller.api.codec.errors import escape_controls
 from controller.api.spec import Settings
 from controller.cli.commands.replay.manifests import Asked, Manifest, ManifestError, check_stdin, parted
 from controller.cli.commands.replay.views import VARIANTS_MAX, comparison_lines, json_lines, listed, timeline_lines
@@ -84,16 +84,18 @@ def run(parsed: argparse.Namespace) -> int:
         if parsed.name or parsed.report is not None or parsed.output == "json":
             return complain("--check compares every sync: it takes neither --name nor --report nor --output", BAD_INPUT)
         return _check(paths, asked)
-    return _replay(parsed, grouped(paths), asked)
+    return _replay(parsed, group_recordings(paths), asked)
 
 
-def _replay(parsed: argparse.Namespace, openings: Iterator[Callable[[], Course]], asked: tuple[Asked, ...]) -> int:
+def _replay(
+    parsed: argparse.Namespace, openings: Iterator[Callable[[], ReplaySource]], asked: tuple[Asked, ...]
+) -> int:
     """Show every recording; the report is written at the end."""
     report = None if parsed.report is None else Report([one.variant for one in asked])
     shown, code = 0, DONE
     seen: set[str] = set()
     for opening in openings:
-        course: Course | None = None
+        course: ReplaySource | None = None
         try:
             course = opening()
             if parsed.name and course.hpa not in ("", parsed.name):
@@ -124,7 +126,7 @@ def _replay(parsed: argparse.Namespace, openings: Iterator[Callable[[], Course]]
 class _Counted:
     """The frames that are to be shown, counted, and told to the report; `seen` are the HPAs of all others, too."""
 
-    def __init__(self, course: Course, name: str, ways: tuple[Variant, ...], report: Report | None) -> None:
+    def __init__(self, course: ReplaySource, name: str, ways: tuple[Variant, ...], report: Report | None) -> None:
         self._course, self._name, self._ways, self._report = course, name, ways, report
         self.count = 0
         self.seen: set[str] = set()
@@ -137,7 +139,7 @@ class _Counted:
             if self._name in ("", frame.hpa):
                 self.count += 1
                 if self._report is not None:
-                    self._report.take(frame)
+                    self._report.add(frame)
                 yield frame
 
 
@@ -148,7 +150,9 @@ def _ways(output: str, variants: tuple[Variant, ...], report: Report | None) -> 
     return variants if output == "json" and report is None else (AS_RECORDED, *variants)
 
 
-def _lines(output: str, course: Course, frames: _Counted, variants: tuple[Variant, ...], hpa: str) -> Iterator[str]:
+def _lines(
+    output: str, course: ReplaySource, frames: _Counted, variants: tuple[Variant, ...], hpa: str
+) -> Iterator[str]:
     """What is shown; `hpa`: the only one that the frames are of, empty if there may be several."""
     if output == "json":
         return json_lines(course, iter(frames), variants or (AS_RECORDED,), named=not hpa)
@@ -158,7 +162,7 @@ def _lines(output: str, course: Course, frames: _Counted, variants: tuple[Varian
         if variants
         else timeline_lines(course, iter(frames), hpa, bars=wide)
     )
-    return map(escaped, told)  # recordings quote what API servers and adapters said
+    return map(escape_controls, told)  # recordings quote what API servers and adapters said
 
 
 def _write(path: Path, report: Report, replayed: list[Path]) -> int:
@@ -177,9 +181,9 @@ def _check(paths: list[Path], asked: tuple[Asked, ...]) -> int:
     way = asked[0] if asked else Asked(AS_RECORDED)
     for path in paths:
         try:
-            [opened] = grouped([path])
+            [opened] = group_recordings([path])
             course = opened()
-            result = check_course(course, way.of(course, "", "without --check, --name chooses it"))
+            result = check_source(course, way.of(course, "", "without --check, --name chooses it"))
         except (RecordingError, ManifestError) as error:
             failed += 1
             code = complain(str(error), BAD_INPUT)
@@ -195,7 +199,7 @@ def _check(paths: list[Path], asked: tuple[Asked, ...]) -> int:
         elif result.differing:
             failed += 1
             code = max(code, NO)
-            say(f"{path}: {result.differing} of {result.compared} ticks differ", *map(escaped, result.lines))
+            say(f"{path}: {result.differing} of {result.compared} ticks differ", *map(escape_controls, result.lines))
         else:
             passed += 1
     say(f"{passed} passed, {failed} failed")
@@ -228,5 +232,5 @@ def _variant(parts: list[str]) -> Asked:
         raise VariantError(f"{', '.join(files)}: one manifest at a time; use --variant for each")
     if files == [""]:
         raise VariantError("'hpa=' names no file")
-    varied(Settings(), assignments)
+    override_settings(Settings(), assignments)
     return Asked(Variant(", ".join(parts), assignments), Manifest(files[0]) if files else None)

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from controller.analysis.lint import lint
 from controller.analysis.lint.load import STDIN, load
-from controller.analysis.recording.course import Course
 from controller.analysis.recording.lines import RecordingError
-from controller.analysis.recording.variants import Variant, varied
+from controller.analysis.recording.source import ReplaySource
+from controller.analysis.recording.variants import Variant, override_settings
 from controller.api.gates import parse_gates
 from controller.api.spec import Gates
 from controller.cli.commands.replay.views import listed
@@ -88,7 +88,7 @@ class Asked(msgspec.Struct, frozen=True):
     variant: Variant
     manifest: Manifest | None = None
 
-    def of(self, course: Course, name: str, instead: str) -> Variant:
+    def of(self, course: ReplaySource, name: str, instead: str) -> Variant:
         """What it is for a recording, or for the HPA of that name in it; `instead` says how to choose one.
 
         Raises:
@@ -100,7 +100,7 @@ class Asked(msgspec.Struct, frozen=True):
         hpa = name or course.hpa
         if not hpa:
             raise RecordingError(f"{course.name}: {self.variant.label} is for one HPA, here may be several; {instead}")
-        gates = varied(course.settings, self.variant.assignments).gates
+        gates = override_settings(course.settings, self.variant.assignments).gates
         return replace(self.variant, spec=self.manifest.spec(hpa, gates))
 
 

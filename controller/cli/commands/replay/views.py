@@ -8,9 +8,9 @@ import msgspec
 
 from controller.analysis.doctor.findings import plural
 from controller.analysis.recording import timeline
-from controller.analysis.recording.course import Course, Frame
-from controller.analysis.recording.differing import CAVEAT, Row, Tally, row
 from controller.analysis.recording.lines import RecordingError
+from controller.analysis.recording.source import Frame, ReplaySource
+from controller.analysis.recording.variant_diff import CAVEAT, Row, VariantStats, compare_variants
 from controller.analysis.recording.variants import Variant
 from controller.api.codec.errors import printable
 
@@ -20,11 +20,13 @@ VARIANTS_MAX: Final = len(LETTERS)
 LISTED_MAX: Final = 10
 
 
-def json_lines(course: Course, frames: Iterator[Frame], variants: Sequence[Variant], *, named: bool) -> Iterator[str]:
+def json_lines(
+    course: ReplaySource, frames: Iterator[Frame], variants: Sequence[Variant], *, named: bool
+) -> Iterator[str]:
     """`{"recording", "t", "outcome"}` per sync; with `hpa` if it is to be named, `variant` if there are several."""
     for frame in frames:
         # With a report, the recorded way comes before the variants.
-        for variant, moment in zip(variants, frame.moments[-len(variants) :], strict=True):
+        for variant, moment in zip(variants, frame.syncs[-len(variants) :], strict=True):
             body: dict[str, object] = {"recording": course.name, "t": frame.t, "outcome": moment.outcome}
             if named:
                 body["hpa"] = frame.hpa
@@ -33,16 +35,18 @@ def json_lines(course: Course, frames: Iterator[Frame], variants: Sequence[Varia
             yield msgspec.json.encode(body).decode()
 
 
-def timeline_lines(course: Course, frames: Iterator[Frame], hpa: str, *, bars: bool) -> Iterator[str]:
+def timeline_lines(course: ReplaySource, frames: Iterator[Frame], hpa: str, *, bars: bool) -> Iterator[str]:
     """A heading, then a line per sync, with a bar if there is room; each names its HPA unless all are of `hpa`."""
     yield _heading(course, hpa)
     for frame in frames:
-        [moment] = frame.moments
+        [moment] = frame.syncs
         scaled_to = None if moment.outcome is None else moment.outcome.scaled_to
-        yield timeline.line(frame.t, scaled_to, moment.decision, "" if hpa else frame.hpa, bars=bars)
+        yield timeline.format_line(frame.t, scaled_to, moment.decision, "" if hpa else frame.hpa, bars=bars)
 
 
-def comparison_lines(course: Course, frames: Iterator[Frame], variants: Sequence[Variant], hpa: str) -> Iterator[str]:
+def comparison_lines(
+    course: ReplaySource, frames: Iterator[Frame], variants: Sequence[Variant], hpa: str
+) -> Iterator[str]:
     """What variants would have decided: a line per sync in which one of them differs, then what each comes to.
 
     `hpa` as for `timeline_lines`.
@@ -56,14 +60,14 @@ def comparison_lines(course: Course, frames: Iterator[Frame], variants: Sequence
     yield (
         heading + f"{'REPLICAS':>8}  {'RECORDED':>8}" + "".join(f"  {letter:<10}" for letter, _ in _lettered(variants))
     )
-    tallies = [Tally(index) for index in range(len(variants))]
+    tallies = [VariantStats(index) for index in range(len(variants))]
     alike = 0
     failed: RecordingError | None = None
     try:
         for frame in frames:
-            found = row(frame)
-            for tally, moment in zip(tallies, frame.moments[1:], strict=True):
-                tally.take(found, moment.decision)
+            found = compare_variants(frame)
+            for tally, moment in zip(tallies, frame.syncs[1:], strict=True):
+                tally.add(found, moment.decision)
             if not found.differs:
                 alike += 1
                 continue
@@ -81,20 +85,20 @@ def comparison_lines(course: Course, frames: Iterator[Frame], variants: Sequence
         raise failed
 
 
-def summary_lines(label: str, tally: Tally, *, named: bool) -> Iterator[str]:
+def summary_lines(label: str, tally: VariantStats, *, named: bool) -> Iterator[str]:
     """How much a variant differs, where it begins to, and what cannot be told."""
-    first, wish = tally.first, tally.first_wish()
+    first, wish = tally.first, tally.first_decision()
     if first is None or wish is None:
-        yield f"{label}: {tally.alike()}"
+        yield f"{label}: {tally.describe_agreement()}"
     else:
         of = f" of {first.hpa}" if named else ""
         yield (
-            f"{label}: differs in {tally.differing} of {tally.syncs} syncs, first at {timeline.clock(first.t)}{of}: "
-            f"{_count(wish.desired)} instead of {_count(first.desired)} ({wish.why}); "
-            f"{tally.span()}"
+            f"{label}: differs in {tally.differing} of {tally.syncs} syncs, first at {timeline.format_time(first.t)}{of}: "
+            f"{_count(wish.desired)} instead of {_count(first.desired)} ({wish.reason}); "
+            f"{tally.describe_range()}"
         )
-    if tally.unanswered:
-        yield f"   partial: in {tally.unanswered} of them it asks for a metric that was not recorded"
+    if tally.missing_metrics:
+        yield f"   partial: in {tally.missing_metrics} of them it asks for a metric that was not recorded"
 
 
 def listed(names: Collection[str], wanted: str) -> str:
@@ -104,7 +108,7 @@ def listed(names: Collection[str], wanted: str) -> str:
     return printable(f"{', '.join(likely)}{more}", _HEADING_MAX)
 
 
-def _heading(course: Course, hpa: str) -> str:
+def _heading(course: ReplaySource, hpa: str) -> str:
     return printable(f"{course.name}: {', '.join(filter(None, (hpa, course.about)))}", _HEADING_MAX)
 
 
@@ -115,17 +119,17 @@ def _lettered(variants: Sequence[Variant]) -> list[tuple[str, Variant]]:
 def _row_lines(found: Row, *, named: bool) -> Iterator[str]:
     hpa = f"{found.hpa:<24} " if named else ""
     cells = []
-    for wish in found.wishes:
-        by = f" ({wish.by:+d})" if wish.by else ""
+    for wish in found.variants:
+        by = f" ({wish.delta:+d})" if wish.delta else ""
         cells.append(f"  {_count(wish.desired) + by:<10}")
-    start = f"{timeline.clock(found.t):>9}  {hpa}{_count(found.replicas):>8}  {_count(found.desired):>8}"
-    if len(found.wishes) == 1:
-        yield f"{start}{cells[0]}  {found.wishes[0].why}"
+    start = f"{timeline.format_time(found.t):>9}  {hpa}{_count(found.replicas):>8}  {_count(found.desired):>8}"
+    if len(found.variants) == 1:
+        yield f"{start}{cells[0]}  {found.variants[0].reason}"
         return
     yield f"{start}{''.join(cells)}".rstrip()
-    for letter, wish in zip(LETTERS, found.wishes, strict=False):
+    for letter, wish in zip(LETTERS, found.variants, strict=False):
         if wish.differs:
-            yield f"{'':>9}  {letter}: {wish.why}"
+            yield f"{'':>9}  {letter}: {wish.reason}"
 
 
 def _count(replicas: int | None) -> str:

@@ -11,7 +11,7 @@ from controller.analysis.simulation.curve import VALUE_MAX
 from controller.analysis.simulation.loop import Simulation, Step
 from controller.analysis.simulation.meter import Plan
 from controller.analysis.simulation.tally import Tally
-from controller.api.codec.errors import escaped
+from controller.api.codec.errors import escape_controls
 from controller.cli.commands.replay.manifests import ManifestError
 from controller.cli.commands.simulate.options import (
     PODS_MAX,
@@ -202,8 +202,8 @@ def _lines(
         yield from json_lines(key, labels, moments, tallies)
         return
     shown = timeline_lines(moments) if len(labels) == 1 else comparison_lines(labels, moments)
-    yield from map(escaped, chain([about], shown))
-    yield from map(escaped, summary_lines(tallies))
+    yield from map(escape_controls, chain([about], shown))
+    yield from map(escape_controls, summary_lines(tallies))
 
 
 class _Course:

@@ -10,11 +10,11 @@ from typing import Final
 import msgspec
 
 from controller.analysis.lint.load import FILE_BYTES_MAX
-from controller.analysis.recording.variants import VariantError, varied
+from controller.analysis.recording.variants import VariantError, override_settings
 from controller.analysis.simulation.curve import Curve, parse_curve, parse_history
 from controller.analysis.simulation.loop import TICK_NS
 from controller.analysis.simulation.meter import Plan, name_of
-from controller.api.codec.autoscalers import spec_from
+from controller.api.codec.autoscalers import parse_spec
 from controller.api.codec.errors import DecodeError
 from controller.api.spec import Autoscaler, Settings
 from controller.cli.commands.replay.manifests import Manifest, check_stdin, parted
@@ -59,14 +59,14 @@ def ways_of(file: str, name: str, assignments: Sequence[str], variants: Sequence
     asked = [[part.strip() for part in text.split(",")] for text in variants]
     check_stdin([f"hpa={file}", *chain.from_iterable(asked)])
     manifest = Manifest(file, _GATES)
-    settings = varied(Settings(), assignments)
+    settings = override_settings(Settings(), assignments)
     key = _key(manifest, name)
     ways = [Way(_label(assignments) or AS_GIVEN, _autoscaler(key, manifest, settings))]
     for text, parts in zip(variants, asked, strict=True):
         changes, files = parted(parts)
         if len(files) > 1 or "" in files:
             raise VariantError(f"{text!r}: name one manifest, as in hpa=FILE")
-        changed = varied(settings, changes)
+        changed = override_settings(settings, changes)
         other = Manifest(files[0], _GATES) if files else manifest
         label = _label([*assignments, *parts])
         if any(way.label == label for way in ways):
@@ -159,7 +159,7 @@ def _key(manifest: Manifest, name: str) -> str:
 def _autoscaler(key: str, manifest: Manifest, settings: Settings) -> Autoscaler:
     namespace, _, name = key.partition("/")
     try:
-        spec = spec_from(manifest.spec(key, settings.gates))
+        spec = parse_spec(manifest.spec(key, settings.gates))
     except DecodeError as error:
         raise AskedError(f"{key}: {error}") from error
     if spec.replicas_max > PODS_MAX:

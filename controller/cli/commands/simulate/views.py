@@ -8,7 +8,7 @@ import msgspec
 from controller.algorithm.result import Decision
 from controller.analysis.doctor.findings import plural
 from controller.analysis.recording import timeline
-from controller.analysis.recording.format_v2 import outcome_of
+from controller.analysis.recording.format_v2 import build_outcome
 from controller.analysis.simulation.loop import Step
 from controller.analysis.simulation.meter import Plan
 from controller.analysis.simulation.tally import Summary, Tally
@@ -40,8 +40,8 @@ def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Seque
                 "ready": step.ready,
                 "replicas": step.decision.replicas,
                 "desired": step.decision.desired,
-                "why": timeline.why(step.decision),
-                "outcome": outcome_of(step.conclusion),
+                "why": timeline.format_reasons(step.decision),
+                "outcome": build_outcome(step.conclusion),
             }
             yield _json(body, label, labels)
     for label, tally in zip(labels, tallies, strict=True):
@@ -63,7 +63,7 @@ def timeline_lines(moments: Moments) -> Iterator[str]:
         alike, known = 0, found
         yield (
             f"{_start(step)}  {step.ready:>5}  {_of_target(step.decision):>9}  "
-            f"{timeline.change(step.conclusion.scaled_to, step.decision):<12}  {timeline.why(step.decision)}"
+            f"{timeline.format_change(step.conclusion.scaled_to, step.decision):<12}  {timeline.format_reasons(step.decision)}"
         )
     if alike:
         yield _alike(alike)
@@ -82,7 +82,7 @@ def comparison_lines(labels: Sequence[str], moments: Moments) -> Iterator[str]:
         if alike:
             yield _alike(alike)
         alike = 0
-        cells = (f"  {timeline.change(step.conclusion.scaled_to, step.decision):<9}" for step in moment)
+        cells = (f"  {timeline.format_change(step.conclusion.scaled_to, step.decision):<9}" for step in moment)
         yield f"{_start(moment[0])}{''.join(cells)}".rstrip()
     if alike:
         yield _alike(alike)

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from controller.algorithm import behavior as limits
 from controller.algorithm import behavior as stabilize
 from controller.algorithm import decision
-from controller.algorithm.details import Verdict
+from controller.algorithm.details import GroupReason
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator import arithmetic, pods
 from controller.algorithm.replica_calculator import single_value as one_number
@@ -86,7 +86,9 @@ def _paused_at_zero(original: Callable[..., Any], autoscaler: Any, target: Any, 
 def _young_is_ready(original: Callable[..., Any], *arguments: Any) -> Any:
     verdict_of_pod = original(*arguments)
     return (
-        Verdict.READY if verdict_of_pod in (Verdict.SAMPLE_TOO_EARLY, Verdict.INITIALIZING_UNREADY) else verdict_of_pod
+        GroupReason.READY
+        if verdict_of_pod in (GroupReason.SAMPLE_TOO_EARLY, GroupReason.INITIALIZING_UNREADY)
+        else verdict_of_pod
     )
 
 
@@ -119,8 +121,8 @@ BUILDS: tuple[Build, ...] = (
         ("tolerance", "cpu-utilization"),
     ),
     Build("missing-unfilled", arithmetic, "_filled", lambda *_: {}, ("missing-pods", "unready-pods")),
-    Build("unready-counted", pods, "_cpu_verdict", lambda *_: Verdict.READY, ("unready-pods",)),
-    Build("unready-counted-when-stuck", pods, "_cpu_verdict", lambda *_: Verdict.READY, ("stuck-rollout",)),
+    Build("unready-counted", pods, "_cpu_verdict", lambda *_: GroupReason.READY, ("unready-pods",)),
+    Build("unready-counted-when-stuck", pods, "_cpu_verdict", lambda *_: GroupReason.READY, ("stuck-rollout",)),
     Build("young-counted", pods, "_cpu_verdict", _young_is_ready, ("young-pods",)),
     Build(
         "windows-a-second-longer",

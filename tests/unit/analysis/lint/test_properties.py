@@ -24,7 +24,7 @@ from controller.analysis.lint.schema import (
     TextMap,
 )
 from controller.analysis.lint.tree import Node, Number
-from controller.api.codec.autoscalers import spec_from
+from controller.api.codec.autoscalers import parse_spec
 from tests.unit.analysis.lint.manifests import loaded
 
 BOUNDED = settings(
@@ -198,7 +198,7 @@ def _check_stability(manifest: Any, gates: DefaultGates) -> bool:
     admission = admit(loaded(manifest), gates)
     if not isinstance(admission, Admission) or admission.problems:
         return False
-    spec_from(admission.stored["spec"])
+    parse_spec(admission.stored["spec"])
     again = admit(loaded(admission.stored), gates)
     assert isinstance(again, Admission)
     assert again.problems == ()

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from controller.analysis.lint.admission import DefaultGates
 from controller.analysis.lint.advice import advise
-from controller.api.annotations import ANNOTATION, TEXT_MAX, Queries, queries_of, read_queries
+from controller.api.annotations import ANNOTATION, TEXT_MAX, Queries, get_queries, read_queries
 from tests.unit.analysis.lint.manifests import admitted, metric, v2
 
 AVERAGE = {"type": "AverageValue", "averageValue": "10"}
@@ -81,12 +81,12 @@ def _json(text: str) -> str:
 
 def test_where_it_stands_in_an_hpa() -> None:
     encode = msgspec.json.encode
-    assert queries_of(b"{}") == Queries()
-    assert queries_of(b'{"annotations":null,"name":"queries"}') == Queries()
-    assert queries_of(encode({"annotations": {"other/queries": "a: up"}})) == Queries()
-    assert queries_of(encode({"annotations": {ANNOTATION: "a: up"}, "uid": "1"})) == Queries({"a": "up"})
-    assert queries_of(b'{"annotations":{"hpa-controller.io\\/queries":"a: up"}}') == Queries({"a": "up"})
-    assert queries_of(encode({"annotations": {ANNOTATION: 1}})).problem
+    assert get_queries(b"{}") == Queries()
+    assert get_queries(b'{"annotations":null,"name":"queries"}') == Queries()
+    assert get_queries(encode({"annotations": {"other/queries": "a: up"}})) == Queries()
+    assert get_queries(encode({"annotations": {ANNOTATION: "a: up"}, "uid": "1"})) == Queries({"a": "up"})
+    assert get_queries(b'{"annotations":{"hpa-controller.io\\/queries":"a: up"}}') == Queries({"a": "up"})
+    assert get_queries(encode({"annotations": {ANNOTATION: 1}})).problem
 
 
 @pytest.mark.parametrize(

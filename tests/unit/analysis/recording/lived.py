@@ -12,10 +12,10 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Write, Written
 from controller.analysis.recording import format_v2
-from controller.analysis.recording.course import Frame, grouped
+from controller.analysis.recording.source import Frame, group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
-from controller.api.codec.autoscalers import status_from
-from controller.api.codec.status import status_to
+from controller.api.codec.autoscalers import parse_status
+from controller.api.codec.status import serialize_status
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
@@ -30,7 +30,7 @@ WRITE_NS: Final = 1_234_567
 
 def header(autoscaler: Autoscaler, *, run: str = RUN, part: int = 1, only: str = "") -> bytes:
     """The first line."""
-    return format_v2.header(
+    return format_v2.encode_header(
         program="hpa-controller test",
         began=BEGAN,
         settings=autoscaler.settings,
@@ -66,17 +66,17 @@ def ticks(
         write = written if decision.rescales and not withheld else None
         conclusion = conclude(autoscaler, looked.status, decision, write, concluded)
         lines.append(
-            format_v2.tick(
+            format_v2.encode_tick(
                 key=autoscaler.key,
                 spec=autoscaler.spec,
                 observation=looked,
                 history=history,
                 now=at,
                 write=write,
-                conclusion=conclusion,
+                result=conclusion,
                 concluded=concluded,
                 began=BEGAN,
-                withheld=withheld,
+                blocked=withheld,
             )
         )
         history, status = conclusion.history, _as_it_comes_back(conclusion.status)
@@ -85,7 +85,7 @@ def ticks(
 
 def _as_it_comes_back(status: Status) -> Status:
     try:
-        return status_from(status_to(status))
+        return parse_status(serialize_status(status))
     except ValueError:
         return status  # it is of a time that cannot be written
 
@@ -113,14 +113,14 @@ def written(path: Path, data: bytes = GOOD) -> Path:
 
 def frames(*paths: Path, variants: tuple[Variant, ...] = (AS_RECORDED,)) -> list[Frame]:
     """Every sync of these files."""
-    return [frame for opening in grouped(paths) for frame in opening().frames(variants)]
+    return [frame for opening in group_recordings(paths) for frame in opening().frames(variants)]
 
 
 def decisions(*paths: Path, variant: Variant) -> list[tuple[Decision, Decision]]:
     """What was decided as recorded, and under a variant."""
     found = []
     for frame in frames(*paths, variants=(AS_RECORDED, variant)):
-        recorded, other = frame.moments
+        recorded, other = frame.syncs
         found.append((recorded.decision, other.decision))
     return found
 

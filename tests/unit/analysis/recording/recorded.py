@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision
-from controller.analysis.recording.check import CheckResult, check_course
-from controller.analysis.recording.course import Frame, Moment, WrittenCourse
+from controller.analysis.recording.check import CheckResult, check_source
 from controller.analysis.recording.format_v1 import Header, Outcome, Recording, Tick
 from controller.analysis.recording.lines import find
 from controller.analysis.recording.replay import Replay
+from controller.analysis.recording.source import Frame, ReplayedSync, V1Source
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 
 FOLDER: Final = Path(__file__).parents[3] / "data" / "recordings"
@@ -44,7 +44,7 @@ def replayed(recording: Recording, begin: Begin = as_recorded) -> Iterator[tuple
         yield tick, *replay.step(tick)
 
 
-class Played(WrittenCourse):
+class Played(V1Source):
     """The course of a recording, which may be an altered one, through a replay, which may be another one."""
 
     def __init__(self, recording: Recording, begin: Begin) -> None:
@@ -54,12 +54,12 @@ class Played(WrittenCourse):
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:  # noqa: ARG002  # they are as recorded
         """See Course."""
         for tick, outcome, decision in replayed(self._played, self._begin):
-            yield Frame(self.hpa, tick.t, tick.outcome, (Moment(outcome, decision),))
+            yield Frame(self.hpa, tick.t, tick.outcome, (ReplayedSync(outcome, decision),))
 
 
 def check(recording: Recording, begin: Begin = as_recorded) -> CheckResult:
     """A recording held against a replay of it."""
-    return check_course(Played(recording, begin), AS_RECORDED)
+    return check_source(Played(recording, begin), AS_RECORDED)
 
 
 def caught_by(begin: Begin, every: int = 1) -> str | None:

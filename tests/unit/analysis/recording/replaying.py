@@ -4,8 +4,8 @@ from pathlib import Path
 from typing import Final
 
 from controller.analysis.recording.check import check_file
-from controller.analysis.recording.course import grouped
 from controller.analysis.recording.lines import find
+from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 
 _CUT_OFF: Final = "in the middle of compressed data"
@@ -36,8 +36,8 @@ def check_unchanged(folder: Path) -> None:
     It does so from memories of its own, so this shows that they go on as those of the controller did. Raises
     ReplayDiffersError.
     """
-    for opening in grouped(find([folder])):
+    for opening in group_recordings(find([folder])):
         for frame in opening().frames((AS_RECORDED, Variant("unchanged"))):
-            recorded, unchanged = (moment.decision.desired for moment in frame.moments)
+            recorded, unchanged = (moment.decision.desired for moment in frame.syncs)
             if recorded != unchanged:
                 raise ReplayDiffersError(f"{folder}: {frame.hpa} at {frame.t} s: {unchanged} instead of {recorded}")

@@ -4,20 +4,20 @@ import pytest
 
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Path
-from controller.analysis.recording.course import Frame, Moment
-from controller.analysis.recording.differing import Tally, row
+from controller.analysis.recording.source import Frame, ReplayedSync
+from controller.analysis.recording.variant_diff import VariantStats, compare_variants
 
 Counts = tuple[int | None, int | None]
 """What was desired as recorded, and what the variant would have had; None: no count was decided."""
 
 
-def tally(*syncs: Counts) -> Tally:
+def tally(*syncs: Counts) -> VariantStats:
     """A tally that has taken these syncs."""
-    found = Tally(0)
+    found = VariantStats(0)
     for number, counts in enumerate(syncs):
         decisions = [Decision(Path.ABOVE_MAX, 4, desired, (), History()) for desired in counts]
-        frame = Frame("shop/web", 15.0 * number, None, tuple(Moment(None, decision) for decision in decisions))
-        found.take(row(frame), decisions[-1])
+        frame = Frame("shop/web", 15.0 * number, None, tuple(ReplayedSync(None, decision) for decision in decisions))
+        found.add(compare_variants(frame), decisions[-1])
     return found
 
 
@@ -37,7 +37,7 @@ SPANS: dict[str, tuple[list[Counts], str]] = {
 
 @pytest.mark.parametrize(("syncs", "said"), SPANS.values(), ids=SPANS)
 def test_by_how_many_replicas_it_differs(syncs: list[Counts], said: str) -> None:
-    assert tally(*syncs).span() == said
+    assert tally(*syncs).describe_range() == said
 
 
 ALIKE: dict[str, tuple[list[Counts], str]] = {
@@ -54,4 +54,4 @@ ALIKE: dict[str, tuple[list[Counts], str]] = {
 @pytest.mark.parametrize(("syncs", "said"), ALIKE.values(), ids=ALIKE)
 def test_what_does_not_differ_is_no_more_than_is_known(syncs: list[Counts], said: str) -> None:
     found = tally(*syncs)
-    assert (found.first, found.alike()) == (None, said)
+    assert (found.first, found.describe_agreement()) == (None, said)

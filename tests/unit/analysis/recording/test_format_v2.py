@@ -13,7 +13,7 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.result import Write, Written
 from controller.analysis.recording import format_v2
 from controller.analysis.recording.format_v2 import Header, Tick
-from controller.analysis.recording.live import decided_again
+from controller.analysis.recording.live import replay_tick
 from controller.api import spec
 from controller.api.observed import Container, Observation, Pod, PodRequests, ReadFailure, Scale
 from controller.api.spec import Autoscaler
@@ -51,14 +51,14 @@ def line_of(world: World, write: Write) -> tuple[bytes, Write | None]:
     decision = decide(asked, seen, world.history, now())
     came = write if decision.rescales else None
     conclusion = conclude(asked, seen.status, decision, came, LATER)
-    return format_v2.tick(
+    return format_v2.encode_tick(
         key=asked.key,
         spec=asked.spec,
         observation=seen,
         history=world.history,
         now=now(),
         write=came,
-        conclusion=conclusion,
+        result=conclusion,
         concluded=LATER,
         began=BEGAN,
     ), came
@@ -89,7 +89,7 @@ def test_whatever_was_seen_comes_back_and_decides_the_same(world: World, write: 
     assert (tick.spec, tick.history, tick.write) == (world.autoscaler.spec, world.history, came)
     assert (tick.now, tick.concluded) == (now(), LATER)
     assert tick.observation() == deciding(world.observation)
-    outcome, decision = decided_again(tick, world.autoscaler.settings)
+    outcome, decision = replay_tick(tick, world.autoscaler.settings)
     assert decision == decide(world.autoscaler, world.observation, world.history, now())
     assert outcome == tick.outcome
 
@@ -107,7 +107,7 @@ def test_samples_that_were_too_old_are_as_missing_when_it_is_decided_again() -> 
     line, _ = line_of(World(asked, seen, history()), Written())
     tick = _TICK.decode(line)
     assert tick.readings == readings
-    outcome, decision = decided_again(tick, asked.settings)
+    outcome, decision = replay_tick(tick, asked.settings)
     assert decision == decide(asked, seen, history(), now())
     assert outcome == tick.outcome
 
@@ -146,7 +146,7 @@ def test_a_header_has_the_tolerance_as_it_is_or_the_largest_number(tolerance: fl
 def test_a_clock_without_a_date_is_recorded_all_the_same() -> None:
     """Texts are for people; what counts are the nanoseconds."""
     far = Now(10**21, 5)
-    line = format_v2.header(
+    line = format_v2.encode_header(
         program="test", began=far, settings=settings(), sync_period_ns=1, run="c0ffee00", hpa="shop/web"
     )
     found = _HEADER.decode(line)

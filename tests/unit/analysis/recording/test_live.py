@@ -10,8 +10,8 @@ import pytest
 from controller.algorithm.result import WriteFailed
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.compare import OPEN_QUANTITY
-from controller.analysis.recording.course import grouped
 from controller.analysis.recording.lines import RecordingError
+from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from tests.support.builders import cpu, hpa, object_metric, observation, pods_metric, samples, scale, usage, value
 from tests.unit.analysis.recording.lived import (
@@ -34,7 +34,7 @@ from tests.unit.analysis.recording.lived import (
 def test_it_replays_to_what_was_decided(tmp_path: Path, name: str) -> None:
     result = check_file(written(tmp_path / name))
     assert (result.compared, result.differing, result.notes) == (8, 0, [])
-    scaled = [frame.moments[0].outcome for frame in frames(tmp_path / name)]
+    scaled = [frame.syncs[0].outcome for frame in frames(tmp_path / name)]
     assert len({outcome.scaled_to for outcome in scaled if outcome is not None}) > 2, "with rescales among them"
 
 
@@ -264,7 +264,7 @@ def test_the_files_of_a_run_are_one_course(tmp_path: Path) -> None:
     one, two, three = parts(tmp_path)
     whole = written(tmp_path / "whole.jsonl")
     for order in ((one, two, three), (three, one, two)):
-        [opening] = grouped(order)
+        [opening] = group_recordings(order)
         course = opening()
         assert course.about.endswith(", 3 files")
         assert [frame.t for frame in course.frames((AS_RECORDED,))] == [15.25 * number for number in range(8)]
@@ -273,11 +273,11 @@ def test_the_files_of_a_run_are_one_course(tmp_path: Path) -> None:
 
 def test_a_missing_part_is_said(tmp_path: Path) -> None:
     one, two, three = parts(tmp_path)
-    [opening] = grouped((one, three))
+    [opening] = group_recordings((one, three))
     course = opening()
     assert len(list(course.frames((AS_RECORDED,)))) == 5
     assert course.notes == [f"{tmp_path}: partial: files of run c0ffee00 between others are missing"]
-    [opening] = grouped((two, three))
+    [opening] = group_recordings((two, three))
     assert opening().notes == [], "the oldest are deleted to make room"
 
 
@@ -286,11 +286,11 @@ def test_a_part_that_is_there_twice_counts_once(tmp_path: Path) -> None:
     one, two, three = parts(tmp_path)
     copy = tmp_path / "copy.jsonl"
     copy.write_bytes(one.read_bytes())
-    [opening] = grouped((one, copy, two, three))
+    [opening] = group_recordings((one, copy, two, three))
     course = opening()
     assert len(list(course.frames((AS_RECORDED,)))) == 8
     assert course.notes == [f"{copy}: left out: it is part 1 of run c0ffee00, as is {one}"]
-    [opening] = grouped((one, copy, three))
+    [opening] = group_recordings((one, copy, three))
     assert opening().notes[-1] == f"{tmp_path}: partial: files of run c0ffee00 between others are missing"
 
 
@@ -298,7 +298,7 @@ def test_a_damaged_part_does_not_stop_those_after_it(tmp_path: Path) -> None:
     one, two, three = parts(tmp_path)
     lines = two.read_bytes().splitlines(keepends=True)
     two.write_bytes(b"".join((lines[0], lines[2], lines[1], lines[3])))
-    [opening] = grouped((one, two, three))
+    [opening] = group_recordings((one, two, three))
     going = opening().frames((AS_RECORDED,))
     assert [frame.t for frame in islice(going, 6)] == [15.25 * number for number in (0, 1, 2, 4, 6, 7)]
     with pytest.raises(RecordingError, match=f"{two}:3: .*ticks must be in order"):

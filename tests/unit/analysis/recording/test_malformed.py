@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from controller.analysis.recording.check import check_file
-from controller.analysis.recording.course import Frame, WrittenCourse, grouped
 from controller.analysis.recording.format_v1 import Recording
 from controller.analysis.recording.lines import RecordingError, find
+from controller.analysis.recording.source import Frame, V1Source, group_recordings
 from controller.analysis.recording.variants import AS_RECORDED
 from tests.unit.analysis.recording.recorded import HEADER, encoded, paths, tick
 
@@ -21,7 +21,7 @@ GOOD = encoded(HEADER, tick(15), tick(30))
 
 def frames(path: Path) -> Iterator[Frame]:
     """What is decided at every tick of a file of version 1."""
-    return WrittenCourse(path).frames((AS_RECORDED,))
+    return V1Source(path).frames((AS_RECORDED,))
 
 
 def read(path: Path) -> int:
@@ -205,7 +205,7 @@ def test_malformed_and_checked(tmp_path: Path, name: str) -> None:
 def test_whose_recording_it_is(tmp_path: Path, metadata: object, named: str) -> None:
     path = tmp_path / "named.jsonl"
     path.write_bytes(encoded(hpa(metadata=metadata), tick()))
-    [opening] = grouped([path])
+    [opening] = group_recordings([path])
     course = opening()
     assert [course.hpa, *(frame.hpa for frame in course.frames((AS_RECORDED,)))] == [named, named]
 

@@ -8,17 +8,17 @@ from controller.algorithm.details import (
     GROUPS,
     Grouping,
     Limit,
+    PerPodDetails,
     PodGroup,
-    PodsWorking,
     Rule,
+    SingleValueDetails,
     Stabilization,
-    TotalWorking,
 )
 from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
 from controller.algorithm.result import Decision, Evaluation, MetricFailure, Path, Proposal
-from controller.analysis.recording.observations import PodsSeen
+from controller.analysis.recording.observations import RecordedPods
 from controller.api import selectors
-from controller.api.codec.autoscalers import spec_from
+from controller.api.codec.autoscalers import parse_spec
 from controller.api.spec import MetricSpec, Spec, UnknownMetric
 from controller.util.timestamps import parse_rfc3339
 from tests.unit.analysis.recording.recorded import opened, replayed
@@ -36,10 +36,10 @@ class Decided:
 
 def decisions() -> Iterator[Decided]:
     for recording in opened():
-        spec = spec_from(recording.header.hpa["spec"])
-        pods = PodsSeen(parse_rfc3339(recording.header.start))
+        spec = parse_spec(recording.header.hpa["spec"])
+        pods = RecordedPods(parse_rfc3339(recording.header.start))
         for tick, _, decision in replayed(recording):
-            spec = spec if tick.hpa_spec is None else spec_from(tick.hpa_spec)
+            spec = spec if tick.hpa_spec is None else parse_spec(tick.hpa_spec)
             pods.update(tick.pods or {})
             try:
                 selected = {pod.name for pod in pods.matching(selectors.parse(tick.scale.selector))}
@@ -55,7 +55,7 @@ def rounded_up(count: float) -> int:
 # --- metrics (§6, §7) ----------------------------------------------------------------------------
 
 
-def from_pods(working: PodsWorking, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
+def from_pods(working: PerPodDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
     """§7.1, §7.2, from sums and counts up."""
     target = target_of(metric, average=working.usage.requested_milli is None)
     for usage in filter(None, (working.usage, working.refilled)):
@@ -75,16 +75,16 @@ def from_pods(working: PodsWorking, replicas: int, metric: MetricSpec, evaluatio
             assert working.refilled is not None
             return rounded_up(working.refilled.ratio * working.samples)
         case Rule.WITHIN_TOLERANCE:
-            assert evaluation.tolerance.holds(working.usage.ratio)
+            assert evaluation.tolerance.is_within(working.usage.ratio)
         case Rule.FILLED_WITHIN_TOLERANCE:
             assert working.refilled is not None
-            assert evaluation.tolerance.holds(working.refilled.ratio)
+            assert evaluation.tolerance.is_within(working.refilled.ratio)
         case rule:
             assert rule in (Rule.FILLED_FLIPPED, Rule.FILLED_AGAINST_DIRECTION)
     return replicas
 
 
-def from_total(working: TotalWorking, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
+def from_total(working: SingleValueDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
     """§7.3, §7.4."""
     assert working.target_milli == target_of(metric, average=working.replicas is not None)
     whole = working.target_milli * (1 if working.replicas is None else working.replicas)
@@ -101,7 +101,7 @@ def from_total(working: TotalWorking, replicas: int, metric: MetricSpec, evaluat
             return rounded_up(working.usage_milli / working.target_milli)
         case rule:
             assert rule is Rule.WITHIN_TOLERANCE
-            assert evaluation.tolerance.holds(working.ratio)
+            assert evaluation.tolerance.is_within(working.ratio)
             return replicas if working.replicas is None else working.replicas
 
 
@@ -120,8 +120,8 @@ def combined(evaluation: Evaluation, replicas: int, metrics: tuple[MetricSpec, .
     for metric, result in zip(metrics, evaluation.results, strict=True):
         if isinstance(result, MetricFailure):
             continue
-        working = result.working
-        if isinstance(working, PodsWorking):
+        working = result.details
+        if isinstance(working, PerPodDetails):
             proposals.append(from_pods(working, replicas, metric, evaluation))
         else:
             proposals.append(from_total(working, replicas, metric, evaluation))
@@ -192,8 +192,8 @@ def recomputed(found: Decided) -> int | None:
 
 def check_grouping(grouping: Grouping, selected: set[str]) -> None:
     """§8: every listed pod has its verdict, and is in the group that this says."""
-    assert set(grouping.verdicts) == selected
-    groups = {group: {name for name, why in grouping.verdicts.items() if GROUPS[why] is group} for group in PodGroup}
+    assert set(grouping.reasons) == selected
+    groups = {group: {name for name, why in grouping.reasons.items() if GROUPS[why] is group} for group in PodGroup}
     assert groups[PodGroup.UNREADY] == set(grouping.unready)
     assert groups[PodGroup.MISSING] == set(grouping.missing)
     assert groups[PodGroup.IGNORED] == set(grouping.ignored)
@@ -202,8 +202,8 @@ def check_grouping(grouping: Grouping, selected: set[str]) -> None:
 
 def groupings(decision: Decision) -> Iterator[Grouping]:
     for result in decision.evaluation.results if decision.evaluation is not None else ():
-        if isinstance(result, Proposal) and isinstance(result.working, PodsWorking):
-            yield result.working.grouping
+        if isinstance(result, Proposal) and isinstance(result.details, PerPodDetails):
+            yield result.details.grouping
         elif isinstance(result, MetricFailure) and result.grouping is not None:
             yield result.grouping
 

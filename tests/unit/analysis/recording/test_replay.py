@@ -7,7 +7,7 @@ import pytest
 
 from controller.algorithm.result import Decision, Path
 from controller.analysis.recording.format_v1 import Header, Metrics, Outcome, Tick
-from controller.analysis.recording.observations import PodsSeen, readings
+from controller.analysis.recording.observations import RecordedPods, readings
 from controller.analysis.recording.replay import Replay
 from controller.api.observed import (
     Container,
@@ -162,8 +162,8 @@ SEEN = Pod(
 )
 
 
-def pods_after(*changes: dict[str, object]) -> PodsSeen:
-    seen = PodsSeen(START_NS)
+def pods_after(*changes: dict[str, object]) -> RecordedPods:
+    seen = RecordedPods(START_NS)
     for change in changes:
         seen.update(msgspec.convert({"t": 1, "scale": {}, "pods": change}, Tick).pods or {})
     return seen

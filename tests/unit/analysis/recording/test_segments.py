@@ -7,15 +7,15 @@ from random import Random
 
 import pytest
 
-from controller.analysis.recording.segments import FILE_BYTES_MAX, Segments
+from controller.analysis.recording.segments import FILE_BYTES_MAX, SegmentWriter
 from tests.unit.analysis.recording.disks import files_no_larger_than
 
 STEM = "hpa-20260131T120000Z-c0ffee00"
 MIB = 1024 * 1024
 
 
-def segments(folder: Path, *, bytes_max: int = MIB, stem: str = STEM) -> Segments:
-    return Segments(folder, stem, header=lambda part: b"header %d\n" % part, bytes_max=bytes_max)
+def segments(folder: Path, *, bytes_max: int = MIB, stem: str = STEM) -> SegmentWriter:
+    return SegmentWriter(folder, stem, header=lambda part: b"header %d\n" % part, bytes_max=bytes_max)
 
 
 def lines_of(path: Path) -> list[bytes]:

@@ -61,7 +61,7 @@ VARIED: dict[str, tuple[list[str], Decided]] = {
 
 @pytest.mark.parametrize(("assignments", "expected"), VARIED.values(), ids=VARIED)
 def test_varied(assignments: list[str], expected: Decided) -> None:
-    assert variants.varied(RECORDED, assignments) == expected
+    assert variants.override_settings(RECORDED, assignments) == expected
 
 
 REFUSED = {
@@ -81,7 +81,7 @@ REFUSED = {
 @pytest.mark.parametrize("assignment", REFUSED)
 def test_refused(assignment: str) -> None:
     with pytest.raises(variants.VariantError) as raised:
-        variants.varied(RECORDED, [assignment])
+        variants.override_settings(RECORDED, [assignment])
     assert str(raised.value).startswith(REFUSED[assignment])
 
 
@@ -144,16 +144,18 @@ WHY: dict[str, tuple[Decision, str]] = {
 
 @pytest.mark.parametrize(("decision", "expected"), WHY.values(), ids=WHY)
 def test_why(decision: Decision, expected: str) -> None:
-    assert timeline.why(decision) == expected
+    assert timeline.format_reasons(decision) == expected
 
 
 def test_line() -> None:
     up, steady = WHY["limited"][0], WHY["metrics"][0]
-    assert timeline.line(15, 5, up).startswith("     15 s  1 → 5         metrics want 100 ")
-    assert timeline.line(15, None, up).startswith("     15 s  1 ✗ 5         metrics want 100 ")
-    assert timeline.line(15, None, steady).startswith("     15 s  2             metrics want 2 ")
-    assert timeline.line(15.04, None, WHY["unreadable"][0]).startswith("   15.0 s  ?             the scale ")
-    assert timeline.line(15, 5, up, "shop/web").startswith("     15 s  shop/web                 1 → 5         metrics ")
+    assert timeline.format_line(15, 5, up).startswith("     15 s  1 → 5         metrics want 100 ")
+    assert timeline.format_line(15, None, up).startswith("     15 s  1 ✗ 5         metrics want 100 ")
+    assert timeline.format_line(15, None, steady).startswith("     15 s  2             metrics want 2 ")
+    assert timeline.format_line(15.04, None, WHY["unreadable"][0]).startswith("   15.0 s  ?             the scale ")
+    assert timeline.format_line(15, 5, up, "shop/web").startswith(
+        "     15 s  shop/web                 1 → 5         metrics "
+    )
 
 
 @pytest.mark.parametrize(
@@ -171,11 +173,13 @@ def test_line() -> None:
     ],
 )
 def test_bar(replicas: int, scaled_to: int | None, drawn: str) -> None:
-    assert timeline.bar(replicas, scaled_to) == drawn
+    assert timeline.format_bar(replicas, scaled_to) == drawn
 
 
 def test_line_with_a_bar() -> None:
     up = WHY["limited"][0]
-    assert timeline.line(15, 5, up, bars=True).startswith("     15 s  1 → 5         █▒▒▒▒                    metrics ")
+    assert timeline.format_line(15, 5, up, bars=True).startswith(
+        "     15 s  1 → 5         █▒▒▒▒                    metrics "
+    )
     unreadable = WHY["unreadable"][0]
-    assert timeline.line(15, None, unreadable, bars=True).startswith(f"     15 s  ?{' ' * 38}the scale ")
+    assert timeline.format_line(15, None, unreadable, bars=True).startswith(f"     15 s  ?{' ' * 38}the scale ")

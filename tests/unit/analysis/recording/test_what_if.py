@@ -9,7 +9,7 @@ import pytest
 from controller.algorithm.result import Path as DecisionPath
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.lines import RecordingError
-from controller.analysis.recording.live import NOT_RECORDED, answers
+from controller.analysis.recording.live import NOT_RECORDED, remap_readings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.observed import ReadFailure, Reading
 from controller.api.spec import Behavior, MetricSpec, Reference, Spec
@@ -55,7 +55,7 @@ def test_a_variant_remembers_what_it_decided_itself(tmp_path: Path) -> None:
     """With a window, the high recommendations of the beginning hold; without, the fall is followed at once."""
     found = desired(written(tmp_path / "run.jsonl"), variant=WINDOWLESS)
     assert found == [(2, 2), (3, 3), (4, 4), (4, 4), (4, 2), (4, 1), (4, 1), (2, 1)]
-    outcomes = [frame.moments[0].outcome for frame in frames(tmp_path / "run.jsonl", variants=(WINDOWLESS,))]
+    outcomes = [frame.syncs[0].outcome for frame in frames(tmp_path / "run.jsonl", variants=(WINDOWLESS,))]
     scaled = [outcome.scaled_to for outcome in outcomes if outcome is not None]
     assert scaled == [None, 3, 4, None, 2, 1, 1, 1], "also where none was written"
 
@@ -211,7 +211,7 @@ def test_a_variant_of_what_was_withheld_writes_nothing_and_finds_what_others_sto
     path = written(tmp_path / "shadow.jsonl", b"".join((header(CPU), *ticks(CPU, seen, withheld="shadow"))))
     for variant in (AS_RECORDED, Variant("unchanged")):
         assert check_file(path, variant).differing == 0, variant.label
-    first, second = (frame.moments[0].outcome for frame in frames(path, variants=(Variant("unchanged"),)))
+    first, second = (frame.syncs[0].outcome for frame in frames(path, variants=(Variant("unchanged"),)))
     assert first is not None
     assert second is not None
     assert (first.scaled_to, second.status["desiredReplicas"]) == (None, 7)
@@ -237,8 +237,8 @@ def test_another_spec_finds_the_answers_to_its_questions(tmp_path: Path) -> None
     path = written(tmp_path / "both.jsonl", b"".join((header(both), *ticks(both, [seen]))))
     assert desired(path, variant=Variant("other", spec=external_spec("backlog"))) == [(2, 4)]
     [frame] = frames(path, variants=(Variant("unasked", spec=external_spec("other")),))
-    assert frame.moments[0].decision.desired is None
-    assert "the recording has no answer for this metric" in (frame.moments[0].decision.error or "")
+    assert frame.syncs[0].decision.desired is None
+    assert "the recording has no answer for this metric" in (frame.syncs[0].decision.error or "")
 
 
 def test_a_variant_goes_on_from_a_history_that_was_taken_up(tmp_path: Path) -> None:
@@ -292,17 +292,17 @@ ASKED: dict[str, tuple[MetricSpec, Reading]] = {
 @pytest.mark.parametrize(("metric", "expected"), ASKED.values(), ids=ASKED)
 def test_an_answer_is_that_to_the_same_question(metric: MetricSpec, expected: Reading) -> None:
     metrics, readings = zip(*ANSWERED, strict=True)
-    assert answers(spec_of(*metrics), readings, spec_of(metric)) == (expected,)
+    assert remap_readings(spec_of(*metrics), readings, spec_of(metric)) == (expected,)
 
 
 def test_answers_are_in_the_order_of_the_questions() -> None:
     metrics, readings = zip(*ANSWERED, strict=True)
-    assert answers(spec_of(*metrics), readings, spec_of(*reversed(metrics))) == readings[::-1]
+    assert remap_readings(spec_of(*metrics), readings, spec_of(*reversed(metrics))) == readings[::-1]
 
 
 def test_without_metrics_the_question_is_the_default_one() -> None:
     """§6.6."""
-    assert answers(spec_of(), (usage(500),), spec_of()) == (usage(500),)
+    assert remap_readings(spec_of(), (usage(500),), spec_of()) == (usage(500),)
 
 
 @pytest.mark.parametrize("metric", [metric for metric, _ in ANSWERED[:4]], ids=lambda metric: type(metric).__name__)
@@ -310,4 +310,4 @@ def test_an_answer_of_another_kind_is_none(metric: MetricSpec) -> None:
     """A recording that somebody has edited may have one."""
     for other, reading in ANSWERED[:4]:
         expected = reading if other == metric else NOT_RECORDED
-        assert answers(spec_of(metric), (reading,), spec_of(metric)) == (expected,)
+        assert remap_readings(spec_of(metric), (reading,), spec_of(metric)) == (expected,)

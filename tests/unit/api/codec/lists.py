@@ -1,8 +1,8 @@
 """Lists as sources take them apart."""
 
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.samples import decode_pod_usages, labels_as_written
-from controller.api.codec.schemas import labels_from
+from controller.api.codec.samples import decode_pod_usages, extract_raw_labels
+from controller.api.codec.schemas import decode_labels
 from controller.api.codec.slices import ItemSlices
 from controller.api.observed import PodUsage
 
@@ -12,8 +12,8 @@ def each_pod_metrics(body: bytes) -> list[PodUsage | DecodeError]:
     slices = ItemSlices()
     items = [*slices.feed(body), *slices.end()]
     found: list[PodUsage | DecodeError] = []
-    for written, item in zip(labels_as_written(items), items, strict=True):
-        labels_from(written)
+    for written, item in zip(extract_raw_labels(items), items, strict=True):
+        decode_labels(written)
         try:
             found += decode_pod_usages(b"[%b]" % bytes(item))
         except DecodeError as error:

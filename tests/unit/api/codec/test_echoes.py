@@ -4,9 +4,9 @@ import msgspec
 import pytest
 from hypothesis import given
 
-from controller.api.codec.autoscalers import status_from
+from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.echoes import Echoes
-from controller.api.codec.status import status_to
+from controller.api.codec.status import serialize_status
 from controller.api.status import Condition, Status
 from controller.util.timestamps import NANOSECONDS, ZERO_TIME_NS
 from tests.unit.api.codec.test_statuses import STATUSES
@@ -14,10 +14,10 @@ from tests.unit.api.codec.test_statuses import STATUSES
 
 @given(STATUSES)
 def test_it_says_what_decoding_would_say(value: Status) -> None:
-    encoded, echoes = msgspec.json.encode(status_to(value)), Echoes()
+    encoded, echoes = msgspec.json.encode(serialize_status(value)), Echoes()
     echoes.expect(encoded, value)
     escaped = encoded.replace(b"&", rb"\u0026")
-    assert echoes.heard(escaped) == status_from(msgspec.json.decode(escaped)) == value
+    assert echoes.heard(escaped) == parse_status(msgspec.json.decode(escaped)) == value
 
 
 def test_it_is_known_as_go_writes_it() -> None:

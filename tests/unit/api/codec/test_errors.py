@@ -4,7 +4,13 @@ import msgspec
 import pytest
 
 from controller.api import quantity
-from controller.api.codec.errors import MESSAGE_CHARACTERS_MAX, DecodeError, each, located, wire_errors
+from controller.api.codec.errors import (
+    MESSAGE_CHARACTERS_MAX,
+    DecodeError,
+    convert_field,
+    convert_items,
+    raises_decode_error,
+)
 
 
 def refuse(error: Exception) -> None:
@@ -26,13 +32,13 @@ def refuse(error: Exception) -> None:
 )
 def test_bad_input_is_a_wire_error(raised: Exception, message: str) -> None:
     with pytest.raises(DecodeError) as found:
-        wire_errors(refuse)(raised)
+        raises_decode_error(refuse)(raised)
     assert str(found.value) == message
 
 
 def test_a_place_that_a_library_tells_is_kept_apart() -> None:
     def outer(error: Exception) -> None:
-        located("spec", wire_errors(refuse), error)
+        convert_field("spec", raises_decode_error(refuse), error)
 
     with pytest.raises(DecodeError) as found:
         outer(msgspec.ValidationError("wrong type - at `$.metrics[0].type`"))
@@ -45,21 +51,21 @@ def test_a_place_that_a_library_tells_is_kept_apart() -> None:
 @pytest.mark.parametrize("raised", [TypeError("bug"), KeyError("bug"), AttributeError("bug")])
 def test_our_own_mistakes_are_not_disguised(raised: Exception) -> None:
     with pytest.raises(type(raised)):
-        wire_errors(refuse)(raised)
+        raises_decode_error(refuse)(raised)
 
 
 def test_a_good_value_passes() -> None:
-    assert located("field", quantity.milli, "5") == 5000
-    assert each("field", quantity.milli, ["1", "2"]) == (1000, 2000)
-    assert each("field", quantity.milli, []) == ()
+    assert convert_field("field", quantity.milli, "5") == 5000
+    assert convert_items("field", quantity.milli, ["1", "2"]) == (1000, 2000)
+    assert convert_items("field", quantity.milli, []) == ()
 
 
 def test_places_add_up() -> None:
     def outer(texts: list[str]) -> tuple[int, ...]:
-        return each("values", quantity.milli, texts)
+        return convert_items("values", quantity.milli, texts)
 
     with pytest.raises(DecodeError) as found:
-        located("spec", outer, ["1", "2", "x"])
+        convert_field("spec", outer, ["1", "2", "x"])
     assert found.value.path == "spec.values[2]"
     assert found.value.problem == "'x' is not a quantity such as 500m, 2 or 1.5Gi"
     assert str(found.value) == "'x' is not a quantity such as 500m, 2 or 1.5Gi - at `$.spec.values[2]`"

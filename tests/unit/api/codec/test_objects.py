@@ -8,7 +8,7 @@ import pytest
 from controller.api.codec.autoscalers import decode_autoscaler
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.objects import (
-    SAID_CHARACTERS_MAX,
+    STATUS_MESSAGE_CHARACTERS_MAX,
     Status,
     decode_bookmark,
     decode_list,
@@ -155,4 +155,6 @@ def test_what_a_server_says_is_one_line(body: bytes, message: str) -> None:
 
 
 def test_what_a_server_says_at_great_length_is_cut() -> None:
-    assert len(decode_status(msgspec.json.encode({"message": "x" * 10**6})).message) == SAID_CHARACTERS_MAX + 1
+    assert (
+        len(decode_status(msgspec.json.encode({"message": "x" * 10**6})).message) == STATUS_MESSAGE_CHARACTERS_MAX + 1
+    )

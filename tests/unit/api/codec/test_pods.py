@@ -7,7 +7,7 @@ import pytest
 
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.pods import decode_pod
-from controller.api.codec.schemas import labels_from
+from controller.api.codec.schemas import decode_labels
 from controller.api.observed import Container, Pod, PodRequests, Readiness
 from controller.util.timestamps import ZERO_TIME_NS, parse_rfc3339
 
@@ -120,9 +120,9 @@ def test_refused(body: bytes, message: str) -> None:
 def test_labels_are_held_once_and_no_longer_than_by_somebody() -> None:
     """Names that never come again would otherwise pile up."""
     encoded = b'{"app":"only-in-this-test"}'
-    labels = labels_from(encoded)
+    labels = decode_labels(encoded)
     assert labels == {"app": "only-in-this-test"}
-    assert labels_from(bytes(bytearray(encoded))) is labels
+    assert decode_labels(bytes(bytearray(encoded))) is labels
     held = weakref.ref(labels)
     del labels
     assert held() is None

@@ -6,8 +6,13 @@ import msgspec
 import pytest
 
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.samples import decode_external_values, decode_metric_values, labels_as_written, placed_in
-from controller.api.codec.schemas import labels_from
+from controller.api.codec.samples import (
+    decode_external_values,
+    decode_metric_values,
+    extract_raw_labels,
+    filter_by_namespace,
+)
+from controller.api.codec.schemas import decode_labels
 from controller.api.observed import ContainerUsage, ExternalReading, PodUsage, Sample
 from controller.api.quantity import INT64_MAX
 from controller.util.timestamps import NANOSECONDS, ZERO_TIME_NS, parse_rfc3339
@@ -71,13 +76,13 @@ def test_pod_metrics(item: dict[str, object], expected: PodUsage) -> None:
 
 def test_of_an_item_only_whose_it_is_is_decoded_at_first() -> None:
     items = [msgspec.Raw(msgspec.json.encode(pod_metrics(name, containers="none"))) for name in "ab"]
-    written = labels_as_written(items)
-    assert [labels_from(labels) for labels in written] == [{"app": "web"}] * 2
-    assert placed_in({"shop"}, items) == [("shop", written[0], items[0]), ("shop", written[1], items[1])]
-    assert placed_in({"bazaar"}, items) == []
+    written = extract_raw_labels(items)
+    assert [decode_labels(labels) for labels in written] == [{"app": "web"}] * 2
+    assert filter_by_namespace({"shop"}, items) == [("shop", written[0], items[0]), ("shop", written[1], items[1])]
+    assert filter_by_namespace({"bazaar"}, items) == []
     nowhere = msgspec.Raw(msgspec.json.encode(pod_metrics(metadata={"name": "a"})))
     with pytest.raises(DecodeError, match=r"an item has no namespace - at `\$\.metadata\.namespace`"):
-        placed_in({"bazaar"}, [*items, nowhere])
+        filter_by_namespace({"bazaar"}, [*items, nowhere])
 
 
 def test_labels_that_are_none_spoil_all() -> None:

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, scale_to
+from controller.api.codec.scales import NamedScale, decode_scale, decode_workload, serialize_scale
 from controller.api.observed import Scale
 
 METADATA = {"name": "web", "namespace": "shop", "uid": "u-1", "resourceVersion": "17"}
@@ -121,7 +121,7 @@ def test_a_selector_that_is_none() -> None:
 
 def test_written() -> None:
     """§13.1: the scale that was read, with other replicas; its uid and version are preconditions."""
-    written = scale_to("autoscaling/v1", "Scale", "shop", "web", Scale(3, 4, "app=web", "u-1", "17"), 6)
+    written = serialize_scale("autoscaling/v1", "Scale", "shop", "web", Scale(3, 4, "app=web", "u-1", "17"), 6)
     assert written == {
         "apiVersion": "autoscaling/v1",
         "kind": "Scale",

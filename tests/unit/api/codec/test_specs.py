@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from controller.api.codec.autoscalers import decode_autoscaler, spec_from
+from controller.api.codec.autoscalers import decode_autoscaler, parse_spec
 from controller.api.codec.errors import DecodeError
 from controller.api.selectors import LabelSelectorRequirement
 from controller.api.spec import (
@@ -42,7 +42,7 @@ def metric(metric_type: str, **source: object) -> dict[str, object]:
 @pytest.mark.parametrize("absent", [{}, {"minReplicas": None, "metrics": None, "behavior": None}, {"metrics": []}])
 def test_the_least_that_a_spec_has(absent: dict[str, object]) -> None:
     """§21.1: no behavior stays none (§21.2)."""
-    spec = spec_from(body(**absent))
+    spec = parse_spec(body(**absent))
     assert spec.target == Reference("Deployment", "web", "apps/v1")
     assert (spec.replicas_min, spec.replicas_max) == (None, 5)
     assert spec.metrics == DEFAULT_METRICS
@@ -50,7 +50,7 @@ def test_the_least_that_a_spec_has(absent: dict[str, object]) -> None:
 
 
 def test_zero_is_not_absent() -> None:
-    assert spec_from(body(minReplicas=0)).replicas_min == 0
+    assert parse_spec(body(minReplicas=0)).replicas_min == 0
 
 
 UTILIZED = {"type": "Utilization", "averageUtilization": 50}
@@ -144,12 +144,12 @@ METRICS: dict[str, tuple[dict[str, object], MetricSpec]] = {
 
 @pytest.mark.parametrize(("wire", "expected"), METRICS.values(), ids=METRICS)
 def test_metric(wire: dict[str, object], expected: MetricSpec) -> None:
-    assert spec_from(body(metrics=[wire])).metrics == (expected,)
+    assert parse_spec(body(metrics=[wire])).metrics == (expected,)
 
 
 def test_values_of_an_expression_keep_their_order() -> None:
     """They are printed as written (§6.3)."""
-    (found,) = spec_from(body(metrics=[METRICS["selector"][0]])).metrics
+    (found,) = parse_spec(body(metrics=[METRICS["selector"][0]])).metrics
     assert isinstance(found, ExternalMetric)
     assert found.metric.selector is not None
     assert found.metric.selector.match_expressions[0] == LabelSelectorRequirement("c", "In", ("y", "x"))
@@ -201,7 +201,7 @@ BEHAVIORS: dict[str, tuple[dict[str, object], Behavior]] = {
 
 @pytest.mark.parametrize(("wire", "expected"), BEHAVIORS.values(), ids=BEHAVIORS)
 def test_behavior(wire: dict[str, object], expected: Behavior) -> None:
-    assert spec_from(body(behavior=wire)).behavior == expected
+    assert parse_spec(body(behavior=wire)).behavior == expected
 
 
 def resource(target: object) -> dict[str, object]:
@@ -264,7 +264,7 @@ REFUSED: dict[str, tuple[object, str]] = {
 @pytest.mark.parametrize(("wire", "message"), REFUSED.values(), ids=REFUSED)
 def test_refused(wire: Any, message: str) -> None:
     with pytest.raises(DecodeError) as raised:
-        spec_from(wire)
+        parse_spec(wire)
     assert str(raised.value) == message
 
 
@@ -276,10 +276,10 @@ def test_what_specs_say_alike_is_held_once() -> None:
         "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization"}}}],
         "behavior": {"scaleUp": {"policies": [{"type": "Pods", "value": 4, "periodSeconds": 15}]}},
     }
-    one, other = spec_from(wire), spec_from(wire | {"maxReplicas": 4})
+    one, other = parse_spec(wire), parse_spec(wire | {"maxReplicas": 4})
     assert one.metrics is other.metrics
     assert one.behavior is other.behavior
-    assert spec_from(wire | {"metrics": []}).metrics != one.metrics
+    assert parse_spec(wire | {"metrics": []}).metrics != one.metrics
 
 
 def test_a_whole_object() -> None:
@@ -289,12 +289,12 @@ def test_a_whole_object() -> None:
         "spec": body(),
         "status": {"currentReplicas": 3, "desiredReplicas": 4},
     }
-    spec, status = decode_autoscaler(msgspec.json.encode(fields)).decoded()
-    assert spec == spec_from(body())
+    spec, status = decode_autoscaler(msgspec.json.encode(fields)).decode()
+    assert spec == parse_spec(body())
     assert (status.replicas_current, status.replicas_desired) == (3, 4)
     for without in ({}, {"status": None}):
         encoded = decode_autoscaler(msgspec.json.encode({"metadata": {"name": "web"}, "spec": body()} | without))
-        assert encoded.decoded() == (spec, Status())
+        assert encoded.decode() == (spec, Status())
 
 
 REFUSED_OBJECTS: dict[str, tuple[dict[str, object], str]] = {
@@ -323,7 +323,7 @@ REFUSED_OBJECTS: dict[str, tuple[dict[str, object], str]] = {
 def test_refused_object(fields: dict[str, object], message: str) -> None:
     """The place begins at the object's top."""
     with pytest.raises(DecodeError) as raised:
-        decode_autoscaler(msgspec.json.encode(fields)).decoded()
+        decode_autoscaler(msgspec.json.encode(fields)).decode()
     assert str(raised.value) == message
 
 

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from controller.api.codec.autoscalers import status_from
+from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.status import status_to
-from controller.api.quantity import INT64_MAX, INT64_MIN, Format, of_milli, parse
+from controller.api.codec.status import serialize_status
+from controller.api.quantity import INT64_MAX, INT64_MIN, Format, from_milli, parse
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 from controller.api.spec import MetricIdentifier, Reference
 from controller.api.status import Condition, MetricStatus, Status
@@ -49,7 +49,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
     "failed metric": (status(metrics=(MetricStatus(),)), BLANK | {"currentMetrics": [{"type": ""}]}),
     "Resource": (
         status(
-            metrics=(MetricStatus("Resource", resource="cpu", average_value=of_milli(250), average_utilization=25),)
+            metrics=(MetricStatus("Resource", resource="cpu", average_value=from_milli(250), average_utilization=25),)
         ),
         BLANK
         | {
@@ -68,7 +68,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
                     "ContainerResource",
                     resource="memory",
                     container="app",
-                    average_value=of_milli(2_048_000, Format.BINARY_SI),
+                    average_value=from_milli(2_048_000, Format.BINARY_SI),
                 ),
             )
         ),
@@ -83,7 +83,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
         },
     ),
     "Pods": (
-        status(metrics=(MetricStatus("Pods", metric=MetricIdentifier("requests"), average_value=of_milli(0)),)),
+        status(metrics=(MetricStatus("Pods", metric=MetricIdentifier("requests"), average_value=from_milli(0)),)),
         BLANK
         | {
             "currentMetrics": [
@@ -98,7 +98,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
                     "Object",
                     metric=MetricIdentifier("hits", label_selector({"a": "1"})),
                     described=Reference("Service", "front", "v1"),
-                    value=of_milli(1500),
+                    value=from_milli(1500),
                 ),
             )
         ),
@@ -122,7 +122,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
                 MetricStatus(
                     "External",
                     metric=MetricIdentifier("backlog", label_selector(None, ("a", "In", "xy"), ("b", "Exists", ()))),
-                    value=of_milli(1),
+                    value=from_milli(1),
                 ),
             )
         ),
@@ -152,7 +152,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
 
 @pytest.mark.parametrize(("value", "wire"), WRITTEN.values(), ids=WRITTEN)
 def test_written(value: Status, wire: dict[str, object]) -> None:
-    assert status_to(value) == wire
+    assert serialize_status(value) == wire
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_written(value: Status, wire: dict[str, object]) -> None:
 )
 def test_blank(wire: Any) -> None:
     """Absent, null, empty and zero are one."""
-    assert status_from(wire) == Status()
+    assert parse_status(wire) == Status()
 
 
 def test_a_status_of_another_form_is_the_same() -> None:
@@ -178,7 +178,7 @@ def test_a_status_of_another_form_is_the_same() -> None:
         "currentMetrics": [{"type": "Pods", "pods": {"metric": {"name": "m"}, "current": {"averageValue": "1024"}}}],
     }
     entry = MetricStatus("Pods", metric=MetricIdentifier("m"), average_value=parse("1Ki"))
-    assert status_from(written) == Status(last_scale_ns=wall_ns(), metrics=(entry,))
+    assert parse_status(written) == Status(last_scale_ns=wall_ns(), metrics=(entry,))
 
 
 def test_what_is_missing_in_a_status_is_missing() -> None:
@@ -188,7 +188,7 @@ def test_what_is_missing_in_a_status_is_missing() -> None:
         "observedGeneration": 7,
         "currentMetrics": [{"type": "Resource", "resource": {"name": "cpu"}}, {"type": "Object", "object": described}],
     }
-    read = status_from(wire)
+    read = parse_status(wire)
     front = Reference("Service", "front", "")
     assert read == Status(
         metrics=(
@@ -197,7 +197,7 @@ def test_what_is_missing_in_a_status_is_missing() -> None:
         ),
         observed_generation=7,
     )
-    assert status_to(read)["currentMetrics"] == [
+    assert serialize_status(read)["currentMetrics"] == [
         {"type": "Resource", "resource": {"name": "cpu", "current": {}}},
         {"type": "Object", "object": described | {"current": {}}},
     ]
@@ -227,7 +227,7 @@ REFUSED: dict[str, tuple[object, str]] = {
 @pytest.mark.parametrize(("wire", "message"), REFUSED.values(), ids=REFUSED)
 def test_refused(wire: Any, message: str) -> None:
     with pytest.raises(DecodeError) as raised:
-        status_from(wire)
+        parse_status(wire)
     assert str(raised.value) == message
 
 
@@ -236,7 +236,7 @@ def test_refused(wire: Any, message: str) -> None:
 _TEXTS: Final = st.sampled_from(("", "a", "web", "ü 💥", "x" * 300))
 _NAMES: Final = st.sampled_from(("cpu", "memory", "requests", "ü"))
 _INSTANTS: Final = st.integers(0, 4 * 10**9).map(lambda seconds: seconds * NANOSECONDS)
-_AMOUNTS: Final = st.none() | st.builds(of_milli, st.integers(INT64_MIN, INT64_MAX), st.sampled_from(Format))
+_AMOUNTS: Final = st.none() | st.builds(from_milli, st.integers(INT64_MIN, INT64_MAX), st.sampled_from(Format))
 _SELECTORS: Final = st.none() | st.builds(
     LabelSelector,
     st.dictionaries(_TEXTS, _TEXTS, max_size=2).map(lambda labels: tuple(sorted(labels.items()))),
@@ -292,7 +292,7 @@ STATUSES: Final = st.builds(
 @given(STATUSES)
 def test_there_and_back(value: Status) -> None:
     """All that a status holds has a place in JSON; quantities print exactly (§6.4), times are whole seconds."""
-    assert status_from(status_to(value)) == value
+    assert parse_status(serialize_status(value)) == value
 
 
 @hypothesis.settings(max_examples=100, derandomize=True, database=None, deadline=None)
@@ -307,4 +307,4 @@ def test_fractions_of_a_second_are_lost(value: Status, fraction_ns: int) -> None
         value.conditions,
         value.observed_generation,
     )
-    assert status_from(status_to(finer)) == value
+    assert parse_status(serialize_status(finer)) == value

@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from controller.api.promql.literals import TEXT_MAX, TOKENS_MAX, PromqlError, mask, quoted
-from controller.api.promql.queries import QUERY_MAX, confined, understood
+from controller.api.promql.literals import TEXT_MAX, TOKENS_MAX, PromqlError, mask, quote_string
+from controller.api.promql.queries import QUERY_MAX, parse_query, restrict_to_namespace
 from controller.api.promql.rendering import Selector
 from tests.unit.api.promql.confinement import is_confined, selectors_of
 from tests.unit.api.promql.written import queries
@@ -17,7 +17,7 @@ FORCED = 'namespace="shop"'
 @settings(max_examples=400, deadline=None)
 @given(queries(), st.from_regex(r"[a-z0-9]([-a-z0-9]{0,20}[a-z0-9])?", fullmatch=True))
 def test_every_selector_of_every_query_is_confined(query: str, namespace: str) -> None:
-    text = confined(query, namespace).text
+    text = restrict_to_namespace(query, namespace).text
     assert len(selectors_of(text)) == len(selectors_of(query)), "no selector came or went"
     assert is_confined(text, namespace)
 
@@ -25,8 +25,8 @@ def test_every_selector_of_every_query_is_confined(query: str, namespace: str) -
 @settings(max_examples=200, deadline=None)
 @given(queries())
 def test_what_is_printed_is_read_as_the_same_query(query: str) -> None:
-    once = understood(query)
-    assert understood(once.text) == once
+    once = parse_query(query)
+    assert parse_query(once.text) == once
     if not any(sign in query for sign in "\"'`#"):
         # Without strings the parser's own printing is sound, and tells what it has understood.
         assert _bare(once.text) == _bare(query)
@@ -44,9 +44,9 @@ def _bare(query: str) -> str:
 @settings(max_examples=300, deadline=None)
 @given(st.text(max_size=60))
 def test_a_string_is_a_string_whatever_stands_in_it(text: str) -> None:
-    query = f"up{{a={quoted(text)}}} + up{{b={quoted(text)}}}"
+    query = f"up{{a={quote_string(text)}}} + up{{b={quote_string(text)}}}"
     assert mask(query).strings == (text, text)
-    assert is_confined(confined(query, "shop").text, "shop")
+    assert is_confined(restrict_to_namespace(query, "shop").text, "shop")
 
 
 @pytest.mark.parametrize("found", ["", "=", "0", "a", "=a", "=2", "=-1", "=0 "])
@@ -66,7 +66,7 @@ def test_a_comment_is_kept_from_the_parser() -> None:
 @given(st.text(alphabet="up{}()[]=~!\"'`\\#,:or and5m@ offsetnamespace\n-+*", max_size=80))
 def test_whatever_is_written_is_confined_or_refused(query: str) -> None:
     try:
-        text = confined(query, "shop").text
+        text = restrict_to_namespace(query, "shop").text
     except PromqlError:
         return
     assert is_confined(text, "shop")
@@ -114,7 +114,7 @@ def test_whatever_is_written_is_confined_or_refused(query: str) -> None:
     ],
 )
 def test_what_becomes_of_a_query(query: str, expected: str) -> None:
-    assert confined(query, "shop").text == expected.replace("%", FORCED)
+    assert restrict_to_namespace(query, "shop").text == expected.replace("%", FORCED)
 
 
 @pytest.mark.parametrize(
@@ -150,38 +150,38 @@ def test_what_becomes_of_a_query(query: str, expected: str) -> None:
 def test_what_is_refused_says_why(query: str, part: str) -> None:
     for _ in range(2):  # a refusal is remembered
         with pytest.raises(PromqlError) as caught:
-            confined(query, "shop")
+            restrict_to_namespace(query, "shop")
         assert part in str(caught.value)
 
 
 def test_selectors_tell_what_has_to_be_dated() -> None:
-    query = understood('rate(hits{code="500"}[5m]) / (hits + hits)')
+    query = parse_query('rate(hits{code="500"}[5m]) / (hits + hits)')
     assert query.selectors == (Selector('hits{code="500"}', ranged=True), Selector("hits{}", ranged=False))
-    assert understood("vector(1)").selectors == ()
-    of_subquery = understood("max_over_time(up[1h:]) + up").selectors
+    assert parse_query("vector(1)").selectors == ()
+    of_subquery = parse_query("max_over_time(up[1h:]) + up").selectors
     assert of_subquery == (Selector("up{}", ranged=True), Selector("up{}", ranged=False)), "as far back as a range"
-    assert understood("max_over_time(up[5m:] offset 5m)").selectors is None
-    several = understood("max_over_time(a[1h:]) + max_over_time(max_over_time(b[1h:])[1h:]) + max_over_time(c[1h:])")
+    assert parse_query("max_over_time(up[5m:] offset 5m)").selectors is None
+    several = parse_query("max_over_time(a[1h:]) + max_over_time(max_over_time(b[1h:])[1h:]) + max_over_time(c[1h:])")
     assert [selector.ranged for selector in several.selectors or ()] == [True, True, True]
 
 
 def test_queries_may_name_thousands_of_pods() -> None:
     pods = "|".join(f"web-5d89f6bdc8-{number:05}" for number in range(10_000))
-    selectors = understood(f'sum(rate(hits{{pod=~"{pods}"}}[2m])) by (pod)').selectors
+    selectors = parse_query(f'sum(rate(hits{{pod=~"{pods}"}}[2m])) by (pod)').selectors
     assert selectors == (Selector(f'hits{{pod=~"{pods}"}}', ranged=True),)
-    assert understood("x" * TEXT_MAX).text == f"{'x' * TEXT_MAX}{{}}"
+    assert parse_query("x" * TEXT_MAX).text == f"{'x' * TEXT_MAX}{{}}"
     with pytest.raises(PromqlError, match=f"{TEXT_MAX} are the most"):
-        understood(f"{'x' * TEXT_MAX}y")
+        parse_query(f"{'x' * TEXT_MAX}y")
 
 
 def test_a_query_may_be_as_long_as_it_is_said_to_be() -> None:
-    assert confined("up".ljust(QUERY_MAX), "shop").text == 'up{namespace="shop"}'
+    assert restrict_to_namespace("up".ljust(QUERY_MAX), "shop").text == 'up{namespace="shop"}'
     most = "-" + "+".join(["up"] * (TOKENS_MAX // 2))
-    assert len(understood(most).selectors or ()) == 1
+    assert len(parse_query(most).selectors or ()) == 1
     with pytest.raises(PromqlError, match=f"{TOKENS_MAX + 1} names, numbers and signs"):
-        understood(f"-{most}")
+        parse_query(f"-{most}")
 
 
 def test_namespaces_are_never_mixed_up() -> None:
-    assert confined("up", "a") != confined("up", "b")
-    assert confined("up", "a").text == 'up{namespace="a"}'
+    assert restrict_to_namespace("up", "a") != restrict_to_namespace("up", "b")
+    assert restrict_to_namespace("up", "a").text == 'up{namespace="a"}'

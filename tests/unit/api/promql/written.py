@@ -2,13 +2,13 @@
 
 from hypothesis import strategies as st
 
-from controller.api.promql.literals import quoted
+from controller.api.promql.literals import quote_string
 
 _NAMES = st.sampled_from(["up", "http_requests_total", "job:rate:sum", "by", "offset_total", "_x", "namespace"])
 _LABELS = st.sampled_from(["job", "pod", "namespace", "le", "__name", "or"])
 _DURATIONS = st.sampled_from(["5m", "1h30m", "90s", "1d", "2w", "1500ms"])
 _STRINGS = st.one_of(
-    st.text(max_size=12).map(quoted),
+    st.text(max_size=12).map(quote_string),
     st.text(alphabet="ab\"'}{,=", max_size=8).map(lambda text: f"`{text}`"),
     st.sampled_from(["'x\"y'", r'"\\"', r'"\""', r'"a\\.b"', '"namespace"', '"}"']),
 )

@@ -3,9 +3,9 @@
 import msgspec
 
 from controller.algorithm.result import Decision, MetricFailure
-from controller.analysis.recording.course import Frame, Moment
 from controller.analysis.recording.live import NOT_RECORDED
-from controller.analysis.recording.timeline import why
+from controller.analysis.recording.source import Frame, ReplayedSync
+from controller.analysis.recording.timeline import format_reasons
 
 CAVEAT = (
     "Recorded replicas, pods and load do not react to changed decisions: "
@@ -13,16 +13,16 @@ CAVEAT = (
 )
 
 
-class Wish(msgspec.Struct, frozen=True):
+class VariantDecision(msgspec.Struct, frozen=True):
     """What a variant would have the replicas be at a sync.
 
     `by` is the difference to what was recorded, None where one of the two did not decide; `differs` when the counts do.
     """
 
     desired: int | None
-    by: int | None
+    delta: int | None
     differs: bool
-    why: str
+    reason: str
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -32,17 +32,17 @@ class Row(msgspec.Struct, frozen=True):
     t: float
     replicas: int | None
     desired: int | None
-    wishes: tuple[Wish, ...]
+    variants: tuple[VariantDecision, ...]
 
     @property
     def differs(self) -> bool:
         """Whether any variant does."""
-        return any(wish.differs for wish in self.wishes)
+        return any(wish.differs for wish in self.variants)
 
 
-def row(frame: Frame) -> Row:
+def compare_variants(frame: Frame) -> Row:
     """A frame whose first moment is the recorded one, compared with the others."""
-    recorded, *others = frame.moments
+    recorded, *others = frame.syncs
     desired = recorded.decision.desired
     return Row(
         frame.hpa,
@@ -53,13 +53,13 @@ def row(frame: Frame) -> Row:
     )
 
 
-def _wish(recorded: int | None, moment: Moment) -> Wish:
+def _wish(recorded: int | None, moment: ReplayedSync) -> VariantDecision:
     wanted = moment.decision.desired
     by = None if wanted is None or recorded is None else wanted - recorded
-    return Wish(wanted, by, wanted != recorded, why(moment.decision))
+    return VariantDecision(wanted, by, wanted != recorded, format_reasons(moment.decision))
 
 
-class Tally:
+class VariantStats:
     """What has been seen of one variant.
 
     Attributes:
@@ -73,33 +73,33 @@ class Tally:
     def __init__(self, index: int) -> None:
         """`index`: of the variant among the wishes."""
         self._index = index
-        self.syncs = self.differing = self.unanswered = self.compared = self.total = 0
+        self.syncs = self.differing = self.missing_metrics = self.compared = self.total = 0
         self.first: Row | None = None
         self.least: int | None = None
         self.most: int | None = None
 
-    def take(self, row: Row, decision: Decision) -> None:
+    def add(self, row: Row, decision: Decision) -> None:
         """Count a row; `decision` is the variant's."""
         self.syncs += 1
-        self.unanswered += _unanswered(decision)
-        wish = row.wishes[self._index]
-        self.compared += wish.by is not None
+        self.missing_metrics += _unanswered(decision)
+        wish = row.variants[self._index]
+        self.compared += wish.delta is not None
         if not wish.differs:
             return
         self.differing += 1
         self.first = self.first or row
-        if wish.by is not None:
-            self.least = wish.by if self.least is None else min(self.least, wish.by)
-            self.most = wish.by if self.most is None else max(self.most, wish.by)
-            self.total += wish.by
+        if wish.delta is not None:
+            self.least = wish.delta if self.least is None else min(self.least, wish.delta)
+            self.most = wish.delta if self.most is None else max(self.most, wish.delta)
+            self.total += wish.delta
 
-    def alike(self) -> str:
+    def describe_agreement(self) -> str:
         """What is said where it does not differ."""
         if self.syncs and not self.compared:
             return f"whether it differs cannot be told: in none of {self.syncs} syncs is there a number of replicas"
         return f"the same replicas in {self._over()}"
 
-    def span(self) -> str:
+    def describe_range(self) -> str:
         """From the least to the most difference in replicas, of the syncs that differ; the average over all."""
         if self.least is None or self.most is None:
             return "by how many replicas cannot be told"
@@ -111,9 +111,9 @@ class Tally:
             return f"all {self.syncs} syncs" if self.syncs != 1 else "the only sync"
         return f"the syncs that can be compared, {self.compared} of {self.syncs}"
 
-    def first_wish(self) -> Wish | None:
+    def first_decision(self) -> VariantDecision | None:
         """The wish of the first row that differs."""
-        return None if self.first is None else self.first.wishes[self._index]
+        return None if self.first is None else self.first.variants[self._index]
 
 
 def _unanswered(decision: Decision) -> bool:

@@ -12,16 +12,16 @@ from controller.algorithm.result import Decision
 from controller.analysis.recording.format_v1 import Outcome, Recording
 from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.lines import FORMAT_V2, FORMATS, RecordingError, check_format, first_line, read_lines
-from controller.analysis.recording.live import WhatIf, decided_again
+from controller.analysis.recording.live import WhatIf, replay_tick
 from controller.analysis.recording.live_file import LiveRecording, header_of
 from controller.analysis.recording.replay import Replay, settings_of
-from controller.analysis.recording.variants import AS_RECORDED, Variant, varied
-from controller.api.codec.autoscalers import spec_from
+from controller.analysis.recording.variants import AS_RECORDED, Variant, override_settings
+from controller.api.codec.autoscalers import parse_spec
 from controller.api.codec.errors import DecodeError
 from controller.api.spec import Settings, Spec
 
 
-class Moment(msgspec.Struct, frozen=True):
+class ReplayedSync(msgspec.Struct, frozen=True):
     """A sync under one variant; `outcome` None: it cannot be told."""
 
     outcome: Outcome | None
@@ -34,10 +34,10 @@ class Frame(msgspec.Struct, frozen=True):
     hpa: str
     t: float
     recorded: Outcome | None
-    moments: tuple[Moment, ...]
+    syncs: tuple[ReplayedSync, ...]
 
 
-class Course(Protocol):
+class ReplaySource(Protocol):
     """A recording, or the files of one run, whose syncs can be gone through once.
 
     Attributes:
@@ -53,7 +53,7 @@ class Course(Protocol):
     hpa: str
     settings: Settings
     notes: list[str]
-    passed_over: int
+    skipped_lines: int
 
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
         """Every sync.
@@ -64,7 +64,7 @@ class Course(Protocol):
         ...
 
 
-class WrittenCourse:
+class V1Source:
     """A recording of version 1; see Course."""
 
     def __init__(self, path: Path) -> None:
@@ -80,30 +80,33 @@ class WrittenCourse:
         found = metadata if isinstance(metadata, dict) else {}
         self.hpa = f"{found.get('namespace') or 'default'}/{found.get('name') or header.name}"
         self.notes: list[str] = []
-        self.passed_over = 0
+        self.skipped_lines = 0
 
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
         """See Course."""
         path, header = self._recording.path, self._recording.header
         try:
-            replays = [Replay(header, varied(self.settings, variant.assignments), variant.spec) for variant in variants]
+            replays = [
+                Replay(header, override_settings(self.settings, variant.assignments), variant.spec)
+                for variant in variants
+            ]
         except DecodeError as error:
             raise RecordingError(f"{path}:1: {error}") from error
         for number, tick in self._recording.ticks():
             try:
-                moments = tuple(Moment(*replay.step(tick)) for replay in replays)
+                moments = tuple(ReplayedSync(*replay.step(tick)) for replay in replays)
             except DecodeError as error:
                 raise RecordingError(f"{path}:{number}: {error}") from error
             yield Frame(self.hpa, tick.t, tick.outcome, moments)
 
 
-class LiveCourse:
+class V2Source:
     """The files of one run, in order; see Course."""
 
     def __init__(self, parts: Sequence[tuple[Path, Header]]) -> None:
         """`parts`: paths and headers, at least one, all of the same run."""
         self.notes: list[str] = []
-        self.passed_over = 0
+        self.skipped_lines = 0
         by_number: dict[int, tuple[Path, Header]] = {}
         for path, header in parts:
             known, _ = by_number.setdefault(header.part, (path, header))
@@ -121,7 +124,9 @@ class LiveCourse:
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
         """See Course. A file that is damaged, or has gone since, does not stop those after it."""
         what_ifs = [
-            None if variant == AS_RECORDED else WhatIf(varied(self.settings, variant.assignments), _spec(variant))
+            None
+            if variant == AS_RECORDED
+            else WhatIf(override_settings(self.settings, variant.assignments), _spec(variant))
             for variant in variants
         ]
         failed: RecordingError | None = None
@@ -138,7 +143,7 @@ class LiveCourse:
             finally:
                 if recording is not None:
                     self.notes.extend(recording.notes)
-                    self.passed_over += recording.passed_over
+                    self.skipped_lines += recording.skipped_lines
         if failed is not None:
             raise failed
 
@@ -147,7 +152,8 @@ def _frame(recording: LiveRecording, number: int, tick: Tick, what_ifs: Sequence
     settings = recording.header.settings
     try:
         moments = tuple(
-            Moment(*(decided_again(tick, settings) if what_if is None else what_if.step(tick))) for what_if in what_ifs
+            ReplayedSync(*(replay_tick(tick, settings) if what_if is None else what_if.step(tick)))
+            for what_if in what_ifs
         )
     except IndexError as error:
         raise RecordingError(f"{recording.path}:{number}: a pod's template is not among the templates") from error
@@ -156,7 +162,7 @@ def _frame(recording: LiveRecording, number: int, tick: Tick, what_ifs: Sequence
     return Frame(tick.hpa, tick.t, tick.outcome, moments)
 
 
-def grouped(paths: Sequence[Path]) -> Iterator[Callable[[], Course]]:
+def group_recordings(paths: Sequence[Path]) -> Iterator[Callable[[], ReplaySource]]:
     """Recordings as they are to be shown: the files of one run together, at the place of the first one.
 
     Calling one opens it and raises RecordingError where it cannot be read.
@@ -178,7 +184,7 @@ def grouped(paths: Sequence[Path]) -> Iterator[Callable[[], Course]]:
         if run is None:
             yield partial(_opened, path)
         elif (parts := runs.pop(run, None)) is not None:
-            yield partial(LiveCourse, parts)
+            yield partial(V2Source, parts)
 
 
 def _live_header(path: Path) -> Header | None:
@@ -188,16 +194,16 @@ def _live_header(path: Path) -> Header | None:
     return header_of(path) if found == FORMAT_V2 else None
 
 
-def _opened(path: Path) -> Course:
+def _opened(path: Path) -> ReplaySource:
     """A file of version 1, or one that cannot be read."""
     header = _live_header(path)
-    return WrittenCourse(path) if header is None else LiveCourse([(path, header)])
+    return V1Source(path) if header is None else V2Source([(path, header)])
 
 
 def _spec(variant: Variant) -> Spec | None:
     if variant.spec is None:
         return None
     try:
-        return spec_from(variant.spec)
+        return parse_spec(variant.spec)
     except DecodeError as error:
         raise RecordingError(f"{variant.label}: {error}") from error
