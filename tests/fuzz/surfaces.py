@@ -9,9 +9,8 @@ from typing import Final
 import msgspec
 
 from controller.analysis.lint import render
-from controller.analysis.lint.admission import DefaultGates
 from controller.analysis.lint.lint import lint
-from controller.analysis.lint.load import documents
+from controller.analysis.lint.load import parse_documents
 from controller.analysis.recording import timeline
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import group_recordings
@@ -23,6 +22,7 @@ from controller.api.codec.samples import decode_external_values, decode_metric_v
 from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import restrict_to_namespace
+from controller.api.spec import Gates
 from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
 from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.framing import Lines, LineTooLong
@@ -155,11 +155,11 @@ def _queries(data: bytes) -> Said:
 
 
 def _lint(data: bytes) -> Said:
-    results = lint(documents(MANIFEST_FILE, data), DefaultGates())
-    for line in render.json_lines(results):
+    results = lint(parse_documents(MANIFEST_FILE, data), Gates())
+    for line in render.format_json_lines(results):
         line.encode()
     # The last line is the summary.
-    messages = tuple(render.text(results)[:-1])
+    messages = tuple(render.format_text(results)[:-1])
     return Said(taken=not any(result.errors for result in results), messages=messages)
 
 

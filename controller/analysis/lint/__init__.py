@@ -1,6 +1,6 @@
-"""What the API server makes of a HorizontalPodAutoscaler manifest, and what it will not tell: `lint`, with no cluster.
+"""Check HPA manifests offline, like `kubectl create --dry-run=server`, and warn about common mistakes.
 
-A manifest passes through `load` (files to trees that know their lines; `yaml_text`, `json_text`), `admission` (`decode`
-by the field tables of `schema`, `convert` from autoscaling/v1, `defaults`, `validate`) and the advice modules. `lint`
-is the way in, `render` the way out. Nothing here needs the network, a clock or an asyncio loop.
+`load` parses files into trees with line numbers. `admission` decodes, converts, defaults and validates each HPA as
+the API server does (upstream: pkg/apis/autoscaling). `rules` adds warnings. `lint` runs these steps and `render`
+formats the results.
 """

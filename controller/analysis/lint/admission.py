@@ -1,22 +1,23 @@
-"""What the API server makes of a manifest on create: decoded, converted, completed, validated (§21, §22)."""
+"""The API server's create path for an HPA: decode, convert, set defaults and validate."""
 
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import msgspec
 
 from controller.analysis.lint import metadata as metadata_rules
 from controller.analysis.lint import validate
-from controller.analysis.lint.convert import Converted, converted, origin, without_annotations
-from controller.analysis.lint.decode import Altered, Mismatch, UnknownField, decode
-from controller.analysis.lint.defaults import defaulted, without_tolerances
-from controller.analysis.lint.findings import Problem
+from controller.analysis.lint.convert import Conversion, convert_v1_spec, drop_round_trip_annotations, find_origin
+from controller.analysis.lint.decode import Mismatch, Overflow, UnknownField, decode
+from controller.analysis.lint.defaults import drop_tolerances, set_defaults
+from controller.analysis.lint.findings import FieldError
 from controller.analysis.lint.load import Document
 from controller.analysis.lint.schema import AUTOSCALERS, GROUP, KIND, V1, V2
-from controller.analysis.lint.tree import Path, nearest_line, why_no_text
+from controller.analysis.lint.tree import Path, describe_missing_string, nearest_line
+from controller.api.spec import Gates
 
 _SERVED_UNTIL: Final = {"autoscaling/v2beta1": "1.24", "autoscaling/v2beta2": "1.25"}
 _OTHER_KIND: Final = "Scale"
-_KEPT_METADATA: Final = (
+_USER_METADATA: Final = (
     "name",
     "generateName",
     "namespace",
@@ -25,120 +26,98 @@ _KEPT_METADATA: Final = (
     "ownerReferences",
     "finalizers",
 )
-"""What a manifest says for itself; the rest of the metadata is the server's."""
+"""Metadata fields that a manifest may set. The API server owns the others."""
 
 
-class Gates(Protocol):
-    """The feature gates that matter here; `controller.api.spec.Gates` is one."""
-
-    @property
-    def scale_to_zero(self) -> bool:
-        """HPAScaleToZero."""
-
-    @property
-    def configurable_tolerance(self) -> bool:
-        """HPAConfigurableTolerance."""
-
-    @property
-    def pod_level_resources(self) -> bool:
-        """PodLevelResources."""
-
-
-class DefaultGates(msgspec.Struct, frozen=True):
-    """The gates as Kubernetes 1.36 has them (§1.2)."""
-
-    scale_to_zero: bool = False
-    configurable_tolerance: bool = True
-    pod_level_resources: bool = True
-
-
-class Refused(msgspec.Struct, frozen=True):
-    """The manifest cannot be decoded; there is at least one mismatch."""
+class DecodeFailure(msgspec.Struct, frozen=True):
+    """A manifest that does not match the schema. `mismatches` is never empty."""
 
     mismatches: tuple[Mismatch, ...]
 
 
 class Admission(msgspec.Struct, frozen=True):
-    """The manifest as the API server understands it.
+    """A decoded and validated HPA manifest.
 
-    `stored` is the autoscaling/v2 object without status; it is what is stored when there are no problems. `given` is
-    what was decoded, in the version of the manifest. `conversion` is None for autoscaling/v2.
+    Attributes:
+        stored: The defaulted autoscaling/v2 object, without status. The API server stores it if `errors` is empty.
+        original: The decoded object in the manifest's own API version.
+        conversion: The result of converting from autoscaling/v1, or None for a v2 manifest.
     """
 
     document: Document
     stored: dict[str, Any]
-    given: dict[str, Any]
-    problems: tuple[Problem, ...]
+    original: dict[str, Any]
+    errors: tuple[FieldError, ...]
     unknown: tuple[UnknownField, ...]
-    altered: tuple[Altered, ...] = ()
-    conversion: Converted | None = None
+    altered: tuple[Overflow, ...] = ()
+    conversion: Conversion | None = None
 
     def line(self, path: Path) -> int:
-        """The line of what a field of the stored object was made from, or of the innermost thing around it."""
+        """Return the manifest line of a field of `stored`, or of its nearest ancestor if the field is absent."""
         origins = self.conversion.origins if self.conversion else {}
-        return nearest_line(self.document.root, origin(origins, path))
+        return nearest_line(self.document.root, find_origin(origins, path))
 
 
 def is_autoscaler(document: Document) -> bool:
-    """Whether the document is meant as one, misspelt included: groups of custom resources have a dot."""
+    """Return whether the document is meant to be an HPA, even if its kind or apiVersion is misspelled."""
     if document.group == GROUP:
         return document.kind not in ("", _OTHER_KIND)
     return document.kind == KIND and "." not in document.group
 
 
-def admit(document: Document, gates: Gates) -> Admission | Refused:
-    """What the API server makes of a HorizontalPodAutoscaler manifest."""
+def admit(document: Document, gates: Gates) -> Admission | DecodeFailure:
+    """Decode, default and validate an HPA manifest, like upstream's `rest.BeforeCreate`."""
     record = AUTOSCALERS.get(document.api_version)
     if record is None:
-        return _refused(document, "apiVersion", _unserved(document))
+        return _reject(document, "apiVersion", _describe_unserved_version(document))
     if document.kind != KIND:
-        return _refused(document, "kind", _unknown(document.api_version, document.kind))
+        return _reject(document, "kind", _describe_unknown_kind(document.api_version, document.kind))
     decoded = decode(document.root, record)
     if decoded.mismatches:
-        return Refused(decoded.mismatches)
-    given: dict[str, Any] = decoded.value
-    annotations = given["metadata"].get("annotations", {})
-    conversion = converted(given["spec"], annotations) if document.api_version == V1 else None
-    spec = conversion.spec if conversion else defaulted(given["spec"])
+        return DecodeFailure(decoded.mismatches)
+    original: dict[str, Any] = decoded.value
+    annotations = original["metadata"].get("annotations", {})
+    conversion = convert_v1_spec(original["spec"], annotations) if document.api_version == V1 else None
+    spec = conversion.spec if conversion else set_defaults(original["spec"])
     if not gates.configurable_tolerance:
-        spec = without_tolerances(spec)
-    metadata = given["metadata"] | {
-        "annotations": without_annotations(annotations),
-        "ownerReferences": _distinct(given["metadata"].get("ownerReferences", [])),
+        spec = drop_tolerances(spec)
+    metadata = original["metadata"] | {
+        "annotations": drop_round_trip_annotations(annotations),
+        "ownerReferences": _deduplicate_owners(original["metadata"].get("ownerReferences", [])),
     }
-    problems = (
-        *metadata_rules.problems(metadata),
-        *validate.problems(spec, scale_to_zero=gates.scale_to_zero),
+    errors = (
+        *metadata_rules.validate_metadata(metadata),
+        *validate.validate_spec(spec, scale_to_zero=gates.scale_to_zero),
     )
     stored = {
         "apiVersion": V2,
         "kind": KIND,
-        "metadata": {name: metadata[name] for name in _KEPT_METADATA if metadata.get(name)},
+        "metadata": {name: metadata[name] for name in _USER_METADATA if metadata.get(name)},
         "spec": spec,
     }
-    return Admission(document, stored, given, problems, decoded.unknown, decoded.altered, conversion)
+    return Admission(document, stored, original, errors, decoded.unknown, decoded.altered, conversion)
 
 
-def _distinct(owners: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    repeated = metadata_rules.repeated_owners(owners)
+def _deduplicate_owners(owners: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    repeated = metadata_rules.find_duplicate_owners(owners)
     return [owner for index, owner in enumerate(owners) if index not in repeated]
 
 
-def _refused(document: Document, field: str, message: str) -> Refused:
-    return Refused((Mismatch((field,), nearest_line(document.root, (field,)), message),))
+def _reject(document: Document, field: str, message: str) -> DecodeFailure:
+    return DecodeFailure((Mismatch((field,), nearest_line(document.root, (field,)), message),))
 
 
-def _unknown(api_version: str, kind: str) -> str:
+def _describe_unknown_kind(api_version: str, kind: str) -> str:
     if kind.endswith("List"):
         return f"{kind} needs a list of items"
-    other = "" if kind.lower() == KIND.lower() else f", or the apiVersion that {kind} is of"
-    return f"{api_version} has no {kind}; write {KIND}{other}"
+    other = "" if kind.lower() == KIND.lower() else f", or correct the apiVersion for {kind}"
+    return f"{api_version} has no kind {kind}; use {KIND}{other}"
 
 
-def _unserved(document: Document) -> str:
+def _describe_unserved_version(document: Document) -> str:
     api_version = document.api_version
     if not api_version:
-        return why_no_text(document.root, "apiVersion", V2, f"; write {V2}")
+        return describe_missing_string(document.root, "apiVersion", V2, f"; use {V2}")
     if api_version in _SERVED_UNTIL:
-        return f"{api_version} is served only until Kubernetes {_SERVED_UNTIL[api_version]}; write {V2}"
-    return f"{api_version} has no {KIND}; write {V2}"
+        return f"{api_version} was removed after Kubernetes {_SERVED_UNTIL[api_version]}; use {V2}"
+    return f"{api_version} has no kind {KIND}; use {V2}"

@@ -1,14 +1,14 @@
-"""autoscaling/v1 to v2, with what the annotations of autoscaling/v1 carry (§22)."""
+"""Conversion from autoscaling/v1 to v2 (upstream: pkg/apis/autoscaling/v1/conversion.go)."""
 
 from typing import Any, Final
 
 import msgspec
 
-from controller.analysis.lint import json_text
+from controller.analysis.lint import json_reader
 from controller.analysis.lint.decode import decode
 from controller.analysis.lint.defaults import default_metrics, utilization_metric
 from controller.analysis.lint.schema import BEHAVIOR, METRICS_V1, Kind
-from controller.analysis.lint.tree import Path, TextError, show
+from controller.analysis.lint.tree import ParseError, Path, format_path
 from controller.api import quantity
 
 _PREFIX: Final = "autoscaling.alpha.kubernetes.io/"
@@ -22,16 +22,17 @@ ANNOTATIONS: Final = (
     f"{_PREFIX}scale-down-tolerance",
     f"{_PREFIX}scale-up-tolerance",
 )
-"""What an object never keeps: the first two say something in autoscaling/v1, none does in v2."""
+"""Round-trip annotations, which are never stored. Only the first two affect the spec, and only in autoscaling/v1."""
 
 CPU_FIELD: Final[Path] = ("spec", "targetCPUUtilizationPercentage")
 
 
-class Converted(msgspec.Struct, frozen=True):
-    """A v2 spec made from v1.
+class Conversion(msgspec.Struct, frozen=True):
+    """An autoscaling/v2 spec converted from v1.
 
-    `origins` says where in the manifest a part of the spec was written: the longest fitting prefix counts. `ignored`
-    holds, by annotation, why the API server ignores it.
+    Attributes:
+        origins: Maps a path prefix in the v2 object to its source in the v1 manifest.
+        ignored: Maps each unparsable annotation to its error. The API server ignores these annotations.
     """
 
     spec: dict[str, Any]
@@ -39,14 +40,18 @@ class Converted(msgspec.Struct, frozen=True):
     ignored: dict[str, str]
 
 
-def converted(spec: dict[str, Any], annotations: dict[str, str]) -> Converted:
-    """The v2 spec of a decoded v1 spec: metrics of the annotation first, CPU last (§22.2).
+def convert_v1_spec(spec: dict[str, Any], annotations: dict[str, str]) -> Conversion:
+    """Convert a decoded v1 spec and its annotations to a v2 spec.
 
-    Nothing but minReplicas is defaulted beyond that: a behavior from the annotation stays as it is.
+    Metrics from the annotation come before the CPU metric. As upstream, a behavior from the annotation is not
+    defaulted.
     """
     ignored: dict[str, str] = {}
     origins: dict[Path, Path] = {}
-    metrics = [_metric(metric) for metric in _annotated(annotations, METRICS_ANNOTATION, METRICS_V1, ignored) or ()]
+    metrics = [
+        _convert_metric(metric)
+        for metric in _decode_annotation(annotations, METRICS_ANNOTATION, METRICS_V1, ignored) or ()
+    ]
     for index in range(len(metrics)):
         origins["spec", "metrics", index] = ("metadata", "annotations", METRICS_ANNOTATION)
     utilization = spec.get("targetCPUUtilizationPercentage")
@@ -59,47 +64,47 @@ def converted(spec: dict[str, Any], annotations: dict[str, str]) -> Converted:
         "maxReplicas": spec["maxReplicas"],
         "metrics": metrics or default_metrics(),
     }
-    behavior = _annotated(annotations, BEHAVIOR_ANNOTATION, BEHAVIOR, ignored)
-    # Without a direction the annotation says nothing: unlike `behavior: {}` in v2 it does not switch behavior on.
+    behavior = _decode_annotation(annotations, BEHAVIOR_ANNOTATION, BEHAVIOR, ignored)
+    # An empty annotation leaves behavior unset, unlike `behavior: {}` in v2.
     if behavior:
         found["behavior"] = behavior
         origins["spec", "behavior"] = ("metadata", "annotations", BEHAVIOR_ANNOTATION)
-    return Converted(found, origins, ignored)
+    return Conversion(found, origins, ignored)
 
 
-def origin(origins: dict[Path, Path], path: Path) -> Path:
-    """Where the value at a path of the v2 object stands in the manifest, as far as it can be said."""
+def find_origin(origins: dict[Path, Path], path: Path) -> Path:
+    """Map a path in the v2 object to its source in the v1 manifest."""
     for length in range(len(path), 0, -1):
         if path[:length] in origins:
             return origins[path[:length]]
     return path
 
 
-def without_annotations(annotations: dict[str, str]) -> dict[str, str]:
-    """The annotations that are stored."""
+def drop_round_trip_annotations(annotations: dict[str, str]) -> dict[str, str]:
+    """Remove the round-trip annotations, like `DropRoundTripHorizontalPodAutoscalerAnnotations`."""
     return {key: value for key, value in annotations.items() if key not in ANNOTATIONS}
 
 
-def _annotated(annotations: dict[str, str], name: str, kind: Kind, ignored: dict[str, str]) -> Any:
-    """The value of an annotation, or None when there is none or it is ignored."""
+def _decode_annotation(annotations: dict[str, str], name: str, kind: Kind, ignored: dict[str, str]) -> Any:
+    """Decode a JSON annotation. Return None if it is absent or invalid, and record any error in `ignored`."""
     text = annotations.get(name)
     if text is None:
         return None
     try:
-        node = json_text.read(text)
-    except TextError as error:
+        node = json_reader.read(text)
+    except ParseError as error:
         ignored[name] = str(error)
         return None
     decoded = decode(node, kind, fold_case=True)
     if decoded.mismatches:
         first = decoded.mismatches[0]
-        ignored[name] = f"{show(first.path)}: {first.message}" if first.path else first.message
+        ignored[name] = f"{format_path(first.path)}: {first.message}" if first.path else first.message
         return None
     return decoded.value
 
 
-def _metric(metric: dict[str, Any]) -> dict[str, Any]:
-    """A metric in the shape of v1 in that of v2; the type of the target follows from what is set."""
+def _convert_metric(metric: dict[str, Any]) -> dict[str, Any]:
+    """Convert a v1 MetricSpec to v2, inferring the target type from the fields that are set."""
     found: dict[str, Any] = {"type": metric["type"]}
     for name, convert in _SOURCES.items():
         if name in metric:
@@ -107,37 +112,37 @@ def _metric(metric: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def _object(source: dict[str, Any]) -> dict[str, Any]:
+def _convert_object(source: dict[str, Any]) -> dict[str, Any]:
     average = source.get("averageValue")
-    target = _target("Value" if average is None else "AverageValue", averageValue=average)
-    # v1 cannot leave the value out, so that 0 beside an average means that none was set.
+    target = _build_target("Value" if average is None else "AverageValue", averageValue=average)
+    # targetValue is mandatory in v1, so 0 next to averageValue means "unset".
     if average is None or quantity.parse(source["targetValue"]).sign():
         target["value"] = source["targetValue"]
-    return {"describedObject": source["target"], "metric": _identifier(source, "selector"), "target": target}
+    return {"describedObject": source["target"], "metric": _build_identifier(source, "selector"), "target": target}
 
 
-def _pods(source: dict[str, Any]) -> dict[str, Any]:
+def _convert_pods(source: dict[str, Any]) -> dict[str, Any]:
     return {
-        "metric": _identifier(source, "selector"),
-        "target": _target("AverageValue", averageValue=source["targetAverageValue"]),
+        "metric": _build_identifier(source, "selector"),
+        "target": _build_target("AverageValue", averageValue=source["targetAverageValue"]),
     }
 
 
-def _external(source: dict[str, Any]) -> dict[str, Any]:
+def _convert_external(source: dict[str, Any]) -> dict[str, Any]:
     value = source.get("targetValue")
     return {
-        "metric": _identifier(source, "metricSelector"),
-        "target": _target(
+        "metric": _build_identifier(source, "metricSelector"),
+        "target": _build_target(
             "AverageValue" if value is None else "Value", value=value, averageValue=source.get("targetAverageValue")
         ),
     }
 
 
-def _resource(source: dict[str, Any]) -> dict[str, Any]:
+def _convert_resource(source: dict[str, Any]) -> dict[str, Any]:
     utilization = source.get("targetAverageUtilization")
     return {
         "name": source["name"],
-        "target": _target(
+        "target": _build_target(
             "AverageValue" if utilization is None else "Utilization",
             averageValue=source.get("targetAverageValue"),
             averageUtilization=utilization,
@@ -145,25 +150,25 @@ def _resource(source: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _container_resource(source: dict[str, Any]) -> dict[str, Any]:
-    return {"container": source["container"]} | _resource(source)
+def _convert_container_resource(source: dict[str, Any]) -> dict[str, Any]:
+    return {"container": source["container"]} | _convert_resource(source)
 
 
 _SOURCES: Final = {
-    "object": _object,
-    "pods": _pods,
-    "resource": _resource,
-    "containerResource": _container_resource,
-    "external": _external,
+    "object": _convert_object,
+    "pods": _convert_pods,
+    "resource": _convert_resource,
+    "containerResource": _convert_container_resource,
+    "external": _convert_external,
 }
 
 
-def _identifier(source: dict[str, Any], selector_key: str) -> dict[str, Any]:
+def _build_identifier(source: dict[str, Any], selector_key: str) -> dict[str, Any]:
     found: dict[str, Any] = {"name": source["metricName"]}
     if selector_key in source:
         found["selector"] = source[selector_key]
     return found
 
 
-def _target(target_type: str, **fields: Any) -> dict[str, Any]:
+def _build_target(target_type: str, **fields: Any) -> dict[str, Any]:
     return {"type": target_type} | {name: value for name, value in fields.items() if value is not None}

@@ -1,17 +1,17 @@
-"""What the API server fills in (§21.1, §21.2)."""
+"""HPA defaulting (upstream: pkg/apis/autoscaling/v2/defaults.go)."""
 
 from typing import Any, Final
 
 CPU_UTILIZATION_PERCENT: Final = 80
-"""The target of the metric that an HPA without metrics gets."""
+"""The CPU target of an HPA that lists no metrics."""
 
 _PERIOD_S: Final = 15
 _PODS: Final = {"type": "Pods", "value": 4, "periodSeconds": _PERIOD_S}
 _DOUBLE: Final = {"type": "Percent", "value": 100, "periodSeconds": _PERIOD_S}
 
 
-def defaulted(spec: dict[str, Any]) -> dict[str, Any]:
-    """A decoded autoscaling/v2 spec, completed."""
+def set_defaults(spec: dict[str, Any]) -> dict[str, Any]:
+    """Return a defaulted copy of a decoded v2 spec, like `SetDefaults_HorizontalPodAutoscaler`."""
     found = {
         "scaleTargetRef": spec["scaleTargetRef"],
         "minReplicas": spec.get("minReplicas", 1),
@@ -19,7 +19,7 @@ def defaulted(spec: dict[str, Any]) -> dict[str, Any]:
         "metrics": spec.get("metrics") or default_metrics(),
     }
     behavior = spec.get("behavior")
-    # No behavior stays no behavior, while an empty one is completed: the two decide differently (§10, §11).
+    # An absent behavior is not defaulted, but an empty one is. The controller uses different limits for each.
     if behavior is not None:
         up = {"stabilizationWindowSeconds": 0, "selectPolicy": "Max", "policies": [_PODS.copy(), _DOUBLE.copy()]}
         down = {"selectPolicy": "Max", "policies": [_DOUBLE.copy()]}
@@ -31,18 +31,18 @@ def defaulted(spec: dict[str, Any]) -> dict[str, Any]:
 
 
 def default_metrics() -> list[dict[str, Any]]:
-    """The metrics of an HPA that names none."""
+    """Return the metrics of an HPA that lists none."""
     return [utilization_metric("cpu", CPU_UTILIZATION_PERCENT)]
 
 
 def utilization_metric(resource: str, percent: int) -> dict[str, Any]:
-    """A Resource metric that targets a utilization."""
+    """Build a Resource metric with a Utilization target."""
     target = {"type": "Utilization", "averageUtilization": percent}
     return {"type": "Resource", "resource": {"name": resource, "target": target}}
 
 
-def without_tolerances(spec: dict[str, Any]) -> dict[str, Any]:
-    """The spec as it is stored where the gate HPAConfigurableTolerance is off."""
+def drop_tolerances(spec: dict[str, Any]) -> dict[str, Any]:
+    """Remove the tolerance fields, as `dropDisabledFields` does when HPAConfigurableTolerance is disabled."""
     behavior = spec.get("behavior")
     if behavior is None:
         return spec

@@ -1,4 +1,4 @@
-"""What is found in a manifest: problems, for which the API server refuses it, and advice about what it accepts."""
+"""Validation errors and lint warnings."""
 
 from typing import Final
 
@@ -13,10 +13,13 @@ FORBIDDEN: Final = "FieldValueForbidden"
 TOO_LONG: Final = "FieldValueTooLong"
 
 
-class Problem(msgspec.Struct, frozen=True):
-    """Why the API server refuses an object: field, kind of error (`FieldValueInvalid` …), what is wrong and to do.
+class FieldError(msgspec.Struct, frozen=True):
+    """A validation error, like apimachinery's `field.Error`.
 
-    `at` is the place in the object when it is known better than the API server names it.
+    Attributes:
+        path: The field that the API server reports.
+        kind: The error type, such as `FieldValueInvalid`.
+        at: A more precise path for finding the line number, such as a single label.
     """
 
     path: Path
@@ -25,11 +28,13 @@ class Problem(msgspec.Struct, frozen=True):
     at: Path | None = None
 
 
-class Advice(msgspec.Struct, frozen=True):
-    """What will not work or surprise although it is valid, in one sentence with its remedy.
+class LintWarning(msgspec.Struct, frozen=True):
+    """A likely mistake that the API server accepts.
 
-    `code` names the rule and never changes. `path` is in the manifest, or in the stored object where that has the
-    field only there; or, with `file` and `line`, in another document.
+    Attributes:
+        code: The stable name of the rule.
+        message: The problem and its fix.
+        file: Set, along with `line`, if the warning refers to a document other than the HPA.
     """
 
     code: str

@@ -1,4 +1,7 @@
-"""The rules for names in Kubernetes: what is wrong with one, in as many complaints as the API server makes."""
+"""Name validation (upstream: apimachinery/pkg/util/validation).
+
+Each validator returns one message per error that the API server would report, or an empty list for a valid name.
+"""
 
 import re
 from collections.abc import Iterable
@@ -9,9 +12,7 @@ _SUBDOMAIN_BYTES_MAX: Final = 253
 _DNS_LABEL: Final = re.compile("[a-z0-9](?:[-a-z0-9]*[a-z0-9])?")
 _DNS_SUBDOMAIN: Final = re.compile(rf"{_DNS_LABEL.pattern}(?:\.{_DNS_LABEL.pattern})*")
 _QUALIFIED: Final = re.compile("[A-Za-z0-9](?:[-A-Za-z0-9_.]*[A-Za-z0-9])?")
-_QUALIFIED_RULE: Final = (
-    "begin and end with a letter or digit and otherwise hold letters, digits, dashes, dots or underscores"
-)
+_QUALIFIED_RULE: Final = "contain only letters, digits, '-', '_' or '.', and start and end with a letter or digit"
 
 _REQUESTS: Final = "requests."
 _HUGE_PAGES: Final = "hugepages-"
@@ -35,86 +36,83 @@ _STANDARD_RESOURCES: Final = _CONTAINER_RESOURCES | frozenset(
 )
 
 
-def means(written: str, kind: str) -> bool:
-    """Whether a reference's kind means that of a resource: as it is, or all of it in lower case, but in no other case.
-
-    Controllers look kinds up as client-go's discovery knows them, which is under both names.
-    """
+def matches_kind(written: str, kind: str) -> bool:
+    """Return whether a reference names `kind`. client-go's RESTMapper also accepts the all-lowercase form."""
     return written in (kind, kind.lower())
 
 
-def means_one_of(written: str, kinds: Iterable[str]) -> bool:
-    """Whether a reference's kind means any of these; see `means`."""
-    return any(means(written, kind) for kind in kinds)
+def matches_any_kind(written: str, kinds: Iterable[str]) -> bool:
+    """Return whether a reference names one of `kinds`."""
+    return any(matches_kind(written, kind) for kind in kinds)
 
 
-def path_segment(name: str) -> list[str]:
-    """ThrottledLogger about a name that becomes part of a URL."""
+def validate_path_segment(name: str) -> list[str]:
+    """Validate a name that becomes a URL path segment, like `IsPathSegmentName`."""
     if name in (".", ".."):
         return [f"must not be {name!r}"]
     return [f"must not contain {character!r}" for character in "/%" if character in name]
 
 
-def dns_label(name: str) -> list[str]:
-    """ThrottledLogger about a name such as `web-1`."""
-    complaints = _too_long(name, _LABEL_BYTES_MAX)
+def validate_dns_label(name: str) -> list[str]:
+    """Validate a name such as `web-1`, like `IsDNS1123Label`."""
+    messages = _too_long(name, _LABEL_BYTES_MAX)
     if _DNS_LABEL.fullmatch(name) is None:
-        complaints.append("must begin and end with a lower-case letter or digit and otherwise hold those and dashes")
-    return complaints
+        messages.append("must contain only lowercase letters, digits or '-', and start and end with a letter or digit")
+    return messages
 
 
-def dns_subdomain(name: str, *, prefix: bool = False) -> list[str]:
-    """ThrottledLogger about a name such as `web-1.front`; a `prefix` may end with a dash."""
+def validate_dns_subdomain(name: str, *, prefix: bool = False) -> list[str]:
+    """Validate a name such as `web-1.front`, like `IsDNS1123Subdomain`. A `prefix` may end with a dash."""
     if prefix and len(name) > 1 and name.endswith("-"):
-        # The character before the dash is not looked at either.
+        # Upstream's maskTrailingDash also drops the character before the dash.
         name = f"{name[:-2]}a"
-    complaints = _too_long(name, _SUBDOMAIN_BYTES_MAX)
+    messages = _too_long(name, _SUBDOMAIN_BYTES_MAX)
     if _DNS_SUBDOMAIN.fullmatch(name) is None:
-        complaints.append(
-            "must begin and end with a lower-case letter or digit and otherwise hold those, dashes and dots"
+        messages.append(
+            "must contain only lowercase letters, digits, '-' or '.', and start and end with a letter or digit"
         )
-    return complaints
+    return messages
 
 
-def qualified_name(name: str) -> list[str]:
-    """ThrottledLogger about the key of a label, such as `app` or `example.com/app`."""
+def validate_qualified_name(name: str) -> list[str]:
+    """Validate a label key such as `example.com/app`, like `IsQualifiedName`."""
     parts = name.split("/")
     if len(parts) > 2:  # noqa: PLR2004 - a prefix and a name
         return ["must have at most one slash, between a domain and a name"]
-    complaints: list[str] = []
+    messages: list[str] = []
     if len(parts) > 1:
         if parts[0]:
-            complaints.extend(f"its part before the slash {complaint}" for complaint in dns_subdomain(parts[0]))
+            messages.extend(f"has a prefix that {message}" for message in validate_dns_subdomain(parts[0]))
         else:
-            complaints.append("needs a domain before the slash")
+            messages.append("needs a domain before the slash")
     if not parts[-1]:
-        complaints.append("needs a name")
-    complaints.extend(_too_long(parts[-1], _LABEL_BYTES_MAX))
+        messages.append("needs a name")
+    messages.extend(_too_long(parts[-1], _LABEL_BYTES_MAX))
     if _QUALIFIED.fullmatch(parts[-1]) is None:
-        complaints.append(f"must {_QUALIFIED_RULE}")
-    return complaints
+        messages.append(f"must {_QUALIFIED_RULE}")
+    return messages
 
 
-def label_value(value: str) -> list[str]:
-    """ThrottledLogger about the value of a label."""
-    complaints = _too_long(value, _LABEL_BYTES_MAX)
+def validate_label_value(value: str) -> list[str]:
+    """Validate a label value, like `IsValidLabelValue`."""
+    messages = _too_long(value, _LABEL_BYTES_MAX)
     if value and _QUALIFIED.fullmatch(value) is None:
-        complaints.append(f"must be empty or {_QUALIFIED_RULE}")
-    return complaints
+        messages.append(f"must be empty or {_QUALIFIED_RULE}")
+    return messages
 
 
-def container_resource(name: str) -> list[str]:
-    """ThrottledLogger about a resource that a container can request."""
-    complaints = qualified_name(name)
+def validate_container_resource(name: str) -> list[str]:
+    """Validate a resource name, like `ValidateContainerResourceName`."""
+    messages = validate_qualified_name(name)
     if "/" in name:
-        if _KUBERNETES not in name and (name.startswith(_REQUESTS) or qualified_name(_REQUESTS + name)):
-            complaints.append("is no extended resource such as example.com/gpu")
-        return complaints
-    if not complaints and not _is_standard(name):
-        complaints.append("is no resource that Kubernetes knows; others have a domain, as in example.com/gpu")
+        if _KUBERNETES not in name and (name.startswith(_REQUESTS) or validate_qualified_name(_REQUESTS + name)):
+            messages.append("is not a valid extended resource name, such as example.com/gpu")
+        return messages
+    if not messages and not _is_standard(name):
+        messages.append("must be a standard resource or have a domain prefix, as in example.com/gpu")
     if name not in _CONTAINER_RESOURCES and not name.startswith(_HUGE_PAGES):
-        complaints.append("is nothing that a container requests; write cpu, memory, ephemeral-storage or hugepages-…")
-    return complaints
+        messages.append("is not a container resource; use cpu, memory, ephemeral-storage or hugepages-<size>")
+    return messages
 
 
 def _is_standard(name: str) -> bool:

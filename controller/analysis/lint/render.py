@@ -1,4 +1,4 @@
-"""Results as text for people and as JSON lines for programs."""
+"""Format lint results as text or JSON Lines."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -12,53 +12,53 @@ _PREFIX = "FieldValue"
 _MESSAGE_CHARACTERS_MAX = 1_000
 
 
-def text(results: Sequence[LintResult]) -> list[str]:
-    """Lines `FILE:LINE: error: spec.maxReplicas: Required: …` and `FILE:LINE: advice: … [code]`, and a summary."""
+def format_text(results: Sequence[LintResult]) -> list[str]:
+    """Return one `FILE:LINE: severity: message` line per finding, followed by a summary."""
     lines: list[str] = []
     for result in results:
-        for severity, findings in (("error", result.errors), ("advice", result.advice)):
-            # From the top of the file to its end, other files last.
+        for severity, findings in (("error", result.errors), ("warning", result.warnings)):
+            # Findings in the HPA's own file come first.
             in_order = sorted(findings, key=lambda finding: (finding.file != result.file, finding.file, finding.line))
-            lines.extend(_line(finding, severity) for finding in in_order)
-    lines.append(_summary(results))
+            lines.extend(_format_finding(finding, severity) for finding in in_order)
+    lines.append(_format_summary(results))
     return lines
 
 
-def json_lines(results: Sequence[LintResult]) -> Iterator[str]:
-    """One JSON object per document.
+def format_json_lines(results: Sequence[LintResult]) -> Iterator[str]:
+    """Yield one JSON object per document.
 
-    `errors` (`[field, kind]`), `defaulted` (object or null) and `advice` are what programs need; `file`, `line`, `name`
-    and `details` (the errors in full) say where and why. An undecodable document has the one error
-    `["", "Undecodable"]` and a `message`.
+    The keys are `file`, `line`, `name`, `errors` (`[field, kind]` pairs), `details` (the full errors), `defaulted`
+    (object or null) and `advice` (the warnings). An undecodable document has the single error `["", "Undecodable"]`
+    and an additional `message`.
     """
     for result in results:
-        errors, advice = (tuple(map(_encodable, findings)) for findings in (result.errors, result.advice))
-        shown = msgspec.structs.replace(result, file=_whole(result.file), errors=errors, advice=advice)
-        yield msgspec.json.encode(_object(shown)).decode()
+        errors, warnings = (tuple(map(_escape_finding, findings)) for findings in (result.errors, result.warnings))
+        escaped = msgspec.structs.replace(result, file=_escape(result.file), errors=errors, warnings=warnings)
+        yield msgspec.json.encode(_to_dict(escaped)).decode()
 
 
-def _encodable(finding: Finding) -> Finding:
-    """A message quotes what was written, which may hold bytes that are not UTF-8, as names of files may."""
-    file, field, message = map(_whole, (finding.file, finding.field, finding.message))
+def _escape_finding(finding: Finding) -> Finding:
+    """Escape invalid UTF-8 in file names and quoted input, which JSON cannot encode."""
+    file, field, message = map(_escape, (finding.file, finding.field, finding.message))
     return msgspec.structs.replace(finding, file=file, field=field, message=message)
 
 
-def _whole(written: str) -> str:
+def _escape(written: str) -> str:
     return printable(written, len(written))
 
 
-def _line(finding: Finding, severity: str) -> str:
-    # Names, fields and values are whatever somebody wrote; a terminal must not obey them, nor a line be broken by them.
+def _format_finding(finding: Finding, severity: str) -> str:
+    # Manifests are untrusted input: escape newlines and terminal control sequences.
     field = f"{printable(finding.field)}: " if finding.field else ""
     kind = f"{finding.kind.removeprefix(_PREFIX)}: " if severity == "error" else ""
-    code = f" [{finding.kind}]" if severity == "advice" else ""
+    code = f" [{finding.kind}]" if severity == "warning" else ""
     return (
-        f"{_whole(finding.file)}:{finding.line}: {severity}: {field}{kind}"
+        f"{_escape(finding.file)}:{finding.line}: {severity}: {field}{kind}"
         f"{printable(finding.message, _MESSAGE_CHARACTERS_MAX)}{code}"
     )
 
 
-def _object(result: LintResult) -> dict[str, Any]:
+def _to_dict(result: LintResult) -> dict[str, Any]:
     found: dict[str, Any] = {
         "file": result.file,
         "line": result.line,
@@ -66,7 +66,7 @@ def _object(result: LintResult) -> dict[str, Any]:
         "errors": [[error.field, error.kind] for error in result.errors],
         "details": result.errors,
         "defaulted": result.defaulted,
-        "advice": result.advice,
+        "advice": result.warnings,
     }
     if result.undecodable:
         found["errors"] = [["", UNDECODABLE]]
@@ -76,16 +76,12 @@ def _object(result: LintResult) -> dict[str, Any]:
     return found
 
 
-def _summary(results: Sequence[LintResult]) -> str:
+def _format_summary(results: Sequence[LintResult]) -> str:
     if not results:
         return "no HorizontalPodAutoscaler found"
     errors = sum(len(result.errors) for result in results)
-    wrong = sum(bool(result.errors) for result in results)
-    advice = sum(len(result.advice) for result in results)
-    checked = f"{_count(len(results), 'document')} checked"
-    refused = f"{_count(errors, 'error')} in {wrong} of them" if errors else "no errors"
-    advised = f"{_count(advice, 'piece')} of advice" if advice else "no advice"
-    return f"{checked}: {refused}, {advised}"
+    warnings = sum(len(result.warnings) for result in results)
+    return f"{_count(len(results), 'document')} checked: {_count(errors, 'error')}, {_count(warnings, 'warning')}"
 
 
 def _count(number: int, noun: str) -> str:

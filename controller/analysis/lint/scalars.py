@@ -1,4 +1,4 @@
-"""Plain scalars of YAML 1.1 as Go's yaml.v2 resolves them, which differs from PyYAML: `0o14`, `y`, `1:30`, dates."""
+"""Resolve YAML 1.1 scalars like Go's yaml.v2, which differs from PyYAML for `0o14`, `y`, `1:30` and dates."""
 
 import base64
 import binascii
@@ -47,19 +47,19 @@ _DIGITS_MAX: Final = 400
 # Go's encoding/json writes doubles in this range without an exponent.
 _PLAIN_FROM: Final = 1e-6
 _PLAIN_BELOW: Final = 1e21
-# Keys are written like C's %g does.
+# Float keys use the %g format.
 _KEY_PLAIN_FROM: Final = Decimal("0.0001")
 _KEY_PLAIN_BELOW: Final = Decimal(10**6)
 
 
 def resolve(text: str, tag: str | None, *, plain: bool) -> Resolved:
-    """The value of a scalar with its tag; `plain` says that nothing (no quotes, no tag) marks it as text.
+    """Resolve a scalar to a value. `plain` means that it has no quotes or tag.
 
     Raises:
-        ValueError: the tag does not fit the text.
+        ValueError: The value does not match its tag.
     """
     if tag is None:
-        return _untagged(text) if plain else text
+        return _resolve_untagged(text) if plain else text
     name = tag.removeprefix(_PREFIX)
     if tag == name or name not in (*_TYPES, "binary"):
         return text
@@ -70,57 +70,46 @@ def resolve(text: str, tag: str | None, *, plain: bool) -> Resolved:
             raise ValueError("the tag !!binary needs base64") from error
     if name == "timestamp" and _TIMESTAMP.fullmatch(text):
         return text
-    value = _untagged(text)
+    value = _resolve_untagged(text)
     # In Python a bool is an int.
     if not isinstance(value, _TYPES[name]) or (isinstance(value, bool) and name != "bool"):
-        raise ValueError(f"the tag !!{name} does not fit {text[:40]!r}")
+        raise ValueError(f"{text[:40]!r} is not a valid !!{name}")
     return float(value) if name == "float" and isinstance(value, int) else value
 
 
-def json_value(value: Resolved) -> Value:
-    """The value as JSON has it.
-
-    Raises:
-        ValueError: infinity or NaN, which JSON does not know.
-    """
+def to_json(value: Resolved) -> Value:
+    """Convert a resolved scalar to JSON, or raise `ValueError` for infinity and NaN."""
     if isinstance(value, bool) or value is None or isinstance(value, str):
         return value
     if isinstance(value, int):
-        return Number(_integer_text(value))
+        return Number(_format_integer(value))
     if not math.isfinite(value):
-        raise ValueError("JSON has no infinity and no NaN; put the text in quotes or write a number")
-    return Number(_float_text(value))
+        raise ValueError("infinity and NaN are not supported; use a finite number or put the value in quotes")
+    return Number(_format_float(value))
 
 
-def sent_number(text: str) -> Number:
-    """A number of a JSON document as kubectl sends it on: read as an int64 or else as a double, and written anew.
-
-    What is beyond a double stays as it is.
-    """
+def normalize_number(text: str) -> Number:
+    """Re-encode a JSON number through int64 or float64, as kubectl does. Out-of-range numbers are unchanged."""
     if _JSON_INTEGER.fullmatch(text):
-        return Number(_integer_text(int(text)))
+        return Number(_format_integer(int(text)))
     value = float(text)
-    return Number(_float_text(value) if math.isfinite(value) else text)
+    return Number(_format_float(value) if math.isfinite(value) else text)
 
 
-def key_text(value: Resolved) -> str:
-    """The value as the key of an object.
-
-    Raises:
-        ValueError: null, which is no key.
-    """
+def format_key(value: Resolved) -> str:
+    """Convert a resolved scalar to an object key, or raise `ValueError` for null."""
     match value:
         case None:
             raise ValueError("a key must not be null; put it in quotes")
         case bool():
             return "true" if value else "false"
         case float():
-            return _float32_text(value)
+            return _format_float32(value)
         case _:
             return str(value)
 
 
-def _untagged(text: str) -> Resolved:
+def _resolve_untagged(text: str) -> Resolved:
     if text in _WORDS:
         return _WORDS[text]
     if text[0] not in "+-.0123456789" or len(text) > _DIGITS_MAX:
@@ -132,54 +121,54 @@ def _untagged(text: str) -> Resolved:
     if matched is not None and matched.lastgroup is not None:
         number = int(matched[matched.lastgroup], _BASES[matched.lastgroup])
         number = -number if matched["sign"] == "-" else number
-        # Go tries unsigned integers second, and those take no sign.
+        # Go falls back to ParseUint, which does not accept a sign.
         if _INT64_MIN <= number <= (_INT64_MAX if matched["sign"] else _UINT64_MAX):
             return number
     return _float(digits, text)
 
 
 def _float(digits: str, text: str) -> float | str:
-    """The double, or the text itself where it is no number or beyond what a double holds."""
+    """Parse a finite float, or return the original string."""
     if _FLOAT.fullmatch(digits) is None:
         return text
     number = float(digits)
     return number if math.isfinite(number) else text
 
 
-def _integer_text(value: int) -> str:
-    """As kubectl sends it, whose integers are those of 64 bits with a sign, even though yaml.v2 knows greater ones."""
-    return str(value) if _INT64_MIN <= value <= _INT64_MAX else _float_text(float(value))
+def _format_integer(value: int) -> str:
+    """Format an integer as kubectl does: values outside int64 become floats."""
+    return str(value) if _INT64_MIN <= value <= _INT64_MAX else _format_float(float(value))
 
 
-def _float_text(value: float) -> str:
-    """A double as Go's encoding/json writes it: the shortest digits that read back the same."""
+def _format_float(value: float) -> str:
+    """Format a float like Go's encoding/json, with the fewest digits that round-trip."""
     number = Decimal(repr(value))
     magnitude = abs(value)
     if magnitude != 0 and not _PLAIN_FROM <= magnitude < _PLAIN_BELOW:
-        return _scientific(number, exponent_digits=1)
+        return _format_scientific(number, exponent_digits=1)
     plain = format(number, "f")
     return plain.rstrip("0").rstrip(".") if "." in plain else plain
 
 
-def _float32_text(value: float) -> str:
-    """A double as a key: yaml.v2 prints it with the precision of 32 bits."""
-    single = _single(value)
+def _format_float32(value: float) -> str:
+    """Format a float key with 32-bit precision, like sigs.k8s.io/yaml."""
+    single = _to_float32(value)
     if not math.isfinite(single):
         return ".nan" if math.isnan(single) else (".inf" if single > 0 else "-.inf")
-    number = Decimal(next(text for p in range(1, 18) if _single(float(text := f"{single:.{p}g}")) == single))
+    number = Decimal(next(text for p in range(1, 18) if _to_float32(float(text := f"{single:.{p}g}")) == single))
     if number == 0 or _KEY_PLAIN_FROM <= abs(number) < _KEY_PLAIN_BELOW:
         return format(number, "f")
-    return _scientific(number, exponent_digits=2)
+    return _format_scientific(number, exponent_digits=2)
 
 
-def _single(value: float) -> float:
-    """The nearest double of 32 bits; what is beyond them is infinity, as C has it where no byte order is said."""
+def _to_float32(value: float) -> float:
+    """Round to float32. With native byte order, `struct` overflows to infinity instead of raising."""
     single: float = struct.unpack("f", struct.pack("f", value))[0]
     return single
 
 
-def _scientific(number: Decimal, *, exponent_digits: int) -> str:
-    """A number other than 0."""
+def _format_scientific(number: Decimal, *, exponent_digits: int) -> str:
+    """Format a nonzero number in scientific notation."""
     sign, digits, _ = number.as_tuple()
     text = "".join(map(str, digits)).rstrip("0")
     fraction = f".{text[1:]}" if len(text) > 1 else ""

@@ -1,4 +1,4 @@
-"""The fields of HorizontalPodAutoscalers as the API server decodes them: autoscaling/v1, v2, and the v1 annotations."""
+"""Field tables for autoscaling/v1, autoscaling/v2 and the v1 annotations (upstream: k8s.io/api/autoscaling)."""
 
 import enum
 from typing import Final
@@ -9,7 +9,7 @@ import msgspec
 class Scalar(enum.Enum):
     """A type without fields."""
 
-    TEXT = enum.auto()
+    STRING = enum.auto()
     INT32 = enum.auto()
     INT64 = enum.auto()
     BOOL = enum.auto()
@@ -19,22 +19,22 @@ class Scalar(enum.Enum):
 
 
 class Presence(enum.Enum):
-    """What becomes of a field that is absent, null or empty (as Go's structs and their `omitempty` have it)."""
+    """The treatment of an absent, null or empty field, following its Go declaration."""
 
     ALWAYS = enum.auto()
-    """Absent counts as the empty value, and that is stored."""
-    FILLED = enum.auto()
-    """The empty value counts as absent."""
-    GIVEN = enum.auto()
-    """Absent and empty are two things."""
+    """A plain field: if absent, it gets the zero value."""
+    OMIT_EMPTY = enum.auto()
+    """An `omitempty` field: the zero value is dropped."""
+    OPTIONAL = enum.auto()
+    """A pointer field: absent differs from the zero value."""
 
 
-class TextMap(msgspec.Struct, frozen=True):
-    """An object from texts to texts; null is the empty text."""
+class StringMap(msgspec.Struct, frozen=True):
+    """A `map[string]string`. A null value decodes to ""."""
 
 
 class ListOf(msgspec.Struct, frozen=True):
-    """A list; null as an item is the empty item."""
+    """A list. A null item decodes to the zero value."""
 
     item: "Kind"
 
@@ -45,26 +45,26 @@ class Record(msgspec.Struct, frozen=True):
     fields: dict[str, "Field"]
 
 
-Kind = Scalar | TextMap | ListOf | Record
+Kind = Scalar | StringMap | ListOf | Record
 
 
 class Field(msgspec.Struct, frozen=True):
     """A field's type and presence."""
 
     kind: Kind
-    presence: Presence = Presence.GIVEN
+    presence: Presence = Presence.OPTIONAL
 
 
 def _always(kind: Kind) -> Field:
     return Field(kind, Presence.ALWAYS)
 
 
-def _filled(kind: Kind) -> Field:
-    return Field(kind, Presence.FILLED)
+def _omit_empty(kind: Kind) -> Field:
+    return Field(kind, Presence.OMIT_EMPTY)
 
 
-_TEXT: Final = Field(Scalar.TEXT, Presence.FILLED)
-_TEXT_ALWAYS: Final = Field(Scalar.TEXT, Presence.ALWAYS)
+_STRING: Final = Field(Scalar.STRING, Presence.OMIT_EMPTY)
+_STRING_ALWAYS: Final = Field(Scalar.STRING, Presence.ALWAYS)
 _QUANTITY: Final = Field(Scalar.QUANTITY)
 _INT32: Final = Field(Scalar.INT32)
 _INT64: Final = Field(Scalar.INT64)
@@ -72,79 +72,81 @@ _TIME: Final = Field(Scalar.TIME)
 
 SELECTOR: Final = Record(
     {
-        "matchLabels": _filled(TextMap()),
-        "matchExpressions": _filled(
+        "matchLabels": _omit_empty(StringMap()),
+        "matchExpressions": _omit_empty(
             ListOf(
-                Record({"key": _TEXT_ALWAYS, "operator": _TEXT_ALWAYS, "values": _filled(ListOf(Scalar.TEXT))}),
+                Record(
+                    {"key": _STRING_ALWAYS, "operator": _STRING_ALWAYS, "values": _omit_empty(ListOf(Scalar.STRING))}
+                ),
             )
         ),
     }
 )
-REFERENCE: Final = Record({"kind": _TEXT_ALWAYS, "name": _TEXT_ALWAYS, "apiVersion": _TEXT})
+REFERENCE: Final = Record({"kind": _STRING_ALWAYS, "name": _STRING_ALWAYS, "apiVersion": _STRING})
 
 # --- metadata ------------------------------------------------------------------------------------
 
 _OWNER: Final = Record(
     {
-        "apiVersion": _TEXT_ALWAYS,
-        "kind": _TEXT_ALWAYS,
-        "name": _TEXT_ALWAYS,
-        "uid": _TEXT_ALWAYS,
+        "apiVersion": _STRING_ALWAYS,
+        "kind": _STRING_ALWAYS,
+        "name": _STRING_ALWAYS,
+        "uid": _STRING_ALWAYS,
         "controller": Field(Scalar.BOOL),
         "blockOwnerDeletion": Field(Scalar.BOOL),
     }
 )
 _MANAGED: Final = Record(
     {
-        "manager": _TEXT,
-        "operation": _TEXT,
-        "apiVersion": _TEXT,
+        "manager": _STRING,
+        "operation": _STRING,
+        "apiVersion": _STRING,
         "time": _TIME,
-        "fieldsType": _TEXT,
+        "fieldsType": _STRING,
         "fieldsV1": Field(Scalar.ANY),
-        "subresource": _TEXT,
+        "subresource": _STRING,
     }
 )
 METADATA: Final = Record(
     {
-        "name": _TEXT,
-        "generateName": _TEXT,
-        "namespace": _TEXT,
-        "selfLink": _TEXT,
-        "uid": _TEXT,
-        "resourceVersion": _TEXT,
+        "name": _STRING,
+        "generateName": _STRING,
+        "namespace": _STRING,
+        "selfLink": _STRING,
+        "uid": _STRING,
+        "resourceVersion": _STRING,
         "generation": _INT64,
         "creationTimestamp": _TIME,
         "deletionTimestamp": _TIME,
         "deletionGracePeriodSeconds": _INT64,
-        "labels": _filled(TextMap()),
-        "annotations": _filled(TextMap()),
-        "ownerReferences": _filled(ListOf(_OWNER)),
-        "finalizers": _filled(ListOf(Scalar.TEXT)),
-        "managedFields": _filled(ListOf(_MANAGED)),
+        "labels": _omit_empty(StringMap()),
+        "annotations": _omit_empty(StringMap()),
+        "ownerReferences": _omit_empty(ListOf(_OWNER)),
+        "finalizers": _omit_empty(ListOf(Scalar.STRING)),
+        "managedFields": _omit_empty(ListOf(_MANAGED)),
     }
 )
 
 # --- autoscaling/v2 ------------------------------------------------------------------------------
 
-_IDENTIFIER: Final = Record({"name": _TEXT_ALWAYS, "selector": Field(SELECTOR)})
+_IDENTIFIER: Final = Record({"name": _STRING_ALWAYS, "selector": Field(SELECTOR)})
 _TARGET: Final = Record(
-    {"type": _TEXT_ALWAYS, "value": _QUANTITY, "averageValue": _QUANTITY, "averageUtilization": _INT32}
+    {"type": _STRING_ALWAYS, "value": _QUANTITY, "averageValue": _QUANTITY, "averageUtilization": _INT32}
 )
 _VALUE: Final = Record({"value": _QUANTITY, "averageValue": _QUANTITY, "averageUtilization": _INT32})
 
 
 def _sources(key: str, kind: Record) -> Record:
-    """The five sources of a metric, of a spec (key `target`) or of a status (`current`)."""
+    """Build the schema of MetricSpec (`key="target"`) or MetricStatus (`key="current"`)."""
     identified = {"metric": _always(_IDENTIFIER), key: _always(kind)}
-    named = {"name": _TEXT_ALWAYS, key: _always(kind)}
+    named = {"name": _STRING_ALWAYS, key: _always(kind)}
     return Record(
         {
-            "type": _TEXT_ALWAYS,
+            "type": _STRING_ALWAYS,
             "object": Field(Record({"describedObject": _always(REFERENCE)} | identified)),
             "pods": Field(Record(identified)),
             "resource": Field(Record(named)),
-            "containerResource": Field(Record({"container": _TEXT_ALWAYS} | named)),
+            "containerResource": Field(Record({"container": _STRING_ALWAYS} | named)),
             "external": Field(Record(identified)),
         }
     )
@@ -153,11 +155,11 @@ def _sources(key: str, kind: Record) -> Record:
 _RULES: Final = Record(
     {
         "stabilizationWindowSeconds": _INT32,
-        "selectPolicy": Field(Scalar.TEXT),
+        "selectPolicy": Field(Scalar.STRING),
         "policies": Field(
             ListOf(
                 Record(
-                    {"type": _TEXT_ALWAYS, "value": _always(Scalar.INT32), "periodSeconds": _always(Scalar.INT32)},
+                    {"type": _STRING_ALWAYS, "value": _always(Scalar.INT32), "periodSeconds": _always(Scalar.INT32)},
                 )
             )
         ),
@@ -166,14 +168,21 @@ _RULES: Final = Record(
 )
 BEHAVIOR: Final = Record({"scaleUp": Field(_RULES), "scaleDown": Field(_RULES)})
 _CONDITION: Final = Record(
-    {"type": _TEXT_ALWAYS, "status": _TEXT_ALWAYS, "lastTransitionTime": _TIME, "reason": _TEXT, "message": _TEXT}
+    {
+        "type": _STRING_ALWAYS,
+        "status": _STRING_ALWAYS,
+        "lastTransitionTime": _TIME,
+        "reason": _STRING,
+        "message": _STRING,
+        "observedGeneration": _INT64,
+    }
 )
 _SPEC: Final = Record(
     {
         "scaleTargetRef": _always(REFERENCE),
         "minReplicas": _INT32,
         "maxReplicas": _always(Scalar.INT32),
-        "metrics": _filled(ListOf(_sources("target", _TARGET))),
+        "metrics": _omit_empty(ListOf(_sources("target", _TARGET))),
         "behavior": Field(BEHAVIOR),
     }
 )
@@ -185,7 +194,10 @@ _COUNTS: Final = {
 }
 _STATUS: Final = Record(
     _COUNTS
-    | {"currentMetrics": _filled(ListOf(_sources("current", _VALUE))), "conditions": _filled(ListOf(_CONDITION))}
+    | {
+        "currentMetrics": _omit_empty(ListOf(_sources("current", _VALUE))),
+        "conditions": _omit_empty(ListOf(_CONDITION)),
+    }
 )
 
 # --- autoscaling/v1 ------------------------------------------------------------------------------
@@ -199,19 +211,19 @@ _SPEC_V1: Final = Record(
     }
 )
 _RESOURCE_V1: Final = {
-    "name": _TEXT_ALWAYS,
+    "name": _STRING_ALWAYS,
     "targetAverageUtilization": _INT32,
     "targetAverageValue": _QUANTITY,
 }
 METRICS_V1: Final = ListOf(
     Record(
         {
-            "type": _TEXT_ALWAYS,
+            "type": _STRING_ALWAYS,
             "object": Field(
                 Record(
                     {
                         "target": _always(REFERENCE),
-                        "metricName": _TEXT_ALWAYS,
+                        "metricName": _STRING_ALWAYS,
                         "targetValue": _always(Scalar.QUANTITY),
                         "selector": Field(SELECTOR),
                         "averageValue": _QUANTITY,
@@ -221,18 +233,18 @@ METRICS_V1: Final = ListOf(
             "pods": Field(
                 Record(
                     {
-                        "metricName": _TEXT_ALWAYS,
+                        "metricName": _STRING_ALWAYS,
                         "targetAverageValue": _always(Scalar.QUANTITY),
                         "selector": Field(SELECTOR),
                     }
                 )
             ),
             "resource": Field(Record(_RESOURCE_V1)),
-            "containerResource": Field(Record(_RESOURCE_V1 | {"container": _TEXT_ALWAYS})),
+            "containerResource": Field(Record(_RESOURCE_V1 | {"container": _STRING_ALWAYS})),
             "external": Field(
                 Record(
                     {
-                        "metricName": _TEXT_ALWAYS,
+                        "metricName": _STRING_ALWAYS,
                         "metricSelector": Field(SELECTOR),
                         "targetValue": _QUANTITY,
                         "targetAverageValue": _QUANTITY,
@@ -248,8 +260,8 @@ METRICS_V1: Final = ListOf(
 def _autoscaler(spec: Record, status: Record) -> Record:
     return Record(
         {
-            "apiVersion": _TEXT_ALWAYS,
-            "kind": _TEXT_ALWAYS,
+            "apiVersion": _STRING_ALWAYS,
+            "kind": _STRING_ALWAYS,
             "metadata": _always(METADATA),
             "spec": _always(spec),
             "status": _always(status),
@@ -265,4 +277,4 @@ AUTOSCALERS: Final = {
     V1: _autoscaler(_SPEC_V1, Record(_COUNTS | {"currentCPUUtilizationPercentage": _INT32})),
     V2: _autoscaler(_SPEC, _STATUS),
 }
-"""By apiVersion, the versions that are served."""
+"""The HPA schema for each served apiVersion."""

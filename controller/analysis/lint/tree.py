@@ -1,4 +1,4 @@
-"""A manifest as it was written: JSON values that know their lines."""
+"""A parsed manifest: JSON values with line numbers."""
 
 from collections.abc import Iterator
 from typing import Final, TypeAlias
@@ -6,26 +6,27 @@ from typing import Final, TypeAlias
 import msgspec
 
 DEPTH_MAX: Final = 200
-"""How deep lists and objects may be nested; no Kubernetes object comes near."""
+"""The nesting limit, far above the depth of any real object."""
 
 Path = tuple[str | int, ...]
 """Keys and indices from the top of a document to a value."""
 
 Value: TypeAlias = "bool | str | Number | list[Node] | dict[str, Node] | None"
-"""What a node holds; a mapping's keys are texts, whatever they were in YAML."""
+"""The value of a node. Mapping keys are always strings."""
 
 
 class Number(msgspec.Struct, frozen=True, gc=False):
-    """A number as JSON writes it, a text: quantities are exact, and `1.0` is no integer to an API server."""
+    """A JSON number, kept as a string so that quantities stay exact and `1.0` differs from `1`."""
 
     text: str
 
 
 class Node(msgspec.Struct, frozen=True, eq=False):
-    """A value and its line, counted from 1: that of its key where it has one.
+    """A value with its position.
 
-    `replaced_line` is that of the value before it with the same key in the same object, which does not count; 0 when
-    there is none.
+    Attributes:
+        line: The 1-based line of the value's key, or of the value if it has no key.
+        replaced_line: The line of an earlier duplicate key that this node overrides, or 0.
     """
 
     value: Value
@@ -33,16 +34,16 @@ class Node(msgspec.Struct, frozen=True, eq=False):
     replaced_line: int = 0
 
 
-class TextError(ValueError):
-    """The text is no YAML or JSON that we read; `line` says where, the message why."""
+class ParseError(ValueError):
+    """A YAML or JSON syntax error at `line`."""
 
     def __init__(self, message: str, line: int) -> None:
         super().__init__(message)
         self.line = line
 
 
-def show(path: Path) -> str:
-    """The path as the API server writes it: `spec.metrics[0].type`."""
+def format_path(path: Path) -> str:
+    """Format a field path as the API server does, such as `spec.metrics[0].type`."""
     text = ""
     for step in path:
         if isinstance(step, int) or "." in step or "/" in step:
@@ -53,7 +54,7 @@ def show(path: Path) -> str:
 
 
 def find(node: Node, path: Path) -> Node | None:
-    """The node at a path, or None."""
+    """Return the node at `path`, or None."""
     found: Node | None = node
     for step in path:
         found = None if found is None else _child(found, step)
@@ -61,7 +62,7 @@ def find(node: Node, path: Path) -> Node | None:
 
 
 def nearest_line(node: Node, path: Path) -> int:
-    """The line of what is written at a path, or of the innermost thing around it that is written."""
+    """Return the line of the node at `path`, or of its nearest existing ancestor."""
     for step in path:
         child = _child(node, step)
         if child is None:
@@ -70,36 +71,36 @@ def nearest_line(node: Node, path: Path) -> int:
     return node.line
 
 
-def text_at(node: Node, *path: str | int) -> str:
-    """The text at a path; empty when there is none."""
+def get_string(node: Node, *path: str | int) -> str:
+    """Return the string at `path`, or "" if it is missing or has another type."""
     found = find(node, path)
     return found.value if found is not None and isinstance(found.value, str) else ""
 
 
-def replacing(node: Node, path: Path = ()) -> Iterator[tuple[Path, Node]]:
-    """The nodes that replace another with their key, and where they are; `path` is that of the node itself."""
+def find_duplicate_keys(node: Node, path: Path = ()) -> Iterator[tuple[Path, Node]]:
+    """Yield the path and node of every key that overrides an earlier duplicate."""
     if node.replaced_line:
         yield path, node
     if isinstance(node.value, dict):
         for key, field in node.value.items():
-            yield from replacing(field, (*path, key))
+            yield from find_duplicate_keys(field, (*path, key))
     elif isinstance(node.value, list):
         for index, item in enumerate(node.value):
-            yield from replacing(item, (*path, index))
+            yield from find_duplicate_keys(item, (*path, index))
 
 
-def why_no_text(node: Node, key: str, example: str, remedy: str) -> str:
-    """Why an object has no text at a key, for messages; `remedy` follows where nothing like the key is written."""
+def describe_missing_string(node: Node, key: str, example: str, fix: str) -> str:
+    """Describe a missing or non-string field. `fix` is appended unless a key differs only in case."""
     written = find(node, (key,))
     if written is not None:
-        return f"a text such as {example} is expected, found {describe(written)}"
+        return f"expected a string such as {example}, found {describe(written)}"
     fields = node.value if isinstance(node.value, dict) else {}
     similar = next((field for field in fields if field.lower() == key.lower()), "")
-    return f"{key} is missing" + (f"; did you mean it by {similar}?" if similar else remedy)
+    return f"{key} is missing" + (f"; found {similar}, but keys are case-sensitive" if similar else fix)
 
 
 def describe(node: Node) -> str:
-    """The value in a few words, for messages: `the number 5`, `the text "five"`, `a list`."""
+    """Describe a value for an error message, such as `the number 5` or `a list`."""
     match node.value:
         case None:
             return "null"
@@ -107,7 +108,7 @@ def describe(node: Node) -> str:
             return "true" if node.value else "false"
         case str():
             shown = node.value if len(node.value) <= 40 else node.value[:40] + "…"  # noqa: PLR2004 - enough to find it
-            return f'the text "{shown}"'
+            return f'the string "{shown}"'
         case Number():
             return f"the number {node.value.text[:40]}"
         case list():

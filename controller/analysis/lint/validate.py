@@ -1,10 +1,10 @@
-"""Validation of a spec on create (§21.3), with messages that say what to write instead."""
+"""HPA spec validation on create (upstream: pkg/apis/autoscaling/validation)."""
 
 from collections.abc import Iterator
 from typing import Any, Final
 
 from controller.analysis.lint import names
-from controller.analysis.lint.findings import FORBIDDEN, INVALID, NOT_SUPPORTED, REQUIRED, Problem
+from controller.analysis.lint.findings import FORBIDDEN, INVALID, NOT_SUPPORTED, REQUIRED, FieldError
 from controller.analysis.lint.tree import Path
 from controller.api import quantity
 
@@ -18,173 +18,175 @@ SOURCES: Final = {
     "Resource": "resource",
     "ContainerResource": "containerResource",
 }
-"""The key of the source that belongs to a metric's type, in the order in which the API server looks for one."""
+"""The source field of each metric type, in the order that `validateMetricSpec` checks them."""
 
 TARGET_TYPES: Final = ("Utilization", "Value", "AverageValue")
 SELECT_POLICIES: Final = ("Max", "Min", "Disabled")
 POLICY_TYPES: Final = ("Pods", "Percent")
 
 
-def problems(spec: dict[str, Any], *, scale_to_zero: bool) -> list[Problem]:
-    """All that is wrong with a decoded and completed spec; `scale_to_zero` is the gate HPAScaleToZero."""
+def validate_spec(spec: dict[str, Any], *, scale_to_zero: bool) -> list[FieldError]:
+    """Validate a defaulted v2 spec, like `validateHorizontalPodAutoscalerSpec`.
+
+    `scale_to_zero` is the state of the HPAScaleToZero feature gate. The result may contain duplicates.
+    """
     path: Path = ("spec",)
     return [
-        *_replicas(spec, path, scale_to_zero=scale_to_zero),
-        *_reference(
+        *_validate_replicas(spec, path, scale_to_zero=scale_to_zero),
+        *_validate_reference(
             spec["scaleTargetRef"],
             (*path, "scaleTargetRef"),
             needs_group=spec["scaleTargetRef"]["kind"] != "ReplicationController",
         ),
-        *_metrics(spec, (*path, "metrics")),
-        *_behavior(spec.get("behavior", {}), (*path, "behavior")),
+        *_validate_metrics(spec, (*path, "metrics")),
+        *_validate_behavior(spec.get("behavior", {}), (*path, "behavior")),
     ]
 
 
-def _replicas(spec: dict[str, Any], path: Path, *, scale_to_zero: bool) -> Iterator[Problem]:
-    least, most = spec["minReplicas"], spec["maxReplicas"]
-    if least < (0 if scale_to_zero else 1):
-        remedy = "0 or more" if scale_to_zero else "1 or more"
-        if least == 0:
-            remedy += "; 0 is allowed only where the alpha feature gate HPAScaleToZero is on, in the API server too"
-        yield Problem((*path, "minReplicas"), INVALID, f"{least} is too small; write {remedy}")
-    if most == 0:
-        yield Problem((*path, "maxReplicas"), REQUIRED, "write the largest number of replicas, 1 or more")
-    elif most < 0:
-        yield Problem((*path, "maxReplicas"), INVALID, f"{most} is negative; write 1 or more")
-    if most < least:
-        yield Problem(
-            (*path, "maxReplicas"), INVALID, f"{most} is smaller than minReplicas; write {max(least, 1)} or more"
+def _validate_replicas(spec: dict[str, Any], path: Path, *, scale_to_zero: bool) -> Iterator[FieldError]:
+    minimum, maximum = spec["minReplicas"], spec["maxReplicas"]
+    if minimum < (0 if scale_to_zero else 1):
+        fix = "0 or more" if scale_to_zero else "1 or more"
+        if minimum == 0:
+            fix += ", or enable the HPAScaleToZero feature gate (the default since Kubernetes 1.37)"
+        yield FieldError((*path, "minReplicas"), INVALID, f"{minimum} is too small; use {fix}")
+    if maximum == 0:
+        yield FieldError((*path, "maxReplicas"), REQUIRED, "set the largest number of replicas, 1 or more")
+    elif maximum < 0:
+        yield FieldError((*path, "maxReplicas"), INVALID, f"{maximum} is negative; use 1 or more")
+    if maximum < minimum:
+        yield FieldError(
+            (*path, "maxReplicas"), INVALID, f"{maximum} is smaller than minReplicas; use {max(minimum, 1)} or more"
         )
 
 
-def _reference(reference: dict[str, Any], path: Path, *, needs_group: bool) -> Iterator[Problem]:
+def _validate_reference(reference: dict[str, Any], path: Path, *, needs_group: bool) -> Iterator[FieldError]:
     for field, example in (("kind", "Deployment"), ("name", "web")):
         value = reference[field]
         if not value:
-            yield Problem((*path, field), REQUIRED, f"write the {field} of the object, such as {example}")
-        for complaint in names.path_segment(value):
-            yield Problem((*path, field), INVALID, f"{value!r} {complaint}")
+            yield FieldError((*path, field), REQUIRED, f"set the {field} of the object, such as {example}")
+        for message in names.validate_path_segment(value):
+            yield FieldError((*path, field), INVALID, f"{value!r} {message}")
     api_version = reference.get("apiVersion", "")
     if api_version.count("/") > 1:
-        yield Problem(
+        yield FieldError(
             (*path, "apiVersion"),
             INVALID,
-            f"{api_version!r} has more than one slash; write group/version, as in apps/v1",
+            f"{api_version!r} has more than one slash; use group/version, as in apps/v1",
         )
     elif needs_group and not api_version.rpartition("/")[0]:
-        yield Problem(
-            (*path, "apiVersion"), INVALID, f"{api_version!r} names no API group; write group/version, as in apps/v1"
+        yield FieldError(
+            (*path, "apiVersion"), INVALID, f"{api_version!r} has no API group; use group/version, as in apps/v1"
         )
 
 
 # --- metrics -------------------------------------------------------------------------------------
 
 
-def _metrics(spec: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_metrics(spec: dict[str, Any], path: Path) -> Iterator[FieldError]:
     for index, metric in enumerate(spec["metrics"]):
-        yield from _metric(metric, (*path, index))
+        yield from _validate_metric_spec(metric, (*path, index))
     if spec["minReplicas"] == 0 and not any(metric["type"] in ("Object", "External") for metric in spec["metrics"]):
-        yield Problem(
+        yield FieldError(
             path,
             FORBIDDEN,
-            "with minReplicas 0 at least one metric must be of type Object or External, for without pods there is no "
-            "other; add one or write minReplicas: 1",
+            "minReplicas: 0 requires an Object or External metric; add one or use minReplicas: 1",
         )
 
 
-def _metric(metric: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_metric_spec(metric: dict[str, Any], path: Path) -> Iterator[FieldError]:
     kind = metric["type"]
     if not kind:
-        yield Problem((*path, "type"), REQUIRED, f"write one of {', '.join(SOURCES)}")
+        yield FieldError((*path, "type"), REQUIRED, f"use one of {', '.join(SOURCES)}")
     if kind not in SOURCES:
-        unsupported = Problem((*path, "type"), NOT_SUPPORTED, f"{kind!r} is none of {', '.join(SOURCES)}")
-        # The API server finds this twice.
+        unsupported = FieldError((*path, "type"), NOT_SUPPORTED, f"{kind!r} is not one of {', '.join(SOURCES)}")
+        # Upstream checks the type twice. Since 1.37, the API server removes the duplicate error.
         yield unsupported
         yield unsupported
     present = [source for source in SOURCES.values() if source in metric]
     if present:
-        yield from _source(present[0], metric[present[0]], (*path, present[0]))
+        yield from _validate_source(present[0], metric[present[0]], (*path, present[0]))
     expected = SOURCES.get(kind)
     if expected is not None and expected not in metric:
-        found = f", not under {present[0]!r}" if present else ""
-        yield Problem((*path, expected), REQUIRED, f"a metric of type {kind} is described under {expected!r}{found}")
+        found = f", found {present[0]!r}" if present else ""
+        yield FieldError((*path, expected), REQUIRED, f"type {kind} requires the field {expected!r}{found}")
     if len(present) > 1:
         for source in present:
             if source != expected:
-                remedy = f"keep only {expected!r}" if expected in present else "keep only one"
-                yield Problem(
+                fix = f"keep only {expected!r}" if expected in present else "keep only one"
+                yield FieldError(
                     (*path, source),
                     FORBIDDEN,
-                    f"an entry holds one metric; {remedy} and make others entries of their own",
+                    f"a metric must have exactly one source; {fix} and move the others to separate entries",
                 )
 
 
-def _source(name: str, source: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_source(name: str, source: dict[str, Any], path: Path) -> Iterator[FieldError]:
     if name == "object":
-        yield from _reference(source["describedObject"], (*path, "describedObject"), needs_group=False)
+        yield from _validate_reference(source["describedObject"], (*path, "describedObject"), needs_group=False)
     if name in ("resource", "containerResource"):
-        yield from _resource(name, source, path)
+        yield from _validate_resource(name, source, path)
     else:
         metric = source["metric"]["name"]
         if not metric:
-            yield Problem((*path, "metric", "name"), REQUIRED, "write the name of the metric")
-        for complaint in names.path_segment(metric):
-            yield Problem((*path, "metric", "name"), INVALID, f"{metric!r} {complaint}")
+            yield FieldError((*path, "metric", "name"), REQUIRED, "set the name of the metric")
+        for message in names.validate_path_segment(metric):
+            yield FieldError((*path, "metric", "name"), INVALID, f"{metric!r} {message}")
     target = source["target"]
-    yield from _target(target, (*path, "target"))
-    yield from _target_of(name, target, (*path, "target"))
+    yield from _validate_metric_target(target, (*path, "target"))
+    yield from _validate_target_fields(name, target, (*path, "target"))
 
 
-def _resource(name: str, source: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_resource(name: str, source: dict[str, Any], path: Path) -> Iterator[FieldError]:
     resource = source["name"]
     if not resource:
-        yield Problem((*path, "name"), REQUIRED, "write the resource, such as cpu or memory")
+        yield FieldError((*path, "name"), REQUIRED, "set the resource, such as cpu or memory")
     if name == "resource":
         return
     if resource:
-        for complaint in names.container_resource(resource):
-            yield Problem((*path, "name"), INVALID, f"{resource!r} {complaint}")
+        for message in names.validate_container_resource(resource):
+            yield FieldError((*path, "name"), INVALID, f"{resource!r} {message}")
     container = source["container"]
     if not container:
-        yield Problem((*path, "container"), REQUIRED, "write the name of a container of the pods")
+        yield FieldError((*path, "container"), REQUIRED, "set the name of the container")
     else:
-        for complaint in names.dns_label(container):
-            yield Problem((*path, "container"), INVALID, f"{container!r} {complaint}")
+        for message in names.validate_dns_label(container):
+            yield FieldError((*path, "container"), INVALID, f"{container!r} {message}")
 
 
-def _target(target: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_metric_target(target: dict[str, Any], path: Path) -> Iterator[FieldError]:
     if not target["type"]:
-        yield Problem((*path, "type"), REQUIRED, f"write one of {', '.join(TARGET_TYPES)}")
+        yield FieldError((*path, "type"), REQUIRED, f"use one of {', '.join(TARGET_TYPES)}")
     if target["type"] not in TARGET_TYPES:
-        yield Problem((*path, "type"), INVALID, f"{target['type']!r} is none of {', '.join(TARGET_TYPES)}")
+        yield FieldError((*path, "type"), INVALID, f"{target['type']!r} is not one of {', '.join(TARGET_TYPES)}")
     for field in ("value", "averageValue"):
         if field in target and quantity.parse(target[field]).sign() != 1:
-            yield Problem((*path, field), INVALID, f"{target[field]} is not greater than 0; write a positive quantity")
+            yield FieldError((*path, field), INVALID, f"{target[field]} is not greater than 0; use a positive quantity")
     utilization = target.get("averageUtilization")
     if utilization is not None and utilization < 1:
-        yield Problem(
-            (*path, "averageUtilization"), INVALID, f"{utilization} is smaller than 1; write a percentage, such as 80"
+        yield FieldError(
+            (*path, "averageUtilization"), INVALID, f"{utilization} is smaller than 1; use a percentage, such as 80"
         )
 
 
-def _target_of(source: str, target: dict[str, Any], path: Path) -> Iterator[Problem]:
-    """The fields that each source needs, and those that exclude each other."""
+def _validate_target_fields(source: str, target: dict[str, Any], path: Path) -> Iterator[FieldError]:
+    """Check the required and mutually exclusive target fields of each metric source."""
     value, average, utilization = (field in target for field in ("value", "averageValue", "averageUtilization"))
     match source:
         case "object" | "external" if not value and not average:
-            yield Problem((*path, "averageValue"), REQUIRED, "write averageValue (per pod) or value (in total)")
+            yield FieldError((*path, "averageValue"), REQUIRED, "set averageValue (per pod) or value (total)")
         case "external" if value and average:
-            yield Problem((*path, "value"), FORBIDDEN, "an External metric has value or averageValue; remove one")
+            yield FieldError((*path, "value"), FORBIDDEN, "value and averageValue cannot both be set; remove one")
         case "pods" if not average:
-            yield Problem((*path, "averageValue"), REQUIRED, "write what the pods should have on average")
+            yield FieldError((*path, "averageValue"), REQUIRED, "set the target average per pod")
         case "resource" | "containerResource" if not utilization and not average:
-            yield Problem(
+            yield FieldError(
                 (*path, "averageUtilization"),
                 REQUIRED,
-                "write averageUtilization (percent of the request) or averageValue (an amount)",
+                "set averageUtilization (percent of the request) or averageValue (a quantity)",
             )
         case "resource" | "containerResource" if utilization and average:
-            yield Problem((*path, "averageValue"), FORBIDDEN, "averageUtilization is set as well; remove one")
+            yield FieldError((*path, "averageValue"), FORBIDDEN, "cannot be set with averageUtilization; remove one")
         case _:
             pass
 
@@ -192,44 +194,48 @@ def _target_of(source: str, target: dict[str, Any], path: Path) -> Iterator[Prob
 # --- behavior ------------------------------------------------------------------------------------
 
 
-def _behavior(behavior: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_behavior(behavior: dict[str, Any], path: Path) -> Iterator[FieldError]:
     for direction in ("scaleUp", "scaleDown"):
         if direction in behavior:
-            yield from _rules(behavior[direction], (*path, direction))
+            yield from _validate_scaling_rules(behavior[direction], (*path, direction))
 
 
-def _rules(rules: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_scaling_rules(rules: dict[str, Any], path: Path) -> Iterator[FieldError]:
     window_s = rules.get("stabilizationWindowSeconds")
     if window_s is not None and not 0 <= window_s <= STABILIZATION_WINDOW_S_MAX:
-        yield Problem(
+        yield FieldError(
             (*path, "stabilizationWindowSeconds"),
             INVALID,
             f"{window_s} is not between 0 and {STABILIZATION_WINDOW_S_MAX} (one hour)",
         )
     select = rules.get("selectPolicy")
     if select is not None and select not in SELECT_POLICIES:
-        yield Problem((*path, "selectPolicy"), NOT_SUPPORTED, f"{select!r} is none of {', '.join(SELECT_POLICIES)}")
+        yield FieldError(
+            (*path, "selectPolicy"), NOT_SUPPORTED, f"{select!r} is not one of {', '.join(SELECT_POLICIES)}"
+        )
     policies = rules.get("policies")
     if not policies:
-        yield Problem((*path, "policies"), REQUIRED, "write at least one policy, or no policies at all for the default")
+        yield FieldError(
+            (*path, "policies"), REQUIRED, "add at least one policy, or omit the field to use the defaults"
+        )
     for index, policy in enumerate(policies or ()):
-        yield from _policy(policy, (*path, "policies", index))
+        yield from _validate_scaling_policy(policy, (*path, "policies", index))
     tolerance = rules.get("tolerance")
     if tolerance is not None and quantity.parse(tolerance).sign() < 0:
-        yield Problem((*path, "tolerance"), INVALID, f"{tolerance} is negative; write a ratio, such as 0.05 for 5 %")
+        yield FieldError((*path, "tolerance"), INVALID, f"{tolerance} is negative; use a ratio, such as 0.05 for 5%")
 
 
-def _policy(policy: dict[str, Any], path: Path) -> Iterator[Problem]:
+def _validate_scaling_policy(policy: dict[str, Any], path: Path) -> Iterator[FieldError]:
     kind, value, period_s = policy["type"], policy["value"], policy["periodSeconds"]
     if kind not in POLICY_TYPES:
-        yield Problem((*path, "type"), NOT_SUPPORTED, f"{kind!r} is none of {', '.join(POLICY_TYPES)}")
+        yield FieldError((*path, "type"), NOT_SUPPORTED, f"{kind!r} is not one of {', '.join(POLICY_TYPES)}")
     if value <= 0:
-        yield Problem(
+        yield FieldError(
             (*path, "value"),
             INVALID,
-            f"{value} is not greater than 0; to forbid the direction write selectPolicy: Disabled",
+            f"{value} is not greater than 0; use selectPolicy: Disabled to prevent scaling in this direction",
         )
     if not 1 <= period_s <= PERIOD_S_MAX:
-        yield Problem(
+        yield FieldError(
             (*path, "periodSeconds"), INVALID, f"{period_s} is not between 1 and {PERIOD_S_MAX} (half an hour)"
         )

@@ -4,7 +4,7 @@ import argparse
 import sys
 
 from controller.analysis.lint import lint, render
-from controller.analysis.lint.load import UnreadableError
+from controller.analysis.lint.load import LoadError
 from controller.api.gates import GateError, parse_gates
 from controller.cli.output import BAD_INPUT, DONE, NO, complain, say
 
@@ -50,7 +50,7 @@ def run(parsed: argparse.Namespace) -> int:
         results = lint.lint_files(parsed.filename, sys.stdin.buffer, gates, recursive=parsed.recursive)
     except GateError as error:
         return complain(f"--feature-gates: {error}", BAD_INPUT)
-    except UnreadableError as error:
+    except LoadError as error:
         return complain(str(error), BAD_INPUT)
-    say(*(render.json_lines(results) if parsed.output == "json" else render.text(results)))
-    return NO if lint.failed(results) else DONE
+    say(*(render.format_json_lines(results) if parsed.output == "json" else render.format_text(results)))
+    return NO if lint.has_errors(results) else DONE

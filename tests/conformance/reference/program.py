@@ -6,10 +6,11 @@ import json
 import subprocess
 from typing import TYPE_CHECKING, Final
 
-from controller.analysis.lint.admission import Admission, DefaultGates, admit
-from controller.analysis.lint.load import Document, documents
-from controller.analysis.lint.tree import show
+from controller.analysis.lint.admission import Admission, admit
+from controller.analysis.lint.load import Document, parse_documents
+from controller.analysis.lint.tree import format_path
 from controller.analysis.recording.lines import read_lines
+from controller.api.spec import Gates
 from tests.support.cluster.programs import find_program
 from tests.unit.analysis.lint.manifests import without_empty
 from tests.unit.analysis.recording.recorded import paths
@@ -76,13 +77,13 @@ def unlike(manifest: Json, theirs: Json) -> str | None:
 
     Of what cannot be decoded no more is compared than that: texts are our own.
     """
-    (document,) = documents("manifest", json.dumps(manifest).encode())
-    ours = admit(document, DefaultGates()) if isinstance(document, Document) else document
+    (document,) = parse_documents("manifest", json.dumps(manifest).encode())
+    ours = admit(document, Gates()) if isinstance(document, Document) else document
     if not isinstance(ours, Admission):
         return None if "refused" in theirs else f"we refuse it, {ours}"
     if "refused" in theirs:
         return f"it is refused, {theirs['refused']}"
-    found = sorted([show(problem.path), problem.kind] for problem in ours.problems)
+    found = sorted([format_path(problem.path), problem.kind] for problem in ours.errors)
     if found != sorted(theirs.get("errors", [])):
         return f"we find {found}, the API server {theirs.get('errors')}"
     if found:

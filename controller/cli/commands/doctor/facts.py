@@ -130,7 +130,7 @@ class Reader:
             entries = await self._resources(tried, prefix)
             if entries is None:
                 return Target()
-            named = (one.name for one in entries if names.means(reference.kind, one.kind))
+            named = (one.name for one in entries if names.matches_kind(reference.kind, one.kind))
             plural = next((name for name in named if "/" not in name), None)
             if plural is None or not any(every.name == f"{plural}/scale" for every in entries):
                 continue

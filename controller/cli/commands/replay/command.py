@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 from pathlib import Path
 
-from controller.analysis.lint.load import UnreadableError
+from controller.analysis.lint.load import LoadError
 from controller.analysis.recording.check import check_source
 from controller.analysis.recording.lines import RecordingError, find
 from controller.analysis.recording.report import Report
@@ -78,7 +78,7 @@ def run(parsed: argparse.Namespace) -> int:
     try:
         asked = _asked(parsed)
         paths = find(parsed.paths)
-    except (RecordingError, VariantError, UnreadableError, ManifestError) as error:
+    except (RecordingError, VariantError, LoadError, ManifestError) as error:
         return complain(str(error), BAD_INPUT)
     if parsed.check:
         if parsed.name or parsed.report is not None or parsed.output == "json":

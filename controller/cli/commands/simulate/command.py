@@ -5,7 +5,7 @@ import random
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
-from controller.analysis.lint.load import UnreadableError
+from controller.analysis.lint.load import LoadError
 from controller.analysis.recording.variants import NAMES, VariantError
 from controller.analysis.simulation.curve import VALUE_MAX
 from controller.analysis.simulation.loop import Simulation, Step
@@ -179,7 +179,7 @@ def run(parsed: argparse.Namespace) -> int:
         ways = ways_of(parsed.filename, parsed.name, parsed.assignments, parsed.variants)
         plan, loads = plan_of(parsed, ways)
         length_ns = duration_ns(parsed, plan)
-    except (AskedError, ManifestError, UnreadableError, VariantError) as error:
+    except (AskedError, ManifestError, LoadError, VariantError) as error:
         return complain(str(error), BAD_INPUT)
     period_ns = parsed.horizontal_pod_autoscaler_sync_period
     labels = [way.label for way in ways]

@@ -6,10 +6,11 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from controller.analysis.lint.admission import Admission, DefaultGates, Gates, Refused, admit
-from controller.analysis.lint.advice import advise
-from controller.analysis.lint.load import Document, documents
-from controller.analysis.lint.tree import show
+from controller.analysis.lint.admission import Admission, DecodeFailure, admit
+from controller.analysis.lint.load import Document, parse_documents
+from controller.analysis.lint.rules.spec import check_manifest
+from controller.analysis.lint.tree import format_path
+from controller.api.spec import Gates
 
 PLAIN: dict[str, Any] = {
     "apiVersion": "autoscaling/v2",
@@ -22,7 +23,7 @@ PLAIN: dict[str, Any] = {
     },
 }
 _TEXTS = ("labels", "annotations", "matchLabels")
-SCALE_TO_ZERO = DefaultGates(scale_to_zero=True)
+SCALE_TO_ZERO = Gates(scale_to_zero=True)
 
 
 class Gone(enum.Enum):
@@ -67,14 +68,14 @@ def metric(source: str, target: Mapping[str, Any], **fields: Any) -> dict[str, A
 
 def loaded(manifest: Any) -> Document:
     """The one document that a manifest is."""
-    (document,) = documents("web.json", json.dumps(manifest).encode())
+    (document,) = parse_documents("web.json", json.dumps(manifest).encode())
     assert isinstance(document, Document)
     return document
 
 
-def outcome(manifest: Any, gates: Gates | None = None) -> Admission | Refused:
+def outcome(manifest: Any, gates: Gates | None = None) -> Admission | DecodeFailure:
     """What becomes of a manifest."""
-    return admit(loaded(manifest), gates or DefaultGates())
+    return admit(loaded(manifest), gates or Gates())
 
 
 def admitted(manifest: Any, gates: Gates | None = None) -> Admission:
@@ -86,14 +87,14 @@ def admitted(manifest: Any, gates: Gates | None = None) -> Admission:
 
 def errors(manifest: Any, gates: Gates | None = None) -> list[tuple[str, str]]:
     """Fields and kinds of all errors, sorted, the kinds without their prefix."""
-    problems = admitted(manifest, gates).problems
-    return sorted((show(problem.path), problem.kind.removeprefix("FieldValue")) for problem in problems)
+    problems = admitted(manifest, gates).errors
+    return sorted((format_path(problem.path), problem.kind.removeprefix("FieldValue")) for problem in problems)
 
 
 def as_stored(manifest: Any, gates: Gates | None = None) -> dict[str, Any]:
     """What is stored of a valid manifest."""
     found = admitted(manifest, gates)
-    assert not found.problems, found.problems
+    assert not found.errors, found.errors
     return found.stored
 
 
@@ -113,6 +114,6 @@ def without_empty(value: Any) -> Any:
 def check_advice(manifest: dict[str, Any], expected: list[tuple[str, str]], words: str) -> None:
     """Asserts that a valid manifest gets this advice and no other, by code and field, and some of it in these words."""
     assert errors(manifest) == []
-    found = advise(admitted(manifest), DefaultGates())
-    assert sorted((advice.code, show(advice.path)) for advice in found) == sorted(expected)
+    found = check_manifest(admitted(manifest), Gates())
+    assert sorted((advice.code, format_path(advice.path)) for advice in found) == sorted(expected)
     assert any(words in advice.message for advice in found), [advice.message for advice in found]

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import DefaultGates
-from controller.analysis.lint.advice import advise
-from controller.analysis.lint.tree import show
+from controller.analysis.lint.rules.spec import check_manifest
+from controller.analysis.lint.tree import format_path
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import SCALE_TO_ZERO, admitted, check_advice, errors, metric, v1, v2
 
 METRICS = "spec.metrics"
@@ -98,7 +98,7 @@ GOOD: dict[str, dict[str, Any]] = {
 @pytest.mark.parametrize("manifest", GOOD.values(), ids=list(GOOD))
 def test_a_good_manifest_gets_no_advice(manifest: dict[str, Any]) -> None:
     assert errors(manifest) == []
-    assert advise(admitted(manifest), DefaultGates()) == []
+    assert check_manifest(admitted(manifest), Gates()) == []
 
 
 TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]], str]] = [
@@ -374,11 +374,11 @@ def test_leaving_zero(rules: dict[str, Any], *, stuck: bool) -> None:
     """§12.7."""
     from_zero = v2({"spec.minReplicas": 0, METRICS: [EXTERNAL], "spec.behavior.scaleUp": rules})
     assert errors(from_zero, SCALE_TO_ZERO) == []
-    assert [advice.code for advice in advise(admitted(from_zero, SCALE_TO_ZERO), SCALE_TO_ZERO)] == [
+    assert [advice.code for advice in check_manifest(admitted(from_zero, SCALE_TO_ZERO), SCALE_TO_ZERO)] == [
         "stuck-at-zero"
     ] * stuck
     from_one = v2({METRICS: [EXTERNAL], "spec.behavior.scaleUp": rules})
-    assert advise(admitted(from_one, SCALE_TO_ZERO), SCALE_TO_ZERO) == []
+    assert check_manifest(admitted(from_one, SCALE_TO_ZERO), SCALE_TO_ZERO) == []
 
 
 @pytest.mark.parametrize(
@@ -390,7 +390,7 @@ def test_leaving_zero(rules: dict[str, Any], *, stuck: bool) -> None:
 )
 def test_what_leads_out_of_zero(rules: dict[str, Any], remedy: str) -> None:
     manifest = v2({"spec.minReplicas": 0, METRICS: [EXTERNAL], "spec.behavior.scaleUp": rules})
-    [advice] = advise(admitted(manifest, SCALE_TO_ZERO), SCALE_TO_ZERO)
+    [advice] = check_manifest(admitted(manifest, SCALE_TO_ZERO), SCALE_TO_ZERO)
     assert advice.message.endswith(f"never leave it; {remedy}")
 
 
@@ -406,8 +406,8 @@ def test_what_leads_out_of_zero(rules: dict[str, Any], remedy: str) -> None:
     ],
 )
 def test_a_tolerance_is_dropped_without_its_gate(manifest: dict[str, Any]) -> None:
-    gates = DefaultGates(configurable_tolerance=False)
-    found = advise(admitted(manifest, gates), gates)
+    gates = Gates(configurable_tolerance=False)
+    found = check_manifest(admitted(manifest, gates), gates)
     assert ("tolerance-dropped", "spec.behavior.scaleDown.tolerance") in [
-        (item.code, show(item.path)) for item in found
+        (item.code, format_path(item.path)) for item in found
     ]

@@ -4,10 +4,11 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import Admission, DefaultGates, Refused, admit
+from controller.analysis.lint.admission import Admission, DecodeFailure, admit
 from controller.analysis.lint.convert import ANNOTATIONS
-from controller.analysis.lint.load import Document, documents
-from controller.analysis.lint.tree import show
+from controller.analysis.lint.load import Document, parse_documents
+from controller.analysis.lint.tree import format_path
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import admitted, as_stored, errors, metric, outcome, v1, v2
 
 CPU_80 = metric("resource", {"type": "Utilization", "averageUtilization": 80}, name="cpu")
@@ -122,9 +123,9 @@ def test_an_absent_target_of_v1_is_zero(annotated: dict[str, Any], expected: str
 
 def test_errors_of_v1_have_paths_of_v2_and_lines_of_v1() -> None:
     admission = admitted(v1({"spec.targetCPUUtilizationPercentage": 0}))
-    (problem,) = admission.problems
-    assert show(problem.path) == "spec.metrics[0].resource.target.averageUtilization"
-    (document,) = documents(
+    (problem,) = admission.errors
+    assert format_path(problem.path) == "spec.metrics[0].resource.target.averageUtilization"
+    (document,) = parse_documents(
         "web.yaml",
         b"""apiVersion: autoscaling/v1
 kind: HorizontalPodAutoscaler
@@ -140,9 +141,9 @@ spec:
 """,
     )
     assert isinstance(document, Document)
-    of_everything = admit(document, DefaultGates())
+    of_everything = admit(document, Gates())
     assert isinstance(of_everything, Admission)
-    assert {(show(problem.path), of_everything.line(problem.path)) for problem in of_everything.problems} == {
+    assert {(format_path(problem.path), of_everything.line(problem.path)) for problem in of_everything.errors} == {
         ("spec.maxReplicas", 11),
         ("spec.metrics[0].pods", 7),
         ("spec.metrics[1].resource.target.averageUtilization", 7),
@@ -215,7 +216,7 @@ def test_behavior_is_completed_field_by_field() -> None:
 
 
 def test_tolerance_goes_with_its_gate() -> None:
-    off = DefaultGates(configurable_tolerance=False)
+    off = Gates(configurable_tolerance=False)
     behavior = {"ScaleUp": {"Policies": [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}], "Tolerance": "1"}}
     for manifest in (v2({"spec.behavior.scaleUp.tolerance": "1"}), v1(behavior=behavior)):
         assert "tolerance" in as_stored(manifest)["spec"]["behavior"]["scaleUp"]
@@ -313,16 +314,16 @@ def test_a_whole_number_is_one_however_it_is_written() -> None:
 )
 def test_undecodable(changes: dict[str, Any], path: str, words: str) -> None:
     refused = outcome(v2(changes))
-    assert isinstance(refused, Refused)
+    assert isinstance(refused, DecodeFailure)
     (mismatch,) = refused.mismatches
-    assert show(mismatch.path) == path
+    assert format_path(mismatch.path) == path
     assert words in mismatch.message
 
 
 def test_everything_that_mismatches_is_said() -> None:
     refused = outcome(v2({"spec.maxReplicas": "5", "spec.minReplicas": [], "metadata": []}))
-    assert isinstance(refused, Refused)
-    assert [show(mismatch.path) for mismatch in refused.mismatches] == [
+    assert isinstance(refused, DecodeFailure)
+    assert [format_path(mismatch.path) for mismatch in refused.mismatches] == [
         "metadata",
         "spec.minReplicas",
         "spec.maxReplicas",
@@ -332,7 +333,7 @@ def test_everything_that_mismatches_is_said() -> None:
 def test_keys_are_read_with_their_case() -> None:
     admission = admitted(v2({"spec.MinReplicas": 5, "metadata.Labels": 5}))
     assert admission.stored["spec"]["minReplicas"] == 2
-    assert [show(field.path) for field in admission.unknown] == ["metadata.Labels", "spec.MinReplicas"]
+    assert [format_path(field.path) for field in admission.unknown] == ["metadata.Labels", "spec.MinReplicas"]
 
 
 def test_whole_numbers_have_32_bits() -> None:
@@ -340,8 +341,8 @@ def test_whole_numbers_have_32_bits() -> None:
         for fitting in (2**31 - 1, -(2**31)):
             assert isinstance(outcome(v2({f"spec.{field}": fitting})), Admission)
         for beyond in (2**31, -(2**31) - 1):
-            assert isinstance(outcome(v2({f"spec.{field}": beyond})), Refused)
+            assert isinstance(outcome(v2({f"spec.{field}": beyond})), DecodeFailure)
 
 
 def test_a_time_is_a_text() -> None:
-    assert isinstance(outcome(v2({"metadata.creationTimestamp": 5})), Refused)
+    assert isinstance(outcome(v2({"metadata.creationTimestamp": 5})), DecodeFailure)

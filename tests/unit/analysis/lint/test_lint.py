@@ -8,9 +8,8 @@ from typing import Any
 import pytest
 
 from controller.analysis.lint import render
-from controller.analysis.lint.admission import DefaultGates
-from controller.analysis.lint.lint import LintResult, failed, lint, lint_files
-from controller.analysis.lint.load import documents
+from controller.analysis.lint.lint import LintResult, has_errors, lint, lint_files
+from controller.analysis.lint.load import parse_documents
 from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import GONE, as_stored, v2
 
@@ -47,11 +46,11 @@ Kind: HorizontalPodAutoscaler
 
 
 def _lint(text: str) -> list[LintResult]:
-    return lint(documents("web.yaml", text.encode()), DefaultGates())
+    return lint(parse_documents("web.yaml", text.encode()), Gates())
 
 
 def test_text() -> None:
-    assert render.text(_lint(TEXT)) == [
+    assert render.format_text(_lint(TEXT)) == [
         (
             "web.yaml:13: error: spec.scaleTargetRef.apiVersion: Invalid: '' names no API group; "
             "write group/version, as in apps/v1"
@@ -77,7 +76,7 @@ def test_text() -> None:
 
 
 def _json(text: str) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in render.json_lines(_lint(text))]
+    return [json.loads(line) for line in render.format_json_lines(_lint(text))]
 
 
 def test_json() -> None:
@@ -104,15 +103,15 @@ def test_a_valid_document() -> None:
     assert found["errors"] == found["advice"] == []
     assert found["defaulted"] == as_stored(v2())
     results = _lint(json.dumps(v2()))
-    assert render.text(results) == ["1 document checked: no errors, no advice"]
-    assert not failed(results)
-    assert failed(_lint(TEXT))
+    assert render.format_text(results) == ["1 document checked: no errors, no advice"]
+    assert not has_errors(results)
+    assert has_errors(_lint(TEXT))
 
 
 def test_nothing_of_ours() -> None:
     text = "kind: ConfigMap\n---\nkind: HorizontalPodAutoscaler\napiVersion: example.com/v1\n"
-    assert render.text(_lint(text)) == ["no HorizontalPodAutoscaler found"]
-    assert not failed(_lint(text))
+    assert render.format_text(_lint(text)) == ["no HorizontalPodAutoscaler found"]
+    assert not has_errors(_lint(text))
 
 
 def test_a_misspelt_group_is_ours() -> None:
@@ -155,7 +154,7 @@ def test_of_a_key_that_is_there_twice_the_last_value_counts() -> None:
     (result,) = _lint(REPEATED)
     assert result.defaulted is not None
     assert result.defaulted["spec"]["maxReplicas"] == 4
-    repeated = [finding for finding in result.advice if finding.kind == "key-repeated"]
+    repeated = [finding for finding in result.warnings if finding.kind == "key-repeated"]
     assert [(finding.field, finding.line) for finding in repeated] == [
         ("metadata.name", 3),
         ("spec.maxReplicas", 7),
@@ -165,7 +164,7 @@ def test_of_a_key_that_is_there_twice_the_last_value_counts() -> None:
     (result,) = _lint(json.dumps(v2()).replace('"maxReplicas": 10', '"maxReplicas": 3,\n"maxReplicas": 4'))
     assert result.defaulted is not None
     assert result.defaulted["spec"]["maxReplicas"] == 4
-    assert [(finding.kind, finding.line) for finding in result.advice] == [("key-repeated", 2)]
+    assert [(finding.kind, finding.line) for finding in result.warnings] == [("key-repeated", 2)]
     # Objects of other kinds are not judged.
     assert _lint("kind: ConfigMap\na: 1\na: 2\n") == []
 
@@ -189,22 +188,22 @@ def test_the_gates_of_the_decisions_fit(tmp_path: Path) -> None:
     external = {"type": "External", "external": {"metric": {"name": "m"}, "target": {"type": "Value", "value": 1}}}
     file.write_text(json.dumps(v2({"spec.minReplicas": 0, "spec.metrics": [external]})))
     (on,) = lint_files([str(file)], io.BytesIO(), Gates(scale_to_zero=True))
-    assert (on.errors, on.advice, on.file) == ((), (), str(file))
+    assert (on.errors, on.warnings, on.file) == ((), (), str(file))
     (off,) = lint_files(["-"], io.BytesIO(file.read_bytes()))
     assert [(error.file, error.field) for error in off.errors] == [("stdin", "spec.minReplicas")]
     assert "HPAScaleToZero" in off.errors[0].message
 
 
 def test_bytes_that_are_no_text_can_be_shown() -> None:
-    results = lint(documents("f.yaml", b'{"a": "caf\xe9'), DefaultGates())
-    (line,) = render.json_lines(results)
+    results = lint(parse_documents("f.yaml", b'{"a": "caf\xe9'), Gates())
+    (line,) = render.format_json_lines(results)
     assert json.loads(line)["errors"] == [["", "Undecodable"]]
-    assert all(shown.isprintable() for shown in render.text(results))
+    assert all(shown.isprintable() for shown in render.format_text(results))
 
 
 def test_lines_are_lines_whatever_is_written() -> None:
     odd = "a\nb\x1b[31m" + "x" * 10_000
     manifest = v2({}) | {odd: 1}
-    shown = render.text(_lint(json.dumps(manifest)))
+    shown = render.format_text(_lint(json.dumps(manifest)))
     assert len(shown) == 2
     assert all(line.isprintable() and len(line) < 2_000 for line in shown)

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from controller.analysis.lint import json_text, yaml_text
+from controller.analysis.lint import yaml_reader
 from controller.analysis.lint.load import (
     FILE_BYTES_MAX,
     Document,
     Loaded,
+    LoadError,
     Undecodable,
-    UnreadableError,
-    documents,
     load,
+    parse_documents,
 )
 from controller.analysis.lint.tree import find, nearest_line
 
@@ -24,7 +24,7 @@ A = "{apiVersion: v1, kind: A}"
 
 def _shown(text: str | bytes) -> list[tuple[str, int]]:
     """Kind, or the first words of the message, and line."""
-    return [_show(item) for item in documents("file", text.encode() if isinstance(text, str) else text)]
+    return [_show(item) for item in parse_documents("file", text.encode() if isinstance(text, str) else text)]
 
 
 def _show(item: Loaded) -> tuple[str, int]:
@@ -105,7 +105,7 @@ items:
         "C",
         "List",
     ]
-    of_one_kind = documents("file", text.encode())[2]
+    of_one_kind = parse_documents("file", text.encode())[2]
     assert isinstance(of_one_kind, Document)
     assert of_one_kind.api_version == "autoscaling/v2"
 
@@ -120,7 +120,7 @@ items:
     ],
 )
 def test_only_a_list_of_one_kind_names_its_items(of_list: str, item: str, api_version: str, kind: str) -> None:
-    (found,) = documents("file", f"{{apiVersion: autoscaling/v2, kind: {of_list}, items: [{item}]}}".encode())
+    (found,) = parse_documents("file", f"{{apiVersion: autoscaling/v2, kind: {of_list}, items: [{item}]}}".encode())
     assert isinstance(found, Document)
     assert (found.api_version, found.kind) == (api_version, kind)
 
@@ -226,11 +226,11 @@ def test_a_list_in_a_list_is_refused() -> None:
     ],
 )
 def test_undecodable(text: str, line: int, words: str) -> None:
-    first = next(item for item in documents("file", text.encode()) if isinstance(item, Undecodable))
+    first = next(item for item in parse_documents("file", text.encode()) if isinstance(item, Undecodable))
     assert words in first.message
     assert (first.file, first.line) == ("file", line)
     # What follows is read all the same.
-    *_, last = documents("file", f"{text}\n---\nkind: Z\n".encode())
+    *_, last = parse_documents("file", f"{text}\n---\nkind: Z\n".encode())
     assert isinstance(last, Undecodable) == text.startswith('{"a": 1} {')
     assert isinstance(last, Undecodable) or last.kind == "Z"
 
@@ -253,14 +253,14 @@ def test_aliases_are_followed_but_not_without_end() -> None:
     laughs = "a0: &a0 [1,1,1,1,1,1,1,1,1]\n" + "".join(
         f"a{n + 1}: &a{n + 1} [{','.join([f'*a{n}'] * 9)}]\n" for n in range(9)
     )
-    (bomb,) = documents("file", laughs.encode())
+    (bomb,) = parse_documents("file", laughs.encode())
     assert isinstance(bomb, Undecodable)
     assert "stand for more than 400000 values" in bomb.message
     merges = "a: &a {" + ", ".join(f"k{n}: 1" for n in range(1000)) + "}\n"
     merges += "".join(f"b{n}: {{<<: *a}}\n" for n in range(1000))
-    (bomb,) = documents("file", merges.encode())
+    (bomb,) = parse_documents("file", merges.encode())
     assert isinstance(bomb, Undecodable)
-    (document,) = documents("file", b"kind: &a A\nb: {x: *a}\nc: &c {p: 1}\nd: {<<: *c, z: 2}\n")
+    (document,) = parse_documents("file", b"kind: &a A\nb: {x: *a}\nc: &c {p: 1}\nd: {<<: *c, z: 2}\n")
     assert isinstance(document, Document)
     alias = find(document.root, ("b", "x"))
     assert alias is not None
@@ -294,7 +294,7 @@ def test_what_aliases_stand_for_is_nested_as_if_written_out(lines: tuple[str, ..
 
 def test_what_stands_beside_each_other_is_not_nested() -> None:
     beside = "[" + "[], " * 300 + "[]]"
-    for node in (yaml_text.read(beside), json_text.read(beside)):
+    for node in (yaml_reader.read(beside), json_text.read(beside)):
         assert node is not None
         assert isinstance(node.value, list)
         assert len(node.value) == 301
@@ -302,14 +302,14 @@ def test_what_stands_beside_each_other_is_not_nested() -> None:
 
 def test_values_know_their_lines() -> None:
     text = "kind: A\nspec:\n  list:\n\n  - a: 1\n    b:\n      2\n  - c\n"
-    (document,) = documents("file", text.encode())
+    (document,) = parse_documents("file", text.encode())
     assert isinstance(document, Document)
     lines = {
         path: nearest_line(document.root, path)
         for path in (("spec", "list", 0, "b"), ("spec", "list", 1), ("spec", "x", 3))
     }
     assert list(lines.values()) == [6, 8, 2]
-    (document,) = documents("file", b'{"kind":\n"A", "spec": {\n"list": [{\n"a": 1},\n2]}}')
+    (document,) = parse_documents("file", b'{"kind":\n"A", "spec": {\n"list": [{\n"a": 1},\n2]}}')
     assert isinstance(document, Document)
     assert [
         nearest_line(document.root, path) for path in (("kind",), ("spec", "list", 0, "a"), ("spec", "list", 1))
@@ -344,12 +344,12 @@ def test_folders_in_folders(tmp_path: Path) -> None:
     only_under = tmp_path / "c.yaml"
     (only_under / "g").mkdir()
     (only_under / "f.yaml").rename(only_under / "g" / "f.yaml")
-    with pytest.raises(UnreadableError, match=r"no manifests .* in this folder; -R reads those under it"):
+    with pytest.raises(LoadError, match=r"no manifests .* in this folder; -R reads those under it"):
         load([str(only_under)], io.BytesIO())
-    with pytest.raises(UnreadableError, match=r"in or under this folder$"):
+    with pytest.raises(LoadError, match=r"in or under this folder$"):
         load([str(tmp_path / "notes")], io.BytesIO(), recursive=True)
     (tmp_path / "link.yaml").symlink_to(only_under)
-    with pytest.raises(UnreadableError, match=r"link\.yaml: is a directory"):
+    with pytest.raises(LoadError, match=r"link\.yaml: is a directory"):
         load([str(tmp_path)], io.BytesIO())
 
 
@@ -367,14 +367,14 @@ def test_files_that_cannot_be_read_are_said(tmp_path: Path) -> None:
         (tmp_path / ("long" * 1000), "too long"),
         (tmp_path / "led" / "astray.yaml", "no such file"),
     ):
-        with pytest.raises(UnreadableError, match=words) as caught:
+        with pytest.raises(LoadError, match=words) as caught:
             load([str(path)], io.BytesIO())
         assert str(caught.value).startswith(f"{path}: ")
 
 
 def test_a_file_may_be_as_large_as_is_said() -> None:
     assert load(["-"], io.BytesIO(b" " * FILE_BYTES_MAX)) == []
-    with pytest.raises(UnreadableError, match=r"^stdin: larger than 16 MiB"):
+    with pytest.raises(LoadError, match=r"^stdin: larger than 16 MiB"):
         load(["-"], io.BytesIO(b" " * (FILE_BYTES_MAX + 1)))
 
 
@@ -384,18 +384,18 @@ class _Torn(io.BytesIO):
 
 
 def test_an_error_that_names_no_file_is_of_the_one_that_was_read() -> None:
-    with pytest.raises(UnreadableError, match=r"^-: "):
+    with pytest.raises(LoadError, match=r"^-: "):
         load(["-"], _Torn())
 
 
 def test_a_url_is_no_file() -> None:
-    with pytest.raises(UnreadableError, match=r"^https://127\.0\.0\.1:1/x\.yaml: URLs are not read; "):
+    with pytest.raises(LoadError, match=r"^https://127\.0\.0\.1:1/x\.yaml: URLs are not read; "):
         load(["https://127.0.0.1:1/x.yaml"], io.BytesIO())
 
 
 @pytest.mark.parametrize("end", ["", "\n", "\n\n"])
 def test_what_is_missing_at_the_end_is_missing_in_the_last_line(end: str) -> None:
-    (cut,) = documents("file", f"kind: A\nspec:\n  metrics: [{{type: Resource,{end}".encode())
+    (cut,) = parse_documents("file", f"kind: A\nspec:\n  metrics: [{{type: Resource,{end}".encode())
     assert isinstance(cut, Undecodable)
     assert (cut.line, "did not find expected" in cut.message) == (3, True)
 
@@ -403,10 +403,10 @@ def test_what_is_missing_at_the_end_is_missing_in_the_last_line(end: str) -> Non
 def test_a_link_in_a_folder_that_leads_nowhere_is_not_passed_over(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("kind: A")
     (tmp_path / "b.yaml").symlink_to(tmp_path / "gone")
-    with pytest.raises(UnreadableError, match=r"b\.yaml: no such file"):
+    with pytest.raises(LoadError, match=r"b\.yaml: no such file"):
         load([str(tmp_path)], io.BytesIO())
 
 
 def test_an_empty_name_is_not_the_folder_where_we_are() -> None:
-    with pytest.raises(UnreadableError, match="without a name"):
+    with pytest.raises(LoadError, match="without a name"):
         load([""], io.BytesIO())

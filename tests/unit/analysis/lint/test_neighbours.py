@@ -5,20 +5,21 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import DefaultGates, Gates
+from controller.analysis.lint.admission import Gates
 from controller.analysis.lint.lint import Finding, lint
-from controller.analysis.lint.load import documents
+from controller.analysis.lint.load import parse_documents
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import metric, v1, v2
 
 CPU_80 = {"type": "Utilization", "averageUtilization": 80}
-WITHOUT_POD_LEVEL = DefaultGates(pod_level_resources=False)
+WITHOUT_POD_LEVEL = Gates(pod_level_resources=False)
 
 
 def _findings(*manifests: Any, gates: Gates | None = None) -> list[list[Finding]]:
     """The advice of each HPA; every manifest stands on a line of its own."""
     text = "\n---\n".join(json.dumps(manifest) for manifest in manifests)
     return [
-        list(result.advice) for result in lint(documents("all.yaml", f"---\n{text}".encode()), gates or DefaultGates())
+        list(result.warnings) for result in lint(parse_documents("all.yaml", f"---\n{text}".encode()), gates or Gates())
     ]
 
 

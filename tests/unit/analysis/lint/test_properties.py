@@ -7,10 +7,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
 
-from controller.analysis.lint import json_text, render, yaml_text
-from controller.analysis.lint.admission import Admission, DefaultGates, admit
+from controller.analysis.lint import json_reader, render, yaml_reader
+from controller.analysis.lint.admission import Admission, admit
 from controller.analysis.lint.lint import lint
-from controller.analysis.lint.load import documents
+from controller.analysis.lint.load import parse_documents
 from controller.analysis.lint.schema import (
     AUTOSCALERS,
     METRICS_V1,
@@ -21,16 +21,17 @@ from controller.analysis.lint.schema import (
     Presence,
     Record,
     Scalar,
-    TextMap,
+    StringMap,
 )
 from controller.analysis.lint.tree import Node, Number
 from controller.api.codec.autoscalers import parse_spec
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import loaded
 
 BOUNDED = settings(
     max_examples=100, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
 )
-GATES = st.builds(DefaultGates, scale_to_zero=st.booleans(), configurable_tolerance=st.booleans())
+GATES = st.builds(Gates, scale_to_zero=st.booleans(), configurable_tolerance=st.booleans())
 
 WORDS = st.sampled_from(
     (
@@ -61,9 +62,9 @@ def _fitting(kind: Kind) -> SearchStrategy[Any]:
             return _record(kind)
         case ListOf():
             return st.lists(_nearly(kind.item), max_size=3)
-        case TextMap():
+        case StringMap():
             return st.dictionaries(WORDS, WORDS, max_size=2)
-        case Scalar.TEXT | Scalar.TIME:
+        case Scalar.STRING | Scalar.TIME:
             return WORDS
         case Scalar.INT32 | Scalar.INT64:
             return st.sampled_from((0, 1, 2, 5, 15, 80, 3600, -1, 2**31))
@@ -153,55 +154,55 @@ def valid(draw: st.DrawFn) -> dict[str, Any]:
     return {"apiVersion": V2, "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}, "spec": spec}
 
 
-def _check(manifests: list[Any], gates: DefaultGates) -> None:
+def _check(manifests: list[Any], gates: Gates) -> None:
     text = "\n".join(f"---\n{json.dumps(manifest)}" for manifest in manifests)
-    results = lint(documents("file", text.encode()), gates)
-    for result, line in zip(results, render.json_lines(results), strict=True):
+    results = lint(parse_documents("file", text.encode()), gates)
+    for result, line in zip(results, render.format_json_lines(results), strict=True):
         assert bool(result.errors) == (result.defaulted is None)
         assert json.loads(line)["defaulted"] == result.defaulted
-    assert len(render.text(results)) == 1 + sum(len(result.errors) + len(result.advice) for result in results)
+    assert len(render.format_text(results)) == 1 + sum(len(result.errors) + len(result.warnings) for result in results)
 
 
 @BOUNDED
 @given(st.lists(JSON | st.floats() | PLAUSIBLE, max_size=3), GATES)
-def test_there_is_a_verdict_about_everything(manifests: list[Any], gates: DefaultGates) -> None:
+def test_there_is_a_verdict_about_everything(manifests: list[Any], gates: Gates) -> None:
     _check(manifests, gates)
 
 
 @BOUNDED
 @given(st.binary(max_size=60) | st.text(alphabet="{}[]:,-\"' \n\tab01&*!<#|>?%@~", max_size=60).map(str.encode))
 def test_every_file_has_documents_or_says_why(data: bytes) -> None:
-    lint(documents("file", data), DefaultGates())
-    lint(documents("file", b'{"kind": ' + data), DefaultGates())
+    lint(parse_documents("file", data), Gates())
+    lint(parse_documents("file", b'{"kind": ' + data), Gates())
 
 
 @BOUNDED
 @given(st.sampled_from((V1, V2)).flatmap(_autoscalers), GATES)
-def test_what_is_stored_is_stable(manifest: dict[str, Any], gates: DefaultGates) -> None:
+def test_what_is_stored_is_stable(manifest: dict[str, Any], gates: Gates) -> None:
     _check_stability(manifest, gates)
 
 
 @BOUNDED
 @given(valid(), GATES)
-def test_what_is_stored_of_valid_manifests_is_stable(manifest: dict[str, Any], gates: DefaultGates) -> None:
+def test_what_is_stored_of_valid_manifests_is_stable(manifest: dict[str, Any], gates: Gates) -> None:
     assert _check_stability(manifest, gates)
 
 
 @BOUNDED
 @given(st.lists(valid(), max_size=3), GATES)
-def test_advice_about_valid_manifests(manifests: list[Any], gates: DefaultGates) -> None:
+def test_advice_about_valid_manifests(manifests: list[Any], gates: Gates) -> None:
     _check(manifests, gates)
 
 
-def _check_stability(manifest: Any, gates: DefaultGates) -> bool:
+def _check_stability(manifest: Any, gates: Gates) -> bool:
     """Whether the manifest is valid; and if it is: that it can be decided on, and storing it again changes nothing."""
     admission = admit(loaded(manifest), gates)
-    if not isinstance(admission, Admission) or admission.problems:
+    if not isinstance(admission, Admission) or admission.errors:
         return False
     parse_spec(admission.stored["spec"])
     again = admit(loaded(admission.stored), gates)
     assert isinstance(again, Admission)
-    assert again.problems == ()
+    assert again.errors == ()
     assert again.unknown == ()
     assert again.stored == admission.stored
     return True
@@ -211,9 +212,9 @@ def _check_stability(manifest: Any, gates: DefaultGates) -> bool:
 @given(st.dictionaries(st.text(max_size=3), JSON, max_size=4))
 def test_json_is_read_alike_as_json_and_as_yaml(value: dict[str, Any]) -> None:
     text = json.dumps(_printable(value), ensure_ascii=False)
-    of_yaml = yaml_text.read(text)
+    of_yaml = yaml_reader.read(text)
     assert of_yaml is not None
-    assert _plain(of_yaml) == _plain(json_text.read(text)) == _printable(value)
+    assert _plain(of_yaml) == _plain(json_reader.read(text)) == _printable(value)
 
 
 def _printable(value: Any) -> Any:

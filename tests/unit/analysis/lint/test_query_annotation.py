@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from controller.analysis.lint.admission import DefaultGates
-from controller.analysis.lint.advice import advise
+from controller.analysis.lint.rules.spec import check_manifest
 from controller.api.annotations import ANNOTATION, TEXT_MAX, Queries, get_queries, read_queries
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import admitted, metric, v2
 
 AVERAGE = {"type": "AverageValue", "averageValue": "10"}
@@ -104,7 +104,7 @@ def test_advice(text: str, selector: dict[str, object] | None, expected: list[st
     manifest = v2(
         {"metadata.annotations": {ANNOTATION: text}, "spec.metrics": [metric("pods", AVERAGE, metric=identifier)]}
     )
-    found = [one for one in advise(admitted(manifest), DefaultGates()) if one.path[-1] == ANNOTATION]
+    found = [one for one in check_manifest(admitted(manifest), Gates()) if one.path[-1] == ANNOTATION]
     assert [one.code for one in found] == expected
 
 
@@ -120,4 +120,4 @@ def test_queries_for_objects_and_for_what_is_outside_are_used() -> None:
             ],
         }
     )
-    assert advise(admitted(manifest), DefaultGates()) == []
+    assert check_manifest(admitted(manifest), Gates()) == []

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import Admission, DefaultGates, admit
-from controller.analysis.lint.load import Document, documents
-from controller.analysis.lint.tree import show
+from controller.analysis.lint.admission import Admission, admit
+from controller.analysis.lint.load import Document, parse_documents
+from controller.analysis.lint.tree import format_path
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import without_empty
 
 CASES = [
@@ -26,12 +27,12 @@ def test_all_cases_are_there() -> None:
 @pytest.mark.parametrize("number", range(len(CASES)))
 def test_recorded(number: int, start: str) -> None:
     case: dict[str, Any] = CASES[number]
-    (document,) = documents("case", (start + json.dumps(case["manifest"])).encode())
+    (document,) = parse_documents("case", (start + json.dumps(case["manifest"])).encode())
     assert isinstance(document, Document)
-    admission = admit(document, DefaultGates())
+    admission = admit(document, Gates())
     assert isinstance(admission, Admission)
-    found = sorted([show(problem.path), problem.kind] for problem in admission.problems)
+    found = sorted([format_path(problem.path), problem.kind] for problem in admission.errors)
     assert found == sorted(case["errors"])
-    assert all(problem.message for problem in admission.problems)
+    assert all(problem.message for problem in admission.errors)
     if not case["errors"]:
         assert without_empty(admission.stored) == without_empty(case["defaulted"])

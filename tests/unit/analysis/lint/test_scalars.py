@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint import json_text, yaml_text
-from controller.analysis.lint.tree import Node, Number, TextError
+from controller.analysis.lint import json_reader, yaml_reader
+from controller.analysis.lint.tree import Node, Number, ParseError
 
 TABLE = {
     "0": "0", "1": "1", "-1": "-1", "+5": "5", "007": "7", "08": "8", "0o17": "15", "0O17": "15", "0x1F": "31",
@@ -39,7 +39,7 @@ TABLE = {
 
 @pytest.mark.parametrize("text", TABLE, ids=lambda text: text[:30])
 def test_scalar(text: str) -> None:
-    node = yaml_text.read(f"value: {text}\n")
+    node = yaml_reader.read(f"value: {text}\n")
     assert node is not None
     assert _plain(node) == {"value": _numbers(TABLE[text])}
 
@@ -55,8 +55,8 @@ SENT = {
 @pytest.mark.parametrize("text", SENT, ids=lambda text: text[:30])
 def test_number_of_a_json_document(text: str) -> None:
     """kubectl sends what it has read; the API server reads an annotation as it is."""
-    assert _plain(json_text.Reader(text).value()) == Number(SENT[text])
-    assert _plain(json_text.read(text)) == Number(text)
+    assert _plain(json_reader.Reader(text).value()) == Number(SENT[text])
+    assert _plain(json_reader.read(text)) == Number(text)
 
 
 @pytest.mark.parametrize(
@@ -67,8 +67,8 @@ def test_number_of_a_json_document(text: str) -> None:
     ],
 )
 def test_what_json_does_not_know(text: str) -> None:
-    with pytest.raises(TextError) as caught:
-        yaml_text.read(f"\nvalue: {text}\n", 5)
+    with pytest.raises(ParseError) as caught:
+        yaml_reader.read(f"\nvalue: {text}\n", 5)
     assert caught.value.line == 6
 
 
@@ -86,7 +86,7 @@ def test_what_json_does_not_know(text: str) -> None:
 )
 def test_merge(lines: list[str], expected: dict[str, Any]) -> None:
     text = "x: &x {p: 1, q: 2}\ny: &y {q: 3}\nm:\n" + "".join(f"  {line}\n" for line in lines)
-    node = yaml_text.read(text)
+    node = yaml_reader.read(text)
     assert node is not None
     assert _plain(node)["m"] == _numbers(json.dumps(expected))
 

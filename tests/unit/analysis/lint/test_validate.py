@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import DefaultGates
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import GONE, SCALE_TO_ZERO, admitted, errors, metric, v2
 
 METRICS = "spec.metrics"
@@ -376,27 +376,27 @@ def test_scale_to_zero(least: int, metrics: list[Any], expected: list[tuple[str,
 
 
 def test_a_maximum_that_is_proposed_is_one_at_least() -> None:
-    problems = admitted(v2({"spec.minReplicas": -2, "spec.maxReplicas": -3}), SCALE_TO_ZERO).problems
+    problems = admitted(v2({"spec.minReplicas": -2, "spec.maxReplicas": -3}), SCALE_TO_ZERO).errors
     assert "-3 is smaller than minReplicas; write 1 or more" in [problem.message for problem in problems]
 
 
 @pytest.mark.parametrize(
     ("changes", "gates", "words"),
     [
-        ({"spec.minReplicas": -1}, DefaultGates(), "-1 is too small; write 1 or more"),
-        ({"spec.minReplicas": 0}, DefaultGates(), "0 is too small; write 1 or more; 0 is allowed only where"),
+        ({"spec.minReplicas": -1}, Gates(), "-1 is too small; write 1 or more"),
+        ({"spec.minReplicas": 0}, Gates(), "0 is too small; write 1 or more; 0 is allowed only where"),
         ({"spec.minReplicas": -1}, SCALE_TO_ZERO, "-1 is too small; write 0 or more"),
-        ({METRICS: [{"type": "Pods"}]}, DefaultGates(), "is described under 'pods'"),
-        ({METRICS: [CPU | {"type": "Pods"}]}, DefaultGates(), "is described under 'pods', not under 'resource'"),
-        ({METRICS: [CPU | {"pods": {}}]}, DefaultGates(), "an entry holds one metric; keep only 'resource' and"),
-        ({METRICS: [CPU | {"type": "Object", "pods": {}}]}, DefaultGates(), "keep only one and make others"),
+        ({METRICS: [{"type": "Pods"}]}, Gates(), "is described under 'pods'"),
+        ({METRICS: [CPU | {"type": "Pods"}]}, Gates(), "is described under 'pods', not under 'resource'"),
+        ({METRICS: [CPU | {"pods": {}}]}, Gates(), "an entry holds one metric; keep only 'resource' and"),
+        ({METRICS: [CPU | {"type": "Object", "pods": {}}]}, Gates(), "keep only one and make others"),
     ],
 )
-def test_what_to_write_instead(changes: dict[str, Any], gates: DefaultGates, words: str) -> None:
-    messages = [problem.message for problem in admitted(v2(changes), gates).problems]
+def test_what_to_write_instead(changes: dict[str, Any], gates: Gates, words: str) -> None:
+    messages = [problem.message for problem in admitted(v2(changes), gates).errors]
     assert any(words in message for message in messages), messages
 
 
 def test_tolerance_is_not_validated_where_its_gate_drops_it() -> None:
     manifest = v2({"spec.behavior.scaleUp.tolerance": "-1"})
-    assert errors(manifest, DefaultGates(configurable_tolerance=False)) == []
+    assert errors(manifest, Gates(configurable_tolerance=False)) == []

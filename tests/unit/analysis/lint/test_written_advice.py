@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import DefaultGates
-from controller.analysis.lint.advice import advise
+from controller.analysis.lint.rules.spec import check_manifest
+from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import admitted, check_advice, metric, v1, v2
 
 METRICS = "spec.metrics"
@@ -122,4 +122,4 @@ def test_advice(manifest: dict[str, Any], expected: list[tuple[str, str]], words
 
 def test_of_a_refused_manifest_only_what_may_explain_it_is_said() -> None:
     manifest = v2({"spec.maxReplica": 5, "spec.maxReplicas": 0, "spec.behavior.scaleUp.tolerance": 7})
-    assert [advice.code for advice in advise(admitted(manifest), DefaultGates())] == ["unknown-field"]
+    assert [advice.code for advice in check_manifest(admitted(manifest), Gates())] == ["unknown-field"]

@@ -1,9 +1,9 @@
-"""Advice about the annotation that names queries of metrics, which only some controllers heed."""
+"""Warnings about the annotation that defines PromQL queries for an HPA's metrics."""
 
 from collections.abc import Iterator
 from typing import Any, Final
 
-from controller.analysis.lint.findings import Advice
+from controller.analysis.lint.findings import LintWarning
 from controller.api.annotations import ANNOTATION, read_queries
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import restrict_to_namespace
@@ -12,18 +12,17 @@ _PATH: Final = ("metadata", "annotations", ANNOTATION)
 _SOURCES: Final = ("pods", "object", "external")
 
 
-def advise(metadata: dict[str, Any], spec: dict[str, Any]) -> Iterator[Advice]:
-    """What `run --allow-query-annotations` will refuse, and names that no metric has."""
+def check_queries(metadata: dict[str, Any], spec: dict[str, Any]) -> Iterator[LintWarning]:
+    """Warn about queries that `run --allow-query-annotations` rejects, and queries that no metric uses."""
     text = (metadata.get("annotations") or {}).get(ANNOTATION)
     if not isinstance(text, str):
         return
     queries = read_queries(text)
     if queries.problem:
-        yield Advice(
+        yield LintWarning(
             "queries-unreadable",
             _PATH,
-            f"every metric but those of resources fails where queries are allowed, since this cannot be read: "
-            f"{queries.problem}",
+            f"with --allow-query-annotations, all Pods, Object and External metrics will fail: {queries.problem}",
         )
         return
     with_selector = {name: bool(selector) for name, selector in _metrics(spec)}
@@ -31,17 +30,19 @@ def advise(metadata: dict[str, Any], spec: dict[str, Any]) -> Iterator[Advice]:
         try:
             restrict_to_namespace(query, metadata.get("namespace") or "default")
         except PromqlError as error:
-            yield Advice("query-refused", _PATH, f"the metric {name} fails where queries are allowed: {error}")
+            yield LintWarning(
+                "query-refused", _PATH, f"with --allow-query-annotations, metric {name} will fail: {error}"
+            )
         if name not in with_selector:
-            yield Advice(
-                "query-unused", _PATH, f"spec.metrics has no metric of pods, an object or outside that is named {name}"
+            yield LintWarning(
+                "query-unused", _PATH, f"spec.metrics has no Pods, Object or External metric named {name}"
             )
         elif with_selector[name]:
-            yield Advice(
+            yield LintWarning(
                 "query-refused",
                 _PATH,
-                f"the metric {name} fails where queries are allowed: it has a selector, which nothing would heed; "
-                "write its labels into the query",
+                f"with --allow-query-annotations, metric {name} will fail because it has both a query and a selector; "
+                "move the selector's labels into the query",
             )
 
 

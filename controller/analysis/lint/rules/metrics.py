@@ -1,4 +1,4 @@
-"""Advice about metrics: targets that are not what they look like, names that nothing measures, repetitions."""
+"""Warnings about `spec.metrics`: misleading targets, unsupported resources and duplicates."""
 
 import difflib
 from collections.abc import Iterator
@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.analysis.lint import names
-from controller.analysis.lint.findings import Advice
+from controller.analysis.lint.findings import LintWarning
 from controller.analysis.lint.tree import Path
 from controller.analysis.lint.validate import SOURCES
 from controller.api import quantity, selectors
@@ -37,35 +37,35 @@ _CORE_KINDS: Final = frozenset(
         "ServiceAccount",
     )
 )
-_MEMORY_MILLI_LEAST: Final = 1000 * 1024 * 1024
-_CPU_MILLI_MOST: Final = 1000 * 100
+_MEMORY_MIN_MILLI: Final = 1000 * 1024 * 1024
+_CPU_MAX_MILLI: Final = 1000 * 100
 _NANO_PER_MILLI: Final = 10**6
-# An error of less than a percent is lost in any tolerance.
+# Rounding errors below 1% are too small to report.
 _ROUNDING_RATIO: Final = 100
 
 
-def advise(spec: dict[str, Any]) -> Iterator[Advice]:
-    """Advice about the metrics of a valid, completed spec."""
+def check_metrics(spec: dict[str, Any]) -> Iterator[LintWarning]:
+    """Yield warnings for the metrics of a valid, defaulted spec."""
     for index, metric in enumerate(spec["metrics"]):
         path: Path = ("spec", "metrics", index, SOURCES[metric["type"]])
         source = metric[SOURCES[metric["type"]]]
-        yield from _target(metric["type"], source["target"], (*path, "target"))
+        yield from _check_target(metric["type"], source["target"], (*path, "target"))
         if metric["type"] in ("Resource", "ContainerResource"):
-            yield from _resource(source, path)
+            yield from _check_resource(source, path)
         else:
-            yield from _identifier(source["metric"], (*path, "metric"))
+            yield from _check_selector(source["metric"], (*path, "metric"))
         if metric["type"] == "Object":
-            yield from _described(source["describedObject"], (*path, "describedObject"))
-    yield from _repetitions(spec["metrics"])
+            yield from _check_described_object(source["describedObject"], (*path, "describedObject"))
+    yield from _check_duplicates(spec["metrics"])
 
 
 def effective_field(metric: dict[str, Any]) -> str | None:
-    """The field of a metric's target that decides (§6.3); None when the metric fails for want of it."""
+    """Return the target field that `computeReplicasForMetric` uses, or None if the metric has no usable target."""
     target = metric[SOURCES[metric["type"]]]["target"]
     candidates: tuple[str, ...]
     match metric["type"]:
         case "Object":
-            # Utilization belongs to no Object metric, even though validation lets it pass.
+            # Validation accepts Utilization for an Object metric, but the controller does not.
             candidates = (_FIELDS[target["type"]],) if target["type"] != "Utilization" else ()
         case "External":
             candidates = ("averageValue", "value")
@@ -76,73 +76,72 @@ def effective_field(metric: dict[str, Any]) -> str | None:
     return next((field for field in candidates if field in target), None)
 
 
-def _target(kind: str, target: dict[str, Any], path: Path) -> Iterator[Advice]:
+def _check_target(kind: str, target: dict[str, Any], path: Path) -> Iterator[LintWarning]:
     field = effective_field({"type": kind, SOURCES[kind]: {"target": target}})
-    given = [name for name in _TYPES if name in target]
+    present = [name for name in _TYPES if name in target]
     if field is None:
-        fitting = next(name for name in ("value", "averageValue") if name in target)
-        yield Advice(
+        set_field = next(name for name in ("value", "averageValue") if name in target)
+        yield LintWarning(
             "object-target",
             (*path, "type"),
-            f"type {target['type']} does not fit {fitting}, so that this metric fails at run time; "
-            f"write type: {_TYPES[fitting]}",
+            f"type {target['type']} does not match {set_field}, so this metric will fail; use type: {_TYPES[set_field]}",
         )
         return
     if target["type"] != _TYPES[field]:
-        yield Advice(
+        yield LintWarning(
             "target-type",
             (*path, "type"),
-            f"type {target['type']} has no effect, {field} decides; write type: {_TYPES[field]}",
+            f"type {target['type']} is ignored because {field} is set; use type: {_TYPES[field]}",
         )
-    for name in given:
+    for name in present:
         if name != field:
-            yield Advice(
-                "target-field-ignored", (*path, name), f"{name} has no effect beside {field} in this metric; remove it"
+            yield LintWarning(
+                "target-field-ignored", (*path, name), f"{name} is ignored because {field} is set; remove it"
             )
     if field != "averageUtilization":
-        yield from _rounded(target[field], (*path, field))
+        yield from _check_rounding(target[field], (*path, field))
 
 
-def _rounded(text: str, path: Path) -> Iterator[Advice]:
+def _check_rounding(text: str, path: Path) -> Iterator[LintWarning]:
     target = quantity.parse(text)
-    exact_nano, counted_milli = target.nano(), target.milli()
-    if (counted_milli * _NANO_PER_MILLI - exact_nano) * _ROUNDING_RATIO > exact_nano:
-        yield Advice(
+    exact_nano, rounded_milli = target.nano(), target.milli()
+    if (rounded_milli * _NANO_PER_MILLI - exact_nano) * _ROUNDING_RATIO > exact_nano:
+        yield LintWarning(
             "target-rounded",
             path,
-            f"{text} counts as {counted_milli}m, for decisions are made in thousandths rounded up; "
-            f"measure in a larger unit",
+            f"{text} is rounded up to {rounded_milli}m because the controller computes in thousandths; "
+            "report the metric in a smaller unit",
         )
 
 
-def _resource(source: dict[str, Any], path: Path) -> Iterator[Advice]:
+def _check_resource(source: dict[str, Any], path: Path) -> Iterator[LintWarning]:
     name, target = source["name"], source["target"]
     if name not in _MEASURED:
         similar = difflib.get_close_matches(name.lower(), _MEASURED, n=1)
-        remedy = f"write {similar[0]}" if similar else "use a Pods or External metric"
-        yield Advice(
+        fix = f"use {similar[0]}" if similar else "use a Pods or External metric"
+        yield LintWarning(
             "resource-unmeasured",
             (*path, "name"),
-            f"the resource metrics API measures cpu and memory and not {name}, so that this metric fails; {remedy}",
+            f"the resource metrics API reports only cpu and memory, not {name}, so this metric will fail; {fix}",
         )
     if "averageValue" not in target:
         return
     text, milli = target["averageValue"], quantity.milli(target["averageValue"])
     average: Path = (*path, "target", "averageValue")
-    if name == "memory" and milli < _MEMORY_MILLI_LEAST:
+    if name == "memory" and milli < _MEMORY_MIN_MILLI:
         digits = text.removesuffix("m")
-        meant = f"{digits}Mi if mebibytes are meant" if digits.isdigit() else "an amount such as 100Mi"
-        yield Advice("memory-tiny", average, f"{text} of memory is less than 1 MiB per pod; write {meant}")
-    if name == "cpu" and milli >= _CPU_MILLI_MOST:
+        suggestion = f"{digits}Mi for mebibytes" if digits.isdigit() else "an amount such as 100Mi"
+        yield LintWarning("memory-tiny", average, f"{text} of memory is less than 1 MiB per pod; use {suggestion}")
+    if name == "cpu" and milli >= _CPU_MAX_MILLI:
         cores = milli // 1000
-        yield Advice(
+        yield LintWarning(
             "cpu-huge",
             average,
-            f"{text} is {cores} cores per pod; write {cores}m if thousandths of a core are meant",
+            f"{text} is {cores} cores per pod; use {cores}m for millicores",
         )
 
 
-def _identifier(identifier: dict[str, Any], path: Path) -> Iterator[Advice]:
+def _check_selector(identifier: dict[str, Any], path: Path) -> Iterator[LintWarning]:
     selector = identifier.get("selector")
     if selector is None:
         return
@@ -157,28 +156,28 @@ def _identifier(identifier: dict[str, Any], path: Path) -> Iterator[Advice]:
             )
         )
     except selectors.SelectorError as error:
-        yield Advice(
+        yield LintWarning(
             "selector-invalid",
             (*path, "selector"),
-            f"{error}, which the API server does not check and which makes this metric fail at run time; correct it",
+            f"{error}; the API server accepts this selector, but the metric will fail",
         )
 
 
-def _described(reference: dict[str, Any], path: Path) -> Iterator[Advice]:
+def _check_described_object(reference: dict[str, Any], path: Path) -> Iterator[LintWarning]:
     api_version = reference.get("apiVersion", "")
     if api_version.rpartition("/")[0]:
         return
-    if not names.means_one_of(reference["kind"], _CORE_KINDS):
-        written = f"apiVersion {api_version} names" if api_version else "no apiVersion means"
-        yield Advice(
+    if not names.matches_any_kind(reference["kind"], _CORE_KINDS):
+        written = f"apiVersion {api_version} means" if api_version else "an empty apiVersion means"
+        yield LintWarning(
             "described-object-group",
             (*path, "apiVersion"),
-            f"{written} the core group, which has no {reference['kind']}, so that this metric fails; "
-            f"write the group, as in networking.k8s.io/v1",
+            f"{written} the core group, which has no {reference['kind']}, so this metric will fail; "
+            "include the group, as in networking.k8s.io/v1",
         )
 
 
-def _repetitions(metrics: list[dict[str, Any]]) -> Iterator[Advice]:
+def _check_duplicates(metrics: list[dict[str, Any]]) -> Iterator[LintWarning]:
     seen: dict[bytes, int] = {}
     for index, metric in enumerate(metrics):
         source = SOURCES[metric["type"]]
@@ -192,11 +191,8 @@ def _repetitions(metrics: list[dict[str, Any]]) -> Iterator[Advice]:
             continue
         target, first_target = metric[source]["target"][field], metrics[first][source]["target"][field]
         if target == first_target:
-            message = f"this metric says the same as metrics[{first}]; remove one of them"
+            message = f"duplicate of metrics[{first}]; remove one of them"
         else:
             lower = min(target, first_target, key=lambda value: quantity.parse(str(value)).nano())
-            message = (
-                f"this metric measures the same as metrics[{first}], so that only the lower of both targets, {lower}, "
-                f"ever decides; remove the other"
-            )
-        yield Advice("metric-repeated", ("spec", "metrics", index), message)
+            message = f"same metric as metrics[{first}], so only the lower target ({lower}) applies; remove the other"
+        yield LintWarning("metric-repeated", ("spec", "metrics", index), message)

@@ -1,13 +1,13 @@
-"""JSON to nodes, as strictly as Go reads it: no comments, no trailing commas, no NaN."""
+"""A JSON parser that tracks line numbers. Like Go's, it rejects comments, trailing commas and NaN."""
 
 import json
 import re
 from typing import Final
 
 from controller.analysis.lint import scalars
-from controller.analysis.lint.tree import DEPTH_MAX, Node, Number, TextError
+from controller.analysis.lint.tree import DEPTH_MAX, Node, Number, ParseError
 
-_BLANK: Final = re.compile(r"[ \t\r\n]*")
+_WHITESPACE: Final = re.compile(r"[ \t\r\n]*")
 _TOKEN: Final = re.compile(
     r"""(?P<mark>[{}\[\]:,])
       | (?P<text>"(?:[^"\\\x00-\x1f]++|\\.)*+")
@@ -21,29 +21,27 @@ _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 
 
 def read(text: str) -> Node:
-    """The one value of an annotation's text, as the API server reads it.
-
-    Numbers are as they are written.
+    """Parse the JSON value of an annotation, keeping numbers as written.
 
     Raises:
-        TextError: not JSON, or more than one value.
+        ParseError: The string is not exactly one JSON value.
     """
-    reader = Reader(text, of_annotation=True)
+    reader = Reader(text, raw_numbers=True)
     node = reader.value()
     if not reader.at_end():
-        raise reader.error("there is more after the end of the value")
+        raise reader.error("unexpected data after the value")
     return node
 
 
 class Reader:
-    """Values one after the other from a text; `position` is behind the last one.
+    """A parser for concatenated JSON values. `position` is the offset after the last value read.
 
-    Numbers are as kubectl sends them on, unless the text is that of an annotation.
+    Numbers are normalized as kubectl does, unless `raw_numbers` is set.
     """
 
-    def __init__(self, text: str, *, of_annotation: bool = False) -> None:
+    def __init__(self, text: str, *, raw_numbers: bool = False) -> None:
         self._text = text
-        self._of_annotation = of_annotation
+        self._raw_numbers = raw_numbers
         self._lexeme = ""
         self._kind: str | None = None
         self._depth = 0
@@ -51,22 +49,18 @@ class Reader:
         self.line = 1
 
     def at_end(self) -> bool:
-        """Whether only blanks follow; they are passed over."""
-        self._skip_blanks()
+        """Skip whitespace and return whether the input is exhausted."""
+        self._skip_whitespace()
         return self.position == len(self._text)
 
     def value(self) -> Node:
-        """The next value.
-
-        Raises:
-            TextError: it is malformed.
-        """
+        """Parse the next value, or raise `ParseError`."""
         self._advance()
         return self._value()
 
-    def error(self, problem: str) -> TextError:
-        """What is wrong at the present position."""
-        return TextError(f"not JSON: {problem}", self.line)
+    def error(self, problem: str) -> ParseError:
+        """Build an error for the current line."""
+        return ParseError(f"invalid JSON: {problem}", self.line)
 
     def _value(self) -> Node:
         line = self.line
@@ -74,14 +68,14 @@ class Reader:
             case "text":
                 return Node(self._string(), line)
             case "number":
-                number = Number(self._lexeme) if self._of_annotation else scalars.sent_number(self._lexeme)
+                number = Number(self._lexeme) if self._raw_numbers else scalars.normalize_number(self._lexeme)
                 return Node(number, line)
             case "word":
                 return Node(_WORDS[self._lexeme], line)
             case "mark" if self._lexeme in "{[":
                 return self._nested(line)
             case _:
-                raise self.error(f"found {self._lexeme!r} where a value is expected")
+                raise self.error(f"expected a value, found {self._lexeme!r}")
 
     def _nested(self, line: int) -> Node:
         self._depth += 1
@@ -98,7 +92,7 @@ class Reader:
             if fields:
                 self._expect(",", "a comma or the end of the object")
             if self._kind != "text":
-                raise self.error(f"found {self._lexeme!r} where a key in double quotes is expected")
+                raise self.error(f"expected a key in double quotes, found {self._lexeme!r}")
             key, key_line = self._string(), self.line
             self._advance()
             self._expect(":", f'a colon after "{key}"')
@@ -119,30 +113,30 @@ class Reader:
 
     def _expect(self, mark: str, expected: str) -> None:
         if self._kind != "mark" or self._lexeme != mark:
-            raise self.error(f"found {self._lexeme!r} where {expected} is expected")
+            raise self.error(f"expected {expected}, found {self._lexeme!r}")
         self._advance()
 
     def _string(self) -> str:
         try:
             decoded = json.loads(self._lexeme)
         except ValueError as error:
-            raise self.error(f"the text {self._lexeme[:40]} has an escape that JSON does not know") from error
-        # Half a surrogate pair is no character; Go puts the replacement character.
+            raise self.error(f"unknown escape sequence in {self._lexeme[:40]}") from error
+        # Go replaces unpaired surrogates with U+FFFD.
         return _SURROGATE.sub("\ufffd", str(decoded))
 
     def _advance(self) -> None:
-        self._skip_blanks()
+        self._skip_whitespace()
         matched = _TOKEN.match(self._text, self.position)
         if matched is None:
             rest = self._text[self.position : self.position + 20].partition("\n")[0]
             if rest.startswith('"'):
-                raise self.error(f"the text {rest} has no closing quote on its line, or a character to be escaped")
-            raise self.error(f"found {rest!r}" if rest else "it ends too early")
+                raise self.error(f"string {rest} has no closing quote or contains a control character")
+            raise self.error(f"unexpected {rest!r}" if rest else "unexpected end of input")
         self._kind, self._lexeme = matched.lastgroup, matched[0]
         self.position = matched.end()
 
-    def _skip_blanks(self) -> None:
-        blank = _BLANK.match(self._text, self.position)
-        assert blank is not None  # noqa: S101 - the pattern matches nothing, too
+    def _skip_whitespace(self) -> None:
+        blank = _WHITESPACE.match(self._text, self.position)
+        assert blank is not None  # noqa: S101  # The pattern also matches the empty string.
         self.line += blank[0].count("\n")
         self.position = blank.end()

@@ -1,4 +1,4 @@
-"""What a workload's manifest says of its pods' requests and limits (§9), as far as its template shows it."""
+"""Read resource requests and limits from a workload's pod template."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from controller.analysis.lint.load import Document
-from controller.analysis.lint.tree import Node, Number, Path, find, text_at
+from controller.analysis.lint.tree import Node, Number, Path, find, get_string
 from controller.api import quantity
 
 TEMPLATE: Final[Path] = ("spec", "template", "spec")
@@ -15,9 +15,9 @@ _POD_LEVEL_PREFIX: Final = "hugepages-"
 
 
 class Container(msgspec.Struct, frozen=True):
-    """A container of the template: amounts in nano-units by resource, and where it stands.
+    """A container's location and resources, in nano-units by resource name.
 
-    `requests_nano` holds the limit where only that is set, as the API server fills it in for pods.
+    A missing request defaults to the limit, as it does when the API server creates the pod.
     """
 
     name: str
@@ -27,31 +27,31 @@ class Container(msgspec.Struct, frozen=True):
     limits_nano: Mapping[str, int]
 
 
-class Template(msgspec.Struct, frozen=True):
-    """The containers whose requests count (regular ones and sidecars), all containers, and the pod-level amounts."""
+class PodTemplate(msgspec.Struct, frozen=True):
+    """The resources of a pod template. `running` holds regular containers and sidecars, but no other init containers."""
 
-    counted: tuple[Container, ...]
-    every: tuple[Container, ...]
+    running: tuple[Container, ...]
+    all_containers: tuple[Container, ...]
     pod_requests_nano: Mapping[str, int]
     overhead_nano: Mapping[str, int]
 
-    def has_pod_level(self) -> bool:
-        """Whether the pods set a request of their own, beside those of their containers (§9.2)."""
+    def has_pod_level_requests(self) -> bool:
+        """Return whether the template sets pod-level requests, like `IsPodLevelRequestsSet`."""
         return any(
             resource in _POD_LEVEL or resource.startswith(_POD_LEVEL_PREFIX) for resource in self.pod_requests_nano
         )
 
-    def pod_level_names(self, resource: str) -> bool:
-        """Whether the pods' total of a resource is known from the pod, its containers or its overhead."""
+    def has_request(self, resource: str) -> bool:
+        """Return whether the pod, its overhead or any container requests the resource."""
         return (
             resource in self.pod_requests_nano
             or resource in self.overhead_nano
-            or any(resource in container.requests_nano for container in self.every)
+            or any(resource in container.requests_nano for container in self.all_containers)
         )
 
 
-def template(document: Document) -> Template | None:
-    """The pod template of a workload's manifest; None when it has none that we understand."""
+def parse_pod_template(document: Document) -> PodTemplate | None:
+    """Parse `spec.template`, or return None if it is missing or has no containers."""
     pod = find(document.root, TEMPLATE)
     if pod is None:
         return None
@@ -61,22 +61,22 @@ def template(document: Document) -> Template | None:
     if not regular:
         return None
     requests, _ = _resources(pod)
-    return Template(
-        counted=(*(container for container, _ in regular), *sidecars),
-        every=tuple(container for container, _ in (*regular, *initial)),
+    return PodTemplate(
+        running=(*(container for container, _ in regular), *sidecars),
+        all_containers=tuple(container for container, _ in (*regular, *initial)),
         pod_requests_nano=requests,
         overhead_nano=_amounts(pod, "overhead"),
     )
 
 
 def _containers(pod: Node, key: str) -> Iterator[tuple[Container, bool]]:
-    """Containers, and whether they are restarted for ever, which makes a sidecar of an init container."""
+    """Yield each container and whether it has `restartPolicy: Always`, which marks a sidecar."""
     listed = find(pod, (key,))
     for index, node in enumerate(listed.value if listed is not None and isinstance(listed.value, list) else ()):
         requests, limits = _resources(node)
         path: Path = (*TEMPLATE, key, index)
-        container = Container(text_at(node, "name"), path, node.line, requests, limits)
-        yield container, text_at(node, "restartPolicy") == "Always"
+        container = Container(get_string(node, "name"), path, node.line, requests, limits)
+        yield container, get_string(node, "restartPolicy") == "Always"
 
 
 def _resources(node: Node) -> tuple[dict[str, int], dict[str, int]]:
@@ -85,7 +85,7 @@ def _resources(node: Node) -> tuple[dict[str, int], dict[str, int]]:
 
 
 def _amounts(node: Node, *path: str) -> dict[str, int]:
-    """Amounts by resource; those that are no quantities are left out, for the API server says so anyway."""
+    """Parse a ResourceList to nano-units, skipping invalid quantities."""
     found = find(node, path)
     amounts: dict[str, int] = {}
     if found is None or not isinstance(found.value, dict):
