@@ -7,7 +7,7 @@ from typing import Protocol
 import msgspec
 
 from controller.api.events import Event
-from controller.api.observed import Scale, ScaleFailure
+from controller.api.observed import Pod, Scale, ScaleFailure
 from controller.api.spec import Reference, Spec
 from controller.api.status import Status
 
@@ -98,3 +98,10 @@ class EventSink(Protocol):
     def emit(self, autoscaler: HorizontalPodAutoscaler, event: Event) -> None:
         """Queue an event about an HPA."""
         ...
+
+
+class WatchedPod(msgspec.Struct, frozen=True, gc=False):
+    """A pod with its namespace, as delivered by the pod informer."""
+
+    namespace: str
+    pod: Pod

@@ -1,172 +1,167 @@
-"""Everything that is listed and watched, and the caches it fills."""
+"""Create and start the controller's informers, like client-go's `SharedInformerFactory`."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
 from prometheus_client.core import Metric
 
-from controller.api.codec.echoes import Echoes
+from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.informer.pods import PodCache
+from controller.informer.informer import Informer
+from controller.informer.pods import PodStore
 from controller.informer.reflector import Reflector, ReflectorTimeouts
-from controller.informer.store import Cache, NamespaceStore, Store
-from controller.kube.list_watch import (
-    KubeListWatch,
-    decode_modes,
-    decode_watched_autoscaler,
-    decode_watched_pod,
-    list_path,
-    watch_name,
-)
+from controller.informer.store import EventHandler, NamespaceStore, ReflectorStore, Store
+from controller.kube.list_watch import Decode, KubeListWatch, list_path, watch_name
 from controller.kube.rest.client import RestClient
 from controller.kube.retry import WATCH_MAX_S, Random
-from controller.reconciler.modes import ModeStore
 from controller.telemetry.families import gauge
 from controller.telemetry.interface import Monitor
 from controller.telemetry.monitor import OURS
 
 SOCKET_SILENCE_S: Final = ReflectorTimeouts().silence_max_s * 2
-"""The watchdog of the watch speaks first; this only frees sockets that nobody reads any more."""
+"""The socket read timeout. It is only a backstop: the reflector detects a silent watch first."""
 
-_AUTOSCALERS: Final = "horizontalpodautoscalers"
-
-T = TypeVar("T")
+S = TypeVar("S", bound=ReflectorStore[Any])
+Spawn = Callable[[Coroutine[Any, Any, None]], object]
+"""Runs a coroutine in the background, like `TaskGroup.create_task`."""
 
 
 class InformerFactory:
-    """Makes watches of one API server; they run when whoever starts the controller runs `all`.
+    """The informers of one controller.
+
+    The HPA and pod informers are required: a namespace is synced only while both are fresh. Each watched namespace
+    has its own pair, so a missing permission in one namespace does not affect the others.
 
     Attributes:
-        all: every watch made so far.
-        echoes: to be told of statuses that are sent, so that they need not be decoded when a watch tells of them.
+        namespaces: The watched namespaces. Empty means the whole cluster.
+        autoscalers: The HPAs of all watched namespaces.
+        pods: The pods of all watched namespaces.
+        informers: All informers created so far.
     """
 
-    def __init__(self, client: RestClient, instruments: Monitor, random: Random, sync_period_s: float) -> None:
+    def __init__(
+        self, client: RestClient, monitor: Monitor, random: Random, sync_period_s: float, namespaces: Sequence[str] = ()
+    ) -> None:
         self._client = client
-        self._instruments = instruments
+        self._monitor = monitor
         self._random = random
-        # Two periods after an outage of any length every HPA is synced again.
-        self._patience = ReflectorTimeouts(wait_max_s=min(WATCH_MAX_S, sync_period_s / 2))
-        self.all: list[Reflector[Any]] = []
-        self.echoes = Echoes()
-        self._grounds: dict[str, tuple[Reflector[Any], ...]] = {}
-
-    def follow(self, namespaces: Iterable[str], autoscalers: Cache[HorizontalPodAutoscaler], pods: PodCache) -> None:
-        """Watch what decisions rest on, HPAs and pods, in these namespaces; an empty name stands for all.
-
-        One that may not be read, or is gone, keeps no other from being decided on.
-        """
-        decode = partial(decode_watched_autoscaler, known=autoscalers.peek, echoes=self.echoes)
-        for namespace in namespaces:
-            store = NamespaceStore(autoscalers, namespace) if namespace else autoscalers
-            pod_store = NamespaceStore(pods, namespace) if namespace else pods
-            path, pod_path = (
-                list_path("/apis/autoscaling/v2", _AUTOSCALERS, namespace),
-                list_path("/api/v1", "pods", namespace),
-            )
-            hpas = KubeListWatch(self._client, path, decode, silence_max_s=SOCKET_SILENCE_S)
-            all_pods = KubeListWatch(self._client, pod_path, decode_watched_pod, silence_max_s=SOCKET_SILENCE_S)
-            self._grounds[namespace] = (
-                self.add(watch_name(_AUTOSCALERS, namespace), hpas, store),
-                self.add(watch_name("pods", namespace), all_pods, pod_store),
-            )
-
-    def follow_orders(self, namespace: str, name: str, orders: ModeStore) -> None:
-        """Watch the ConfigMap that says what is written."""
-        path = list_path("/api/v1", "configmaps", namespace)
-        source = KubeListWatch(
-            self._client, path, decode_modes, silence_max_s=SOCKET_SILENCE_S, field_selector=f"metadata.name={name}"
-        )
-        otherwise = "nothing is written before it has been read, and changes are seen up to a minute late"
-        self.add(f"configmap {namespace}/{name}", source, orders, otherwise, relists=True)
+        # Cap the backoff so that every HPA is synced within two periods after an outage ends.
+        self._timeouts = ReflectorTimeouts(backoff_max_s=min(WATCH_MAX_S, sync_period_s / 2))
+        self._spawn: Spawn | None = None
+        self.namespaces = namespaces
+        self.autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda autoscaler: autoscaler.key)
+        self.pods = PodStore()
+        self.informers: list[Informer[Any]] = []
+        self._by_namespace = {namespace: self._add_required(namespace) for namespace in namespaces or ("",)}
+        self._required = tuple(self.informers)
 
     def add(
         self,
-        resource: str,
-        source: KubeListWatch[T],
-        store: Store[T],
-        otherwise: str = "",
+        name: str,
+        path: str,
+        decode: Decode[Any],
+        store: S,
         *,
-        relists: bool = False,
-    ) -> Reflector[T]:
-        """A watch that has yet to be run. `otherwise`: what happens while it cannot be; `relists`: see Watch."""
-        watch = Reflector(
-            resource,
-            source,
+        field_selector: str = "",
+        fallback: str = "",
+        poll_if_forbidden: bool = False,
+    ) -> Informer[S]:
+        """Create an informer for the collection at `path`. After `start`, it runs immediately.
+
+        See `Reflector` for `fallback` and `poll_if_forbidden`.
+        """
+        reflector = Reflector(
+            name,
+            KubeListWatch(self._client, path, decode, silence_max_s=SOCKET_SILENCE_S, field_selector=field_selector),
             store,
             random=self._random,
-            instruments=self._instruments,
-            patience=self._patience,
-            otherwise=otherwise,
-            relists=relists,
+            monitor=self._monitor,
+            timeouts=self._timeouts,
+            fallback=fallback,
+            poll_if_forbidden=poll_if_forbidden,
         )
-        self.all.append(watch)
-        return watch
+        informer = Informer(reflector, store)
+        self.informers.append(informer)
+        if self._spawn is not None:
+            self._spawn(informer.run())
+        return informer
 
-    def alive(self, namespace: str) -> bool:
-        """Whether the caches are alive that decisions about this namespace's HPAs rest on."""
-        grounds = self._grounds.get(namespace) or self._grounds[""]
-        for watch in grounds:  # noqa: SIM110 - a generator would cost as much as what it asks
-            if not watch.liveness.alive:
-                return False
-        return True
+    def add_event_handler(self, handler: EventHandler[HorizontalPodAutoscaler]) -> None:
+        """Call `handler` for every later change to an HPA in any watched namespace."""
+        self.autoscalers.add_event_handler(handler)
+
+    def start(self, spawn: Spawn) -> None:
+        """Run all current and future informers in the background."""
+        self._spawn = spawn
+        for informer in self.informers:
+            spawn(informer.run())
+
+    def is_fresh(self, namespace: str) -> bool:
+        """Return whether the HPA and pod informers of a namespace are up to date."""
+        return all(informer.is_fresh for informer in self._by_namespace[namespace if self.namespaces else ""])
 
     @property
-    def complete(self) -> bool:
-        """Whether there is nothing that decisions rest on which has not been listed."""
-        return all(watch.liveness.synced for watch in self._all_grounds())
+    def has_synced(self) -> bool:
+        """Whether the HPA and pod informers of every namespace have synced."""
+        return all(informer.has_synced for informer in self._required)
 
-    async def synced(self) -> None:
-        """Return when the caches that decisions rest on are filled (§2.2), those of one namespace at least.
-
-        Nobody waits for what has been refused: it may be for ever.
-        """
-        await asyncio.gather(*(watch.liveness.wait_settled() for watch in self._all_grounds()))
-        filled = [asyncio.ensure_future(_filled(grounds)) for grounds in self._grounds.values()]
+    async def wait_for_cache_sync(self) -> None:
+        """Wait until every required informer has synced or is forbidden, and at least one namespace has synced."""
+        for informer in self._required:
+            await informer.reflector.freshness.wait_settled()
+        tasks = [asyncio.create_task(_wait_synced(pair)) for pair in self._by_namespace.values()]
         try:
-            await asyncio.wait(filled, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for each in filled:
-                each.cancel()
+            for task in tasks:
+                task.cancel()
 
-    def unsynced(self) -> str | None:
-        """Which of these caches have not been filled yet, but for those that nobody waits for; None when all are."""
-        filled = any(all(watch.liveness.synced for watch in grounds) for grounds in self._grounds.values())
-        missing = [
-            watch.resource
-            for watch in self._all_grounds()
-            if not (watch.liveness.settled if filled else watch.liveness.synced)
+    def not_ready_reason(self) -> str | None:
+        """Name the informers that `wait_for_cache_sync` is waiting for, or return None if there are none."""
+        any_synced = any(all(informer.has_synced for informer in pair) for pair in self._by_namespace.values())
+        pending = [
+            informer.name
+            for informer in self._required
+            if not (informer.has_settled if any_synced else informer.has_synced)
         ]
-        return f"not listed yet: {', '.join(missing)}" if missing else None
+        return f"caches not synced: {', '.join(pending)}" if pending else None
 
     def lines(self) -> list[str]:
-        """What people should know of watches that have been lost, when they ask how the controller is."""
+        """Describe failed watches for the health endpoint."""
         lines = []
-        for namespace, needed in self._grounds.items():
-            # What may not be read has never been there; nor will it be, unless somebody does something about it.
-            lost = [watch.resource for watch in needed if watch.liveness.settled and not watch.liveness.alive]
-            if lost:
-                where = f" in {namespace}" if namespace else ""
-                lines.append(f"[!]not watched now: {', '.join(lost)}; nothing is decided{where} until they are")
-        grounds = self._all_grounds()
-        others = [
-            watch.resource
-            for watch in self.all
-            if watch.liveness.synced and not watch.liveness.alive and watch not in grounds
-        ]
-        return [*lines, *([f"[i]not watched now: {', '.join(others)}"] if others else ())]
-
-    def _all_grounds(self) -> list[Reflector[Any]]:
-        return [watch for grounds in self._grounds.values() for watch in grounds]
+        for namespace, pair in self._by_namespace.items():
+            if stale := [informer.name for informer in pair if informer.has_settled and not informer.is_fresh]:
+                scope = f" in {namespace}" if namespace else ""
+                lines.append(f"[!]watch is down: {', '.join(stale)}; autoscaling is paused{scope}")
+        optional = self.informers[len(self._required) :]
+        if stale := [informer.name for informer in optional if informer.has_synced and not informer.is_fresh]:
+            lines.append(f"[i]watch is down: {', '.join(stale)}")
+        return lines
 
     def families(self) -> Iterable[Metric]:
-        """Which of them are alive."""
-        alive = [((watch.resource,), float(watch.liveness.alive)) for watch in self.all]
-        yield gauge(f"{OURS}_watch_alive", "1 while the resource is listed and watched.", alive, ("resource",))
+        """Yield the `watch_alive` gauge."""
+        samples = [((informer.name,), float(informer.is_fresh)) for informer in self.informers]
+        yield gauge(f"{OURS}_watch_alive", "1 if the resource's informer is up to date.", samples, ("resource",))
+
+    def _add_required(self, namespace: str) -> tuple[Informer[Any], ...]:
+        return (
+            self.add(
+                watch_name("horizontalpodautoscalers", namespace),
+                list_path("/apis/autoscaling/v2", "horizontalpodautoscalers", namespace),
+                partial(decode_watched_autoscaler, known=self.autoscalers.get),
+                NamespaceStore(self.autoscalers, namespace) if namespace else self.autoscalers,
+            ),
+            self.add(
+                watch_name("pods", namespace),
+                list_path("/api/v1", "pods", namespace),
+                decode_watched_pod,
+                NamespaceStore(self.pods, namespace) if namespace else self.pods,
+            ),
+        )
 
 
-async def _filled(grounds: Iterable[Reflector[Any]]) -> None:
-    for watch in grounds:
-        await watch.liveness.wait_synced()
+async def _wait_synced(informers: Iterable[Informer[Any]]) -> None:
+    for informer in informers:
+        await informer.reflector.freshness.wait_synced()

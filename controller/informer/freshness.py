@@ -1,98 +1,99 @@
-"""Whether decisions may rest on a cache (decision 0008)."""
+"""Track whether an informer's store is recent enough to base scaling decisions on."""
 
 import asyncio
 from typing import Final
 
 QUIET_S: Final = 0.5
-"""After an outage a watch has caught up when nothing has come for so long; what was missed is sent without a pause."""
+"""A reopened watch has caught up after this long without events: missed events arrive back to back."""
 
 CATCH_UP_MAX_S: Final = 3.0
-"""And when it has been open for so long, where something changes all the time."""
+"""A reopened watch that never goes quiet counts as caught up after this long."""
 
-REOPENED_MAX_S: Final = 3.0
-"""How long a watch that a server has ended may take to be open again before changes may be missing."""
+REOPEN_MAX_S: Final = 3.0
+"""How long a store stays fresh between the normal end of one watch and the start of the next."""
 
 
 class Freshness:
-    """Whether a cache reflects the API server: listed once, and its watch has not been lost since.
+    """The sync state of one store, updated by its reflector.
 
-    A cache keeps its content when the connection is lost; it is only no longer a ground for decisions.
+    client-go only has `HasSynced`, which stays true during an outage. `is_fresh` turns false until the watch has
+    reconnected and caught up. The store keeps its contents meanwhile.
     """
 
     def __init__(self) -> None:
         self._synced = asyncio.Event()
         self._settled = asyncio.Event()
-        self._alive = False
+        self._is_fresh = False
         self._timer: asyncio.TimerHandle | None = None
-        """While it is not alive: until the watch has caught up. While it is: until that has to be open again."""
+        """The catch-up timer while stale, or the reopen deadline while fresh."""
         self._caught_up_s = 0.0
 
     @property
-    def alive(self) -> bool:
-        """Listed, watched right now, and not behind."""
-        return self._alive
+    def is_fresh(self) -> bool:
+        """Whether the store has synced and its watch is up to date."""
+        return self._is_fresh
 
     @property
-    def synced(self) -> bool:
-        """Listed at least once."""
+    def has_synced(self) -> bool:
+        """Whether the initial list has completed."""
         return self._synced.is_set()
 
     @property
-    def settled(self) -> bool:
-        """Listed at least once, or refused."""
+    def has_settled(self) -> bool:
+        """Whether the initial list has completed or was forbidden."""
         return self._settled.is_set()
 
     async def wait_synced(self) -> None:
-        """Return once the first list is complete (§2.2)."""
+        """Wait until the initial list completes."""
         await self._synced.wait()
 
     async def wait_settled(self) -> None:
-        """Return once the first list is complete, or has been refused."""
+        """Wait until the initial list completes or is forbidden."""
         await self._settled.wait()
 
-    def refused(self) -> None:
-        """We may not list or watch it, though somebody may grant that some day: there may be no list for long."""
+    def mark_forbidden(self) -> None:
+        """Record a 401 or 403 response, so that startup does not wait for this store."""
         self._settled.set()
 
-    def listed(self) -> None:
-        """The content is complete and current."""
+    def mark_synced(self) -> None:
+        """Record that a list has completed."""
         self._stop_timer()
-        self._alive = True
+        self._is_fresh = True
         self._synced.set()
         self._settled.set()
 
-    def opened(self) -> None:
-        """The watch is open. After an outage what was missed comes first, or the word that it cannot come any more."""
+    def mark_watch_opened(self) -> None:
+        """Record that the server accepted a watch. A stale store starts catching up."""
         self._stop_timer()
-        if not self._alive:
+        if not self._is_fresh:
             self._caught_up_s = asyncio.get_running_loop().time() + CATCH_UP_MAX_S
             self._wait_for_quiet()
 
-    def heard(self) -> None:
-        """An event came by the watch, perhaps one of those that were missed."""
+    def mark_event(self) -> None:
+        """Record a watch event, which extends any catch-up in progress."""
         if self._timer is not None:
             self._wait_for_quiet()
 
-    def watching(self) -> None:
-        """The watch is open, and nothing that was missed is yet to come."""
+    def mark_caught_up(self) -> None:
+        """Record that all missed events have arrived."""
         self._stop_timer()
-        self._alive = self._synced.is_set()
+        self._is_fresh = self._synced.is_set()
 
-    def ended(self) -> None:
-        """The server has ended the watch in good order, as it does every few minutes, and is asked for the next one."""
+    def mark_watch_closed(self) -> None:
+        """Record the normal end of a watch. The store goes stale unless the next watch opens soon."""
         self._stop_timer()
-        if self._alive:
-            self._timer = asyncio.get_running_loop().call_later(REOPENED_MAX_S, self.lost)
+        if self._is_fresh:
+            self._timer = asyncio.get_running_loop().call_later(REOPEN_MAX_S, self.mark_stale)
 
-    def lost(self) -> None:
-        """The watch failed; changes may be missing."""
+    def mark_stale(self) -> None:
+        """Record that the watch failed, so changes may be missing."""
         self._stop_timer()
-        self._alive = False
+        self._is_fresh = False
 
     def _wait_for_quiet(self) -> None:
         self._stop_timer()
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_at(min(loop.time() + QUIET_S, self._caught_up_s), self.watching)
+        self._timer = loop.call_at(min(loop.time() + QUIET_S, self._caught_up_s), self.mark_caught_up)
 
     def _stop_timer(self) -> None:
         if self._timer is not None:

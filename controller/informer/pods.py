@@ -1,29 +1,21 @@
-"""All pods of the cluster, found by namespace and selector without scanning."""
+"""The pod store, indexed by namespace and labels. It takes the place of client-go's `PodLister`."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
 from operator import attrgetter
 from typing import Final
 
-import msgspec
-
 from controller.api.label_index import LabelGroups
+from controller.api.objects import WatchedPod
 from controller.api.observed import Pod
 from controller.api.selectors import Selector
-from controller.informer.store import Listing
+from controller.informer.store import StagedReplace
 
 SELECTORS_PER_GROUP: Final = 4
-"""For how many selectors the groups are known that they match, at most: nobody says when one is not used any more."""
+"""Size limit of the selector cache, per label set. Unused selectors are not evicted in any other way."""
 
 
 _name: Final = attrgetter("name")
-
-
-class WatchedPod(msgspec.Struct, frozen=True, gc=False):
-    """A pod and its namespace."""
-
-    namespace: str
-    pod: Pod
 
 
 class _Group:
@@ -45,7 +37,7 @@ class _Namespace:
         self.group_of: dict[str, _Group] = {}
         self.groups: LabelGroups[_Group] = LabelGroups(_Group)
         self._selected: dict[str, tuple[_Group, ...]] = {}
-        """By the text of a selector, until there are other groups."""
+        """Matching groups by selector string. Cleared when a group is added or removed."""
 
     def __len__(self) -> int:
         return len(self.group_of)
@@ -72,8 +64,8 @@ class _Namespace:
             self.groups.remove(group)
             self._selected.clear()
 
-    def selected(self, selector: Selector) -> tuple[_Group, ...]:
-        """The groups that a selector matches. Every sync asks twice, with the same selectors, for groups that stay."""
+    def select(self, selector: Selector) -> tuple[_Group, ...]:
+        """Return the groups that match `selector`. Cached, because every sync repeats the same lookups."""
         found = self._selected.get(selector.text)
         if found is None:
             if len(self._selected) >= SELECTORS_PER_GROUP * len(self.groups):
@@ -83,7 +75,7 @@ class _Namespace:
 
 
 class _Namespaces(dict[str, _Namespace]):
-    """The pods of all namespaces that have any."""
+    """Pods by namespace. Empty namespaces are removed."""
 
     def put(self, item: WatchedPod) -> None:
         namespace = self.get(item.namespace)
@@ -100,21 +92,21 @@ class _Namespaces(dict[str, _Namespace]):
                 del self[namespace]
 
 
-class _PodsListed:
-    """A Listing of pods, which are grouped as they come."""
+class _StagedPods:
+    """A staged replace that indexes pods as they arrive. Indexing them all on commit would block the loop."""
 
-    def __init__(self, take: Callable[[_Namespaces], None]) -> None:
-        self._take = take
+    def __init__(self, on_commit: Callable[[_Namespaces], None]) -> None:
+        self._on_commit = on_commit
         self._listed = _Namespaces()
         self.put = self._listed.put
         self.remove = self._listed.remove
 
-    def complete(self) -> None:
-        self._take(self._listed)
+    def commit(self) -> None:
+        self._on_commit(self._listed)
 
 
-class PodCache:
-    """A Store of pods. Reads cost what they find, not what there is."""
+class PodStore:
+    """A store of pods that evaluates selectors without scanning the namespace."""
 
     def __init__(self) -> None:
         self._namespaces = _Namespaces()
@@ -123,42 +115,42 @@ class PodCache:
         return sum(map(len, self._namespaces.values()))
 
     def count(self, namespace: str) -> int:
-        """How many pods a namespace has."""
+        """Return the number of pods in a namespace."""
         return len(self._namespaces.get(namespace, ()))
 
     def matching(self, namespace: str, selector: Selector) -> tuple[Pod, ...]:
-        """The pods that the selector matches, in name order (§9.1)."""
+        """Return the pods that match `selector`, sorted by name."""
         found = self._namespaces.get(namespace)
         if found is None:
             return ()
-        pods = [pod for group in found.selected(selector) for pod in group.pods.values()]
+        pods = [pod for group in found.select(selector) for pod in group.pods.values()]
         pods.sort(key=_name)
         return tuple(pods)
 
     def labels_matching(self, namespace: str, selector: Selector) -> list[Mapping[str, str]]:
-        """The distinct label sets of the pods that the selector matches."""
+        """Return the distinct label sets of the pods that match `selector`."""
         found = self._namespaces.get(namespace)
-        return [] if found is None else [group.labels for group in found.selected(selector)]
+        return [] if found is None else [group.labels for group in found.select(selector)]
 
     def get(self, namespace: str, name: str) -> Pod | None:
-        """The pod, or None."""
+        """Return the pod, or None if it does not exist."""
         found = self._namespaces.get(namespace)
         group = None if found is None else found.group_of.get(name)
         return None if group is None else group.pods[name]
 
-    def listing(self, namespace: str = "") -> Listing[WatchedPod]:
-        """See cache.ByNamespace. A hundred thousand pods would hold the loop if they were grouped at once."""
-        return _PodsListed(partial(self._take, namespace))
+    def begin_replace(self, namespace: str = "") -> StagedReplace[WatchedPod]:
+        """Start replacing the pods of `namespace`, or of all namespaces if it is empty."""
+        return _StagedPods(partial(self._replace, namespace))
 
     def put(self, item: WatchedPod) -> None:
-        """See cache.Store."""
+        """Add or update a pod."""
         self._namespaces.put(item)
 
     def remove(self, key: str) -> None:
-        """See cache.Store."""
+        """Remove the pod with this `namespace/name`, if present."""
         self._namespaces.remove(key)
 
-    def _take(self, namespace: str, listed: _Namespaces) -> None:
+    def _replace(self, namespace: str, listed: _Namespaces) -> None:
         if not namespace:
             self._namespaces = listed
             return

@@ -1,118 +1,69 @@
-"""Copies of the API server's objects: one writer, many readers, swapped whole when a resource is listed anew."""
+"""In-memory object stores with event handlers, like client-go's `cache.Store`."""
 
 import asyncio
 import math
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import islice
 from typing import Final, Generic, Protocol, TypeVar
 
 from controller.util.aio import notify
 
-TOLD_PER_ITERATION: Final = 500
-"""Of how many changes by a list observers hear in one iteration of the loop: a few milliseconds of work."""
-
-RESYNC_SLICE: Final = 20
-"""How many objects a resync announces in one go."""
+RESYNC_BATCH_SIZE: Final = 20
 
 T = TypeVar("T")
 T_contra = TypeVar("T_contra", contravariant=True)
 
 
-class Listing(Protocol[T_contra]):
-    """A list of all objects while it arrives: nobody sees anything of it before it is complete."""
-
-    def put(self, item: T_contra) -> None:
-        """Add an object, or replace one that the list has."""
-        ...
-
-    def remove(self, key: str) -> None:
-        """Take out an object: a server that catches up while it sends the list also sends what is gone again."""
-        ...
-
-    def complete(self) -> None:
-        """Have exactly these objects taken as all there are, in one step."""
-        ...
-
-
-class Store(Protocol[T_contra]):
-    """The writer's face of a cache. Only the watch of its resource holds it (§20.6)."""
-
-    def listing(self) -> Listing[T_contra]:
-        """Room for a list that begins to arrive; one that is never completed changes nothing."""
-        ...
-
-    def put(self, item: T_contra) -> None:
-        """Add or replace one object."""
-        ...
-
-    def remove(self, key: str) -> None:
-        """Take out the object with this key, `namespace/name`, if it is there."""
-        ...
-
-
 class EventHandler(Protocol[T_contra]):
-    """Hears of every change, after it is visible to readers. Must not await or write to the cache; see `peek`."""
+    """A receiver of store changes, like client-go's `ResourceEventHandler`."""
 
     def changed(self, old: T_contra | None, new: T_contra | None) -> None:
-        """`old` None: added; `new` None: deleted, `old` being its last known state; both: possibly unchanged."""
-        ...
+        """Handle an add (`old` is None), a delete (`new` is None), an update or a resync.
+
+        Called synchronously after the store has changed. It must not modify the store.
+        """
 
 
-class ByNamespace(Store[T_contra], Protocol[T_contra]):
-    """A cache whose namespaces may be watched one by one."""
+class StagedReplace(Protocol[T_contra]):
+    """A list response in progress. Readers see none of it before `commit`."""
 
-    def listing(self, namespace: str = "") -> Listing[T_contra]:
-        """See Store; of one namespace only, if it is named: the others stay as they are."""
-        ...
-
-
-class NamespaceStore(Generic[T]):
-    """The writer's face of one namespace of a cache."""
-
-    def __init__(self, whole: ByNamespace[T], namespace: str) -> None:
-        self._whole = whole
-        self._namespace = namespace
-
-    def listing(self) -> Listing[T]:
-        """See Store."""
-        return self._whole.listing(self._namespace)
-
-    def put(self, item: T) -> None:
-        """See Store."""
-        self._whole.put(item)
+    def put(self, item: T_contra) -> None:
+        """Add or update a staged object."""
 
     def remove(self, key: str) -> None:
-        """See Store."""
-        self._whole.remove(key)
+        """Remove a staged object. A streaming list can include deletions."""
+
+    def commit(self) -> None:
+        """Replace the store's contents with the staged objects."""
 
 
-class _ObjectsListed(Generic[T]):
-    """A Listing whose objects are taken all at once."""
+class ReflectorStore(Protocol[T_contra]):
+    """The methods that a reflector needs to write to a store."""
 
-    def __init__(self, key_of: Callable[[T], str], take: Callable[[dict[str, T]], None]) -> None:
-        self._key_of = key_of
-        self._take = take
-        self._items: dict[str, T] = {}
+    def begin_replace(self) -> StagedReplace[T_contra]:
+        """Start replacing the store's contents."""
 
-    def put(self, item: T) -> None:
-        self._items[self._key_of(item)] = item
+    def put(self, item: T_contra) -> None:
+        """Add or update an object."""
 
     def remove(self, key: str) -> None:
-        self._items.pop(key, None)
-
-    def complete(self) -> None:
-        self._take(self._items)
+        """Remove the object with this `namespace/name`, if present."""
 
 
-class Cache(Generic[T]):
-    """Objects by key. Readers get the live objects, which are immutable."""
+class MultiNamespaceStore(ReflectorStore[T_contra], Protocol[T_contra]):
+    """A store that can be shared by one reflector per namespace."""
+
+    def begin_replace(self, namespace: str = "") -> StagedReplace[T_contra]:
+        """Start replacing the objects of `namespace`, or of all namespaces if it is empty."""
+
+
+class Store(Generic[T]):
+    """Immutable objects by `namespace/name`."""
 
     def __init__(self, key_of: Callable[[T], str]) -> None:
         self._key_of = key_of
         self._items: dict[str, T] = {}
-        self._observers: list[Callable[[T | None, T | None], None]] = []
-        self._untold: dict[str, tuple[T | None, T | None]] = {}
+        self._handlers: list[Callable[[T | None, T | None], None]] = []
 
     def __len__(self) -> int:
         return len(self._items)
@@ -121,99 +72,86 @@ class Cache(Generic[T]):
         return iter(self._items.values())
 
     def get(self, key: str) -> T | None:
-        """The object, or None. Observers have heard of it: whoever acts on it may ask them."""
-        if self._untold:
-            self._catch_up(key)
+        """Return the object, or None if it does not exist."""
         return self._items.get(key)
 
-    def peek(self, key: str) -> T | None:
-        """The object, or None, whether observers have heard of it or not: who is one asks about others like this.
-
-        With `get` it would have all of those told of in the same moment, each from within the other.
-        """
-        return self._items.get(key)
-
-    def observe(self, observer: EventHandler[T]) -> None:
-        """Have the observer hear of all further changes."""
-        self._observers.append(observer.changed)
-
-    def listing(self, namespace: str = "") -> Listing[T]:
-        """See ByNamespace; for a single namespace keys have to be `namespace/name`.
-
-        When the list is complete vanished objects are announced as deleted, all others of it as changed (§20.6): those
-        of a long one a part at a time, while the loop runs, and each before whatever happens to it afterwards.
-        """
-        return _ObjectsListed(self._key_of, partial(self._replace, f"{namespace}/" if namespace else ""))
+    def add_event_handler(self, handler: EventHandler[T]) -> None:
+        """Call `handler` for every later change. Handlers run in the order in which they were added."""
+        self._handlers.append(handler.changed)
 
     def put(self, item: T) -> None:
-        """See Store."""
+        """Add or update an object."""
         key = self._key_of(item)
         old = self._items.get(key)
         self._items[key] = item
-        self._catch_up(key)
-        self._announce(old, item)
+        notify(self._handlers, key, old, item)
 
     def remove(self, key: str) -> None:
-        """See Store."""
-        old = self._items.pop(key, None)
-        self._catch_up(key)
-        if old is not None:
-            self._announce(old, None)
+        """Remove an object, if present."""
+        if (old := self._items.pop(key, None)) is not None:
+            notify(self._handlers, key, old, None)
 
-    def announce(self, item: T) -> None:
-        """Announce an object as changed although it has not, if it is still the cached one (§20.6)."""
+    def resync(self, item: T) -> None:
+        """Send handlers an update for `item`, unless it has been replaced or removed."""
         key = self._key_of(item)
         if self._items.get(key) is item:
-            self._catch_up(key)
-            self._announce(item, item)
+            notify(self._handlers, key, item, item)
+
+    def begin_replace(self, namespace: str = "") -> StagedReplace[T]:
+        """Start replacing the objects of `namespace`, or of all namespaces if it is empty.
+
+        On commit, handlers get a delete for each missing object, then an add or update for each listed object.
+        """
+        return _StagedObjects(self._key_of, partial(self._replace, f"{namespace}/" if namespace else ""))
 
     def _replace(self, prefix: str, listed: dict[str, T]) -> None:
-        """Take these for all whose keys begin so. Those that are known and have not changed stay what they are."""
         old, others = dict[str, T](), dict[str, T]()
         for key, item in self._items.items():
             (old if key.startswith(prefix) else others)[key] = item
-        for key, item in listed.items():
-            known = old.get(key)
-            if known is not None and known == item:
-                listed[key] = known
+        # Reuse unchanged objects. Other components still refer to them, so copies would double the memory.
+        listed = {key: old[key] if old.get(key) == item else item for key, item in listed.items()}
         self._items = others | listed
-        changes: dict[str, tuple[T | None, T | None]] = {
-            key: (item, None) for key, item in old.items() if key not in listed
-        }
-        changes.update((key, (old.get(key), item)) for key, item in listed.items())
-        for key in self._untold.keys() & changes.keys():
-            self._catch_up(key)
-        self._untold |= changes
-        self._tell_of(iter(changes))
-
-    def _tell_of(self, keys: Iterator[str]) -> None:
-        """Announce the next changes by a list, and the rest of them in later iterations of the loop."""
-        for key in islice(keys, TOLD_PER_ITERATION):
-            self._catch_up(key)
-        if self._untold:
-            asyncio.get_running_loop().call_soon(self._tell_of, keys)
-
-    def _catch_up(self, key: str) -> None:
-        """Announce what a list has changed about an object, if that is still to be done."""
-        change = self._untold.pop(key, None)
-        if change is not None:
-            self._announce(*change)
-
-    def _announce(self, old: T | None, new: T | None) -> None:
-        item = new if new is not None else old
-        assert item is not None  # noqa: S101 - a change has at least one side
-        notify(self._observers, self._key_of(item), old, new)
+        for key, item in old.items():
+            if key not in listed:
+                notify(self._handlers, key, item, None)
+        for key, item in listed.items():
+            notify(self._handlers, key, old.get(key), item)
 
 
-async def resync_forever(cache: Cache[T], period_s: float) -> None:
-    """Announce every cached object each period (§20.6), a few at a time all through it: nobody waits for it."""
+class NamespaceStore(Generic[T]):
+    """A `ReflectorStore` whose relists replace only one namespace of a shared store."""
+
+    def __init__(self, store: MultiNamespaceStore[T], namespace: str) -> None:
+        self.begin_replace = partial(store.begin_replace, namespace)
+        self.put = store.put
+        self.remove = store.remove
+
+
+class _StagedObjects(Generic[T]):
+    def __init__(self, key_of: Callable[[T], str], on_commit: Callable[[dict[str, T]], None]) -> None:
+        self._key_of = key_of
+        self._on_commit = on_commit
+        self._items: dict[str, T] = {}
+
+    def put(self, item: T) -> None:
+        self._items[self._key_of(item)] = item
+
+    def remove(self, key: str) -> None:
+        self._items.pop(key, None)
+
+    def commit(self) -> None:
+        self._on_commit(self._items)
+
+
+async def resync_forever(store: Store[T], period_s: float) -> None:
+    """Resync every object once per period (at least 1 s), in batches spread over the period."""
     period_s = max(period_s, 1.0)
     while True:
-        items = list(cache)
-        pause_s = period_s / max(1, math.ceil(len(items) / RESYNC_SLICE))
+        items = list(store)
+        pause_s = period_s / max(1, math.ceil(len(items) / RESYNC_BATCH_SIZE))
         for index, item in enumerate(items):
-            if index % RESYNC_SLICE == 0:
+            if index % RESYNC_BATCH_SIZE == 0:
                 await asyncio.sleep(pause_s)
-            cache.announce(item)
+            store.resync(item)
         if not items:
             await asyncio.sleep(pause_s)

@@ -1,36 +1,27 @@
 """Lists and watches of one resource, decoded object by object (§20)."""
 
-import sys
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
-
-import structlog
-
-from controller.api.codec.autoscalers import decode_autoscaler
-from controller.api.codec.echoes import Echoes
-from controller.api.codec.errors import DecodeError, printable
-from controller.api.codec.objects import (
-    Identity,
-    decode_bookmark,
-    decode_config_map,
-    decode_identity,
-    decode_list,
-    decode_watch_line,
-)
-from controller.api.codec.pods import decode_pod
-from controller.api.objects import HorizontalPodAutoscaler, StatusWrite
-from controller.api.spec import Reference, Spec
-from controller.api.status import Status
-from controller.informer.pods import WatchedPod
+from controller.api.codec.errors import DecodeError
+from controller.api.codec.errors import printable
+from controller.api.codec.objects import Identity
+from controller.api.codec.objects import decode_bookmark
+from controller.api.codec.objects import decode_identity
+from controller.api.codec.objects import decode_list
+from controller.api.codec.objects import decode_watch_line
 from controller.kube.errors import ServerFailure
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import error_from_watch_event
 from controller.kube.rest.urls import path_of
-from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
-from controller.reconciler import modes
-from controller.reconciler.modes import Modes
-from controller.util.version import PROGRAM
+from controller.kube.watch_events import Bookmark
+from controller.kube.watch_events import Page
+from controller.kube.watch_events import Put
+from controller.kube.watch_events import Removed
+from controller.kube.watch_events import WatchEvent
+from typing import Final
+from typing import Generic
+from typing import TypeVar
+import structlog
 
 T = TypeVar("T")
 
@@ -38,7 +29,6 @@ Decode = Callable[[bytes], tuple[T, str]]
 """Object and resourceVersion from an encoded object; raises DecodeError."""
 
 LIST_TIMEOUT_S: Final = 60.0
-_EMPTY_SPEC: Final = Spec(Reference("", ""), 0)
 
 _log = structlog.get_logger(__name__)
 
@@ -146,62 +136,3 @@ def list_path(group_path: str, plural: str, namespace: str) -> str:
 def watch_name(plural: str, namespace: str) -> str:
     """What a watch is called in logs and metrics."""
     return f"{plural} in {namespace}" if namespace else plural
-
-
-def decode_watched_pod(body: bytes) -> tuple[WatchedPod, str]:
-    """A pod for the pod cache."""
-    namespace, pod, version = decode_pod(body)
-    return WatchedPod(namespace, pod), version
-
-
-def decode_modes(body: bytes) -> tuple[Modes, str]:
-    """The modes that a ConfigMap says; one that is malformed freezes everything.
-
-    Raises:
-        DecodeError: it does not even have a name.
-    """
-    try:
-        config_map = decode_config_map(body)
-    except DecodeError as error:
-        identity = decode_identity(body)
-        return modes.unreadable(str(error)), identity.resource_version
-    return modes.parse(config_map.data or {}), config_map.metadata.resource_version
-
-
-def decode_watched_autoscaler(
-    body: bytes,
-    known: Callable[[str], HorizontalPodAutoscaler | None] = lambda _: None,
-    echoes: Echoes | None = None,
-) -> tuple[HorizontalPodAutoscaler, str]:
-    """An HPA for the cache; one whose spec or status is malformed carries the problem.
-
-    What has not changed is not decoded: `known` gives the HPA of a key as it was before, None if it was not, `echoes`
-    knows what was sent. Without them everything is.
-
-    Raises:
-        DecodeError: it does not even have a name.
-    """
-    encoded = decode_autoscaler(body)
-    identity, spec_text = encoded.identity, bytes(encoded.spec)
-    before = known(identity.key)
-    same_spec = None
-    if before is not None and before.spec_text == spec_text:
-        same_spec, spec_text = before.spec, before.spec_text
-    spec, status, problem = _EMPTY_SPEC, Status(), None
-    try:
-        spec, status = encoded.decode(same_spec, None if echoes is None else echoes.heard(bytes(encoded.status)))
-    except DecodeError as error:
-        problem, spec_text = str(error), b""
-    watched = HorizontalPodAutoscaler(
-        sys.intern(identity.namespace),
-        sys.intern(identity.name),
-        identity.uid,
-        identity.resource_version,
-        spec,
-        status,
-        encoded.metadata,
-        problem,
-        tuple([StatusWrite(*write) for write in encoded.status_writes if write[0] != PROGRAM]),
-        spec_text=spec_text,
-    )
-    return watched, identity.resource_version

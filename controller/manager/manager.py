@@ -71,10 +71,9 @@ class Manager:
 
     def _start_background(self) -> None:
         parts, spawn = self.parts, self.parts.background.spawn
-        for watch in parts.watches.all:
-            spawn(watch.run())
+        parts.watches.start(spawn)
         spawn(parts.sink.run())
-        spawn(parts.surroundings.run(parts.watches.synced))
+        spawn(parts.surroundings.run(parts.watches.wait_for_cache_sync))
         spawn(parts.orders.remind())
         spawn(LoopLag(parts.instruments.registry).run())
         spawn(parts.collecting.run())
@@ -86,7 +85,7 @@ class Manager:
     async def _start_workers(self, stop: asyncio.Event) -> asyncio.Task[None] | None:
         """Wait for the caches, then work (§2.2); None if stopped before."""
         parts = self.parts
-        await run_until_stopped(stop, parts.watches.synced())
+        await run_until_stopped(stop, parts.watches.wait_for_cache_sync())
         if stop.is_set():
             return None
         _log.info("caches are filled", horizontalpodautoscalers=len(parts.autoscalers), pods=len(parts.pods))

@@ -8,7 +8,7 @@ from prometheus_client.core import Metric
 from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.analysis.explain import compared
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.informer.store import Cache
+from controller.informer.store import Store
 from controller.kube.leaderelection.elector import LeaderElector
 from controller.manager.options import Options
 from controller.reconciler.foreign_writers import ForeignWriterDetector
@@ -36,7 +36,7 @@ class SyncObservers:
     def __init__(
         self,
         settings: Options,
-        autoscalers: Cache[HorizontalPodAutoscaler],
+        autoscalers: Store[HorizontalPodAutoscaler],
         company: ForeignWriterDetector,
         clock: Clock,
     ) -> None:
@@ -48,7 +48,7 @@ class SyncObservers:
         self._shadow = Shadow(settings.decide, period_s=settings.sync_period_s)
         company.observe(self._shadow.wrote)
         for observer in (self._top, self._troubles, self._shadow):
-            autoscalers.observe(observer)
+            autoscalers.add_event_handler(observer)
         source = Source(settings.decide, settings.sync_period_s, clock.now())
         self.recorder = Recorder(settings.record, source) if settings.record is not None else None
         self._broadcast = recordings.Broadcast(source, clock.now)

@@ -1,7 +1,6 @@
 """The controller put together: the only place that constructs adapters. Nothing runs yet."""
 
 import asyncio
-import functools
 import gc
 import random
 from collections import Counter
@@ -13,9 +12,7 @@ from controller.algorithm.record import SyncObserver
 from controller.api.annotations import get_queries
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
-from controller.informer.factory import SOCKET_SILENCE_S, InformerFactory
-from controller.informer.pods import PodCache
-from controller.informer.store import Cache
+from controller.informer.factory import InformerFactory
 from controller.kube.config import RestConfig
 from controller.kube.discovery import Discovery, ServerInfoReader
 from controller.kube.events.recorder import EventRecorder
@@ -25,7 +22,10 @@ from controller.kube.permissions import rbac_hint
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.kube.retry import Random
-from controller.kube.scale import KubeScales, ScaleCaches
+from controller.kube.scale import ScaleClient
+from controller.informer.scales import CachedScaleClient
+from controller.kube.list_watch import list_path
+from controller.reconciler.modes import decode_modes
 from controller.kube.status import KubeStatusWriter
 from controller.manager.memory import Collecting
 from controller.manager.observers import SyncObservers
@@ -91,23 +91,23 @@ class Components:
         self.background = BackgroundTasks()
         self.queue = DelayQueue(loop.time, beat_s=due_beat_s(settings.sync_period_s))
         self._rivals = SelectorIndex()
-        self.watches = InformerFactory(client, instruments, dice, settings.sync_period_s)
-        self.autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda autoscaler: autoscaler.key)
+        self.watches = InformerFactory(client, instruments, dice, settings.sync_period_s, settings.namespaces)
+        self.autoscalers = self.watches.autoscalers
         self._schedule = self._scheduled(clock)
-        self.sink = EventRecorder(client, clock, dice, self.autoscalers.peek)
+        self.sink = EventRecorder(client, clock, dice, self.autoscalers.get)
         self.arrivals = self._arriving(clock)
         self.orders = ModeStore(None if settings.modes_configmap else Modes())
         self._company = self._others(leadership, clock)
-        self.pods = PodCache()
+        self.pods = self.watches.pods
         self._follow()
         self.surroundings = PreflightChecks(
             ServerInfoReader(client), self.autoscalers, settings.decide.gates, settings.sources.from_apis
         )
         self.witnesses = SyncObservers(settings, self.autoscalers, self._company, clock)
         self.keeper = self._keeping(clock, dice)
-        self.autoscalers.observe(self.sink)
+        self.autoscalers.add_event_handler(self.sink)
         # The company hears of an HPA after those who listen to it.
-        self.autoscalers.observe(self._company)
+        self.autoscalers.add_event_handler(self._company)
         discovery = Discovery(client, loop.time)
         self.sources = self._combined(discovery, clock)
         reconciler = self._reconciler(discovery, leadership, clock, dice, (*self.witnesses.observers, *observers))
@@ -129,9 +129,8 @@ class Components:
     def _follow(self) -> None:
         """Make the watches of what decisions rest on, and of what operators order."""
         settings = self.settings
-        self.watches.follow(settings.namespaces or ("",), self.autoscalers, self.pods)
         if settings.modes_configmap:
-            self.watches.follow_orders(self._lease_namespace, settings.modes_configmap, self.orders)
+            self.watches.add(f"configmap {self._lease_namespace}/{settings.modes_configmap}", list_path("/api/v1", "configmaps", self._lease_namespace), decode_modes, self.orders, field_selector=f"metadata.name={settings.modes_configmap}", fallback="writes wait for the first successful list, and mode changes take up to a minute", poll_if_forbidden=True)
 
     def _scheduled(self, clock: Clock) -> SyncPeriodRateLimiter:
         """When HPAs are due, by phases that are counted from the wall clock's zero."""
@@ -141,7 +140,7 @@ class Components:
     def _arriving(self, clock: Clock) -> Arrivals:
         """Who makes HPAs due that come."""
         arrivals = Arrivals(self.queue, self._rivals, self.instruments, clock, self._loop.time, self._schedule)
-        self.autoscalers.observe(arrivals)
+        self.autoscalers.add_event_handler(arrivals)
         return arrivals
 
     def _served(self) -> Server:
@@ -157,7 +156,7 @@ class Components:
             ),
             self.client,
             self.instruments.registry,
-            ready=self.watches.unsynced,
+            ready=self.watches.not_ready_reason,
             reporters=reporters,
             introspection=self.witnesses.routes(self.lease),
         )
@@ -187,9 +186,9 @@ class Components:
             settings.decide,
             settings.sync_period_s,
             settings.keep_history_interval_s,
-            all_listed=lambda: self.watches.complete,
+            all_listed=lambda: self.watches.has_synced,
         )
-        self.autoscalers.observe(keeper)
+        self.autoscalers.add_event_handler(keeper)
         return keeper
 
     def _workers_for(self, reconciler: Reconciler) -> Workers:
@@ -227,10 +226,10 @@ class Components:
         looked_for = (get_queries,) if settings.sources.query_annotations else ()
         return Reconciler(
             autoscalers=self.autoscalers,
-            alive=self.watches.alive,
-            scales=KubeScales(self.client, discovery, self._scale_caches()),
+            alive=self.watches.is_fresh,
+            scales=CachedScaleClient(ScaleClient(self.client, discovery), None if settings.scale_reads == "api" else self.watches),
             gatherer=Fetcher(self.pods, self.sources, self._rivals, *looked_for),
-            statuses=KubeStatusWriter(self.client, self.watches.echoes),
+            statuses=KubeStatusWriter(self.client),
             sink=self.sink,
             leadership=leadership,
             mandate=self._company,
@@ -257,18 +256,6 @@ class Components:
             {OBEYED: settings.modes_configmap},
         )
         return LeaderElector(lease, clock, dice)
-
-    def _scale_caches(self) -> ScaleCaches | None:
-        if self.settings.scale_reads == "api":
-            return None
-        watch = functools.partial(self.watches.add, otherwise="its scales are read one by one")
-        return ScaleCaches(
-            self.client,
-            watch,
-            self.background.spawn,
-            silence_max_s=SOCKET_SILENCE_S,
-            by_namespace=bool(self.settings.namespaces),
-        )
 
     def _mode(self, autoscaler: HorizontalPodAutoscaler) -> str:
         modes = self.orders.modes

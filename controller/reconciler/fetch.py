@@ -23,7 +23,7 @@ from controller.api.spec import (
     ResourceMetric,
 )
 from controller.api.status import Status
-from controller.informer.pods import PodCache
+from controller.informer.pods import PodStore
 from controller.metrics.client import (
     ExternalQuery,
     MetricQuery,
@@ -49,7 +49,7 @@ class Fetcher:
 
     def __init__(
         self,
-        pods: PodCache,
+        pods: PodStore,
         metrics: Metrics,
         rivals: SelectorIndex,
         queries_of: Callable[[bytes], Queries] = lambda _: Queries(),

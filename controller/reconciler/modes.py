@@ -11,7 +11,13 @@ import msgspec
 import structlog
 
 from controller.algorithm.record import BlockReason
-from controller.informer.store import Listing
+from controller.api.codec.errors import DecodeError
+from controller.api.codec.objects import (
+    decode_config_map,
+    decode_identity,
+)
+from controller.informer.store import StagedReplace
+from controller.kube.list_watch import _log
 from controller.util.flags import is_namespace
 
 Mode = Literal["write", "shadow", "freeze"]
@@ -119,7 +125,7 @@ class ModeStore:
 
     # --- see cache.Store ---
 
-    def listing(self) -> Listing[Modes]:
+    def begin_replace(self) -> StagedReplace[Modes]:
         """See cache.Store."""
         return _OrdersListed(self)
 
@@ -184,5 +190,19 @@ class _OrdersListed:
     def remove(self, key: str) -> None:  # noqa: ARG002 - the protocol's
         self._modes = Modes()
 
-    def complete(self) -> None:
+    def commit(self) -> None:
         self._orders.put(self._modes)
+
+
+def decode_modes(body: bytes) -> tuple[Modes, str]:
+    """The modes that a ConfigMap says; one that is malformed freezes everything.
+
+    Raises:
+        DecodeError: it does not even have a name.
+    """
+    try:
+        config_map = decode_config_map(body)
+    except DecodeError as error:
+        identity = decode_identity(body)
+        return unreadable(str(error)), identity.resource_version
+    return parse(config_map.data or {}), config_map.metadata.resource_version

@@ -23,7 +23,7 @@ from controller.api.events import Event
 from controller.api.objects import EventSink, HorizontalPodAutoscaler, ScaleReading, Scales, StatusWriter
 from controller.api.observed import Observation, ReadFailure, Scale
 from controller.api.spec import Autoscaler, Settings
-from controller.informer.store import Cache
+from controller.informer.store import Store
 from controller.kube.errors import ApiError, NotLeading, NotSent, WriteBlocked
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.retry import Random
@@ -77,7 +77,7 @@ class Reconciler:
     def __init__(
         self,
         *,
-        autoscalers: Cache[HorizontalPodAutoscaler],
+        autoscalers: Store[HorizontalPodAutoscaler],
         alive: Callable[[str], bool],
         scales: Scales,
         gatherer: Fetcher,

@@ -142,7 +142,7 @@ async def test_without_rights_to_its_modes_nothing_is_written_and_the_verb_is_na
 ) -> None:
     await control_plane.ensure_running()
     async with ControllerProcess.start(control_plane, "no-modes", "--modes-configmap=modes") as controller:
-        line: dict[str, Any] = await controller.wait_for_log("may not be watched")
+        line: dict[str, Any] = await controller.wait_for_log("watch forbidden")
         assert 'cannot list resource "configmaps"' in line["error"]
         assert "nothing is written" in line["otherwise"]
         assert any("modes" in found for found in await controller.findings())

@@ -53,7 +53,7 @@ async def test_the_role_of_the_built_in_controller_is_enough(
             return all(tries.count(resource) >= 2 for resource in watched)
 
         await wait_until(tried_again, "the controller to try again to watch scales")
-        complaints = controller.logs("may not be watched")
+        complaints = controller.logs("watch forbidden")
         assert sorted(line["resource"] for line in complaints) == sorted(watched), "said once of each"
         assert {line["otherwise"] for line in complaints} == {READ_ONE_BY_ONE}
         assert f'User "{user}" cannot list resource "deployments" in API group "apps"' in complaints[0]["error"]
@@ -83,7 +83,7 @@ async def test_missing_rights_are_named_and_can_be_given_later(
         line = await controller.wait_for_log("watch failed, will retry", resource="pods")
         assert f'User "{user}" cannot list resource "pods" in API group ""' in line["error"]
         # By then the HPAs have been listed.
-        problem = "[-]caches failed: not listed yet: pods\nreadyz check failed\n"
+        problem = "[-]caches failed: caches not synced: pods\nreadyz check failed\n"
 
         async def named() -> bool:
             return await controller.health("/readyz") == (500, problem)

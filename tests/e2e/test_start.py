@@ -65,12 +65,12 @@ async def test_readiness_names_each_cache_that_is_missing(
         async with start as controller:
             await autoscalers_held.caught()
             await pods_held.caught()
-            both = "[-]caches failed: not listed yet: horizontalpodautoscalers, pods"
+            both = "[-]caches failed: caches not synced: horizontalpodautoscalers, pods"
             await health(controller, 500, both, "readyz check failed")
             assert await controller.health("/livez") == (200, "ok"), "a restart would not help"
             assert await controller.health("/healthz") == (200, "ok")
             pods_held.release()
-            one = "[-]caches failed: not listed yet: horizontalpodautoscalers"
+            one = "[-]caches failed: caches not synced: horizontalpodautoscalers"
             await health(controller, 500, one, "readyz check failed")
             metrics = await controller.metrics()
             assert metrics.syncs() == 0

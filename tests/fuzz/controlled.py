@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from controller.algorithm.record import SyncRecord
+from controller.api.codec.watched import decode_watched_autoscaler
 from controller.kube.config import load
-from controller.kube.list_watch import decode_watched_autoscaler
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster

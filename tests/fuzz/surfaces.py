@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 
 from controller.analysis.lint import render
 from controller.analysis.lint.lint import lint
@@ -23,7 +24,6 @@ from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import restrict_to_namespace
 from controller.api.spec import Gates
-from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
 from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.framing import Lines, LineTooLong
 from tests.fuzz import corpus

@@ -18,7 +18,7 @@ from controller.algorithm.record import SyncRecord
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 from controller.api.spec import Autoscaler, Settings
-from controller.informer.store import Cache
+from controller.informer.store import Store
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
 from controller.kube.leaderelection.leadership import Tenured
 from controller.kube.retry import Random
@@ -57,7 +57,7 @@ class Checkpointer:
     def __init__(
         self,
         store: HistoryStore,
-        autoscalers: Cache[HorizontalPodAutoscaler],
+        autoscalers: Store[HorizontalPodAutoscaler],
         leadership: Tenured,
         clock: Clock,
         random: Random,

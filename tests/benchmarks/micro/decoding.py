@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from controller.api.codec.pods import decode_pod
-from controller.kube.list_watch import decode_watched_autoscaler
+from controller.api.codec.watched import decode_watched_autoscaler
 from tests.benchmarks.micro.calibration import per_call_us
 from tests.benchmarks.micro.measured import Figure
 from tests.support import api_objects as objects

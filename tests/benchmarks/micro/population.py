@@ -11,6 +11,7 @@ from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Decision
 from controller.api import selectors
 from controller.api.codec.scales import NamedScale, decode_workload
+from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import (
     Container,
@@ -28,9 +29,8 @@ from controller.api.observed import (
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Autoscaler, Reference, ResourceMetric, Settings, Spec, Target
 from controller.api.status import Status
-from controller.informer.pods import PodCache
-from controller.informer.store import Cache
-from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
+from controller.informer.pods import PodStore
+from controller.informer.store import Store
 from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.top import Top
 from controller.util.timestamps import Now
@@ -53,9 +53,9 @@ def _names() -> Iterator[tuple[int, str, str]]:
         yield number, f"namespace-{number % NAMESPACES}", f"app-{number}"
 
 
-def pods() -> PodCache:
+def pods() -> PodStore:
     """100,000 pods, ten of each application."""
-    cache = PodCache()
+    cache = PodStore()
     for number, namespace, name in _names():
         for index in range(PODS_EACH):
             item, _ = decode_watched_pod(objects.pod(namespace, name, number * PODS_EACH + index))
@@ -63,18 +63,18 @@ def pods() -> PodCache:
     return cache
 
 
-def autoscalers() -> Cache[HorizontalPodAutoscaler]:
+def autoscalers() -> Store[HorizontalPodAutoscaler]:
     """10,000 HPAs."""
-    cache: Cache[HorizontalPodAutoscaler] = Cache(lambda item: item.key)
+    cache: Store[HorizontalPodAutoscaler] = Store(lambda item: item.key)
     for number, namespace, name in _names():
         item, _ = decode_watched_autoscaler(objects.autoscaler(namespace, name, number))
         cache.put(item)
     return cache
 
 
-def scales() -> Cache[NamedScale]:
+def scales() -> Store[NamedScale]:
     """The scales of 10,000 Deployments."""
-    cache: Cache[NamedScale] = Cache(lambda item: f"{item.namespace}/{item.name}")
+    cache: Store[NamedScale] = Store(lambda item: f"{item.namespace}/{item.name}")
     for number, namespace, name in _names():
         body = (
             f'{{"metadata":{{"name":"{name}","namespace":"{namespace}","uid":"{number:036d}","resourceVersion":"{number}"}},'

@@ -9,11 +9,11 @@ import aiohttp
 from msgspec import structs
 
 from controller.api import selectors
-from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.codec.watched import decode_watched_pod
+from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
 from controller.api.selector_index import SelectorIndex
-from controller.informer.pods import PodCache, WatchedPod
-from controller.informer.store import TOLD_PER_ITERATION, Cache
-from controller.kube.list_watch import decode_watched_pod
+from controller.informer.pods import PodStore
+from controller.informer.store import TOLD_PER_ITERATION, Store
 from controller.manager.memory import COLLECT_AFTER, freeze_young
 from controller.reconciler.controller import Workers
 from controller.reconciler.handlers import Arrivals
@@ -109,17 +109,17 @@ async def _exposition() -> Figure:
 async def _new_pods() -> Figure:
     """A new list of all pods, in one namespace, put in the place of the old one, and looked at."""
     pod, _ = decode_watched_pod(objects.pod("team", "app", 0))
-    cache, selector = PodCache(), selectors.parse("app=web-0")
+    cache, selector = PodStore(), selectors.parse("app=web-0")
 
     async def relist() -> None:
-        listing = cache.listing()
+        listing = cache.begin_replace()
         for number in range(AUTOSCALERS):
             await asyncio.sleep(0)
             labels = {**pod.pod.labels, "app": f"web-{number}"}
             for index in range(PODS // AUTOSCALERS):
                 listing.put(WatchedPod("team", structs.replace(pod.pod, name=f"web-{number}-{index}", labels=labels)))
         await asyncio.sleep(0.01)
-        listing.complete()
+        listing.commit()
         cache.labels_matching("team", selector)
 
     await relist()
@@ -130,14 +130,16 @@ async def _new_autoscalers() -> list[Figure]:
     """A list of all HPAs, put in the place of nothing, and then in that of an old one, until all of it is announced."""
     items, time_s = list(population.autoscalers()), asyncio.get_running_loop().time
 
-    def empty() -> Cache[HorizontalPodAutoscaler]:
-        cache: Cache[HorizontalPodAutoscaler] = Cache(lambda watched: watched.key)
+    def empty() -> Store[HorizontalPodAutoscaler]:
+        cache: Store[HorizontalPodAutoscaler] = Store(lambda watched: watched.key)
         instruments = PrometheusMonitor(time.monotonic)
         schedule = SyncPeriodRateLimiter(PERIOD_S, cache.__len__)
-        cache.observe(Arrivals(DelayQueue(time_s), SelectorIndex(), instruments, SystemClock(), time_s, schedule))
+        cache.add_event_handler(
+            Arrivals(DelayQueue(time_s), SelectorIndex(), instruments, SystemClock(), time_s, schedule)
+        )
         return cache
 
-    async def fill(cache: Cache[HorizontalPodAutoscaler]) -> None:
+    async def fill(cache: Store[HorizontalPodAutoscaler]) -> None:
         await asyncio.sleep(0.01)
         list_anew(cache, items)
         for _ in range(AUTOSCALERS // TOLD_PER_ITERATION):

@@ -3,9 +3,10 @@
 import asyncio
 
 from controller.api import selectors
+from controller.api.objects import WatchedPod
 from controller.api.observed import Pod, PodRequests
 from controller.api.selector_index import SelectorIndex
-from controller.informer.pods import PodCache, WatchedPod
+from controller.informer.pods import PodStore
 from controller.workqueue.queue import DelayQueue
 from tests.benchmarks.micro.calibration import dict_access_us, per_call_us
 from tests.benchmarks.micro.measured import Figure
@@ -72,7 +73,7 @@ async def _queue() -> list[tuple[str, float]]:
 
 def _selection_us(namespaces: int) -> float:
     """Finding an HPA's pods and who else wants them, as each sync does."""
-    cache, rivals = PodCache(), SelectorIndex()
+    cache, rivals = PodStore(), SelectorIndex()
     requests = PodRequests(())
     per_namespace = PODS // PODS_EACH // namespaces
     for number in range(PODS // PODS_EACH):

@@ -6,8 +6,8 @@ import pytest
 
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.factory import InformerFactory
-from controller.informer.pods import PodCache
-from controller.informer.store import Cache
+from controller.informer.pods import PodStore
+from controller.informer.store import Store
 from controller.kube.retry import WATCH_MAX_S
 from tests.support.control_loop.tasks import settle
 from tests.support.control_loop.world import Numbers
@@ -16,56 +16,56 @@ from tests.support.raw_server import WAIT_S
 
 
 async def test_watches_that_were_lost_are_named() -> None:
-    autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda one: one.key)
+    autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda one: one.key)
     async with connected_to("http://127.0.0.1:1") as client:
         watches = InformerFactory(client, Numbers(), half, 15.0)
-        watches.follow(("",), autoscalers, PodCache())
-        assert watches.unsynced() == "not listed yet: horizontalpodautoscalers, pods"
+        watches.follow(("",), autoscalers, PodStore())
+        assert watches.not_ready_reason() == "caches not synced: horizontalpodautoscalers, pods"
         assert watches.lines() == [], "that is told as not ready"
-        for watch in watches.all:
-            watch.liveness.listed()
-        assert (watches.unsynced(), watches.lines()) == (None, [])
-        for watch in watches.all:
-            watch.liveness.lost()
+        for watch in watches.informers:
+            watch.freshness.mark_synced()
+        assert (watches.not_ready_reason(), watches.lines()) == (None, [])
+        for watch in watches.informers:
+            watch.freshness.mark_stale()
         assert watches.lines() == [
-            "[!]not watched now: horizontalpodautoscalers, pods; nothing is decided until they are"
+            "[!]watch is down: horizontalpodautoscalers, pods; autoscaling is paused"
         ]
 
 
 async def test_a_namespace_that_may_not_be_read_keeps_no_other_from_being_decided_on() -> None:
-    autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda one: one.key)
+    autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda one: one.key)
     async with connected_to("http://127.0.0.1:1") as client, asyncio.timeout(WAIT_S):
         watches = InformerFactory(client, Numbers(), half, 15.0)
-        watches.follow(("shop", "gone"), autoscalers, PodCache())
-        filled = asyncio.create_task(watches.synced())
-        shop_hpas, shop_pods, gone_hpas, gone_pods = watches.all
-        gone_hpas.liveness.listed()
-        gone_pods.liveness.refused()
+        watches.follow(("shop", "gone"), autoscalers, PodStore())
+        filled = asyncio.create_task(watches.wait_for_cache_sync())
+        shop_hpas, shop_pods, gone_hpas, gone_pods = watches.informers
+        gone_hpas.freshness.mark_synced()
+        gone_pods.freshness.mark_forbidden()
         await settle()
         assert not filled.done(), "nobody begins while a list may still come"
-        assert watches.unsynced() == "not listed yet: horizontalpodautoscalers in shop, pods in shop, pods in gone"
-        shop_hpas.liveness.listed()
-        shop_pods.liveness.listed()
+        assert watches.not_ready_reason() == "caches not synced: horizontalpodautoscalers in shop, pods in shop, pods in gone"
+        shop_hpas.freshness.mark_synced()
+        shop_pods.freshness.mark_synced()
         await filled
-        assert watches.unsynced() is None
-        assert watches.lines() == ["[!]not watched now: pods in gone; nothing is decided in gone until they are"]
-        assert (watches.alive("shop"), watches.alive("gone"), watches.complete) == (True, False, False)
-        gone_pods.liveness.listed()
-        assert (watches.alive("gone"), watches.complete, watches.lines()) == (True, True, [])
+        assert watches.not_ready_reason() is None
+        assert watches.lines() == ["[!]watch is down: pods in gone; autoscaling is paused in gone"]
+        assert (watches.is_fresh("shop"), watches.is_fresh("gone"), watches.has_synced) == (True, False, False)
+        gone_pods.freshness.mark_synced()
+        assert (watches.is_fresh("gone"), watches.has_synced, watches.lines()) == (True, True, [])
 
 
 async def test_where_nothing_may_be_read_nobody_begins() -> None:
     async with connected_to("http://127.0.0.1:1") as client, asyncio.timeout(WAIT_S):
         watches = InformerFactory(client, Numbers(), half, 15.0)
-        watches.follow(("",), Cache(lambda one: one.key), PodCache())
-        for watch in watches.all:
-            watch.liveness.refused()
-        filled = asyncio.create_task(watches.synced())
+        watches.follow(("",), Store(lambda one: one.key), PodStore())
+        for watch in watches.informers:
+            watch.freshness.mark_forbidden()
+        filled = asyncio.create_task(watches.wait_for_cache_sync())
         await settle()
         assert not filled.done()
-        assert watches.unsynced() == "not listed yet: horizontalpodautoscalers, pods"
-        for watch in watches.all:
-            watch.liveness.listed()
+        assert watches.not_ready_reason() == "caches not synced: horizontalpodautoscalers, pods"
+        for watch in watches.informers:
+            watch.freshness.mark_synced()
         await filled
 
 
@@ -76,5 +76,5 @@ async def test_no_wait_before_a_further_attempt_is_longer_than_half_a_period(
     """Randomness may make it twice as long."""
     async with connected_to("http://127.0.0.1:1") as client:
         watches = InformerFactory(client, Numbers(), half, sync_period_s)
-        watches.follow(("",), Cache(lambda one: one.key), PodCache())
-        assert {watch._patience.wait_max_s for watch in watches.all} == {wait_max_s}
+        watches.follow(("",), Store(lambda one: one.key), PodStore())
+        assert {watch._patience.backoff_max_s for watch in watches.informers} == {wait_max_s}

@@ -13,7 +13,7 @@ from controller.api.codec.scales import NamedScale
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.spec import Reference
 from controller.informer.reflector import Reflector
-from controller.informer.store import Cache
+from controller.informer.store import Store
 from controller.kube.discovery import Discovery
 from controller.kube.errors import NotFound, ServerFailure, WriteBlocked
 from controller.kube.list_watch import KubeListWatch
@@ -35,16 +35,16 @@ class Caching:
 
     def __init__(self, client: Any, *, by_namespace: bool = False) -> None:
         self.watches: list[Reflector[NamedScale]] = []
-        self.kept: list[Cache[NamedScale]] = []
+        self.kept: list[Store[NamedScale]] = []
         self.tasks: list[asyncio.Task[None]] = []
         self.caches = ScaleCaches(client, self._watch, self._spawn, silence_max_s=5.0, by_namespace=by_namespace)
         self.scales = KubeScales(client, Discovery(client, now_s), self.caches)
 
     def _watch(
-        self, resource: str, source: KubeListWatch[NamedScale], cache: Cache[NamedScale]
+        self, resource: str, source: KubeListWatch[NamedScale], cache: Store[NamedScale]
     ) -> Reflector[NamedScale]:
         self.kept.append(cache)
-        self.watches.append(Reflector(resource, source, cache, random=half, instruments=Numbers()))
+        self.watches.append(Reflector(resource, source, cache, random=half, monitor=Numbers()))
         return self.watches[-1]
 
     def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
@@ -52,7 +52,7 @@ class Caching:
 
     async def listed(self) -> None:
         async with asyncio.timeout(WAIT_S):
-            await asyncio.gather(*(watch.liveness.wait_synced() for watch in self.watches))
+            await asyncio.gather(*(watch.freshness.wait_synced() for watch in self.watches))
 
     async def stop(self) -> None:
         for task in self.tasks:
@@ -131,7 +131,7 @@ async def test_a_cache_whose_watch_is_down_is_not_believed(lab: LabServer) -> No
         await made.scales.read("default", WEB, live=False)
         await made.listed()
         assert not (await made.scales.read("default", WEB, live=False)).live
-        made.watches[0].liveness.lost()
+        made.watches[0].freshness.mark_stale()
         assert (await made.scales.read("default", WEB, live=False)).live
 
 
@@ -311,9 +311,9 @@ async def test_what_was_written_is_not_forgotten_while_its_watch_is_down() -> No
         await made.stop()
         made.kept[0].put(NamedScale("shop", "web", Scale(2, 2, "", version="5")))
         await made.scales.write("shop", WEB, Scale(2, 2, "", "uid"), 3, always)
-        made.watches[0].liveness.lost()
+        made.watches[0].freshness.mark_stale()
         for number in range(WRITTEN_MIN):
             other = replace(WEB, name=f"web-{number}")
             await made.scales.write("shop", other, Scale(2, 2, "", "uid"), 3, always)
-        made.watches[0].liveness.listed()
+        made.watches[0].freshness.mark_synced()
         assert (await made.scales.read("shop", WEB, live=False)).live

@@ -7,11 +7,11 @@ import pytest
 
 from controller.api.codec.echoes import Echoes
 from controller.api.codec.objects import decode_identity
-from controller.api.objects import StatusWrite
+from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
+from controller.api.objects import StatusWrite, WatchedPod
 from controller.api.status import Status
-from controller.informer.pods import WatchedPod
 from controller.kube.errors import ServerFailure
-from controller.kube.list_watch import KubeListWatch, decode_watched_autoscaler, decode_watched_pod
+from controller.kube.list_watch import KubeListWatch
 from controller.kube.watch_events import Bookmark, Put, Removed, WatchEvent
 from controller.lab.apiserver.server import LabServer
 from controller.util.version import PROGRAM

@@ -1,9 +1,9 @@
 import pytest
 
 from controller.api.codec.echoes import Echoes
+from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.status import Status
 from controller.kube.errors import NotLeading
-from controller.kube.list_watch import decode_watched_autoscaler
 from controller.kube.status import KubeStatusWriter
 from tests.support.kube_clients import SetLeadership, always, connected_to
 from tests.support.raw_server import answer, serving

@@ -231,7 +231,7 @@ async def test_it_is_ready_once_hpas_and_pods_are_listed_and_names_what_is_missi
                 while not wanted(await page(path)):  # noqa: ASYNC110 - as above
                     await asyncio.sleep(0.02)
 
-        await answered("/readyz", lambda said: said[0] == 500 and "not listed yet: pods\n" in said[1])
+        await answered("/readyz", lambda said: said[0] == 500 and "caches not synced: pods\n" in said[1])
         assert (await page("/healthz")) == (200, "ok")
         assert not controller.syncs, "nothing is decided without pods"
         forbidden.remove()

@@ -10,7 +10,7 @@ from aiohttp import web
 from controller.server.listener import BindError, Listener, health_route
 from tests.support.unread import is_cut_off_unread
 
-FINE, BROKEN = {"ping": None, "caches": None}, {"ping": None, "caches": "not listed yet: pods"}
+FINE, BROKEN = {"ping": None, "caches": None}, {"ping": None, "caches": "caches not synced: pods"}
 
 MORE_THAN_KERNELS_HOLD = 64 * 1024 * 1024
 
@@ -98,13 +98,13 @@ async def test_a_visitor_who_does_not_take_the_end_of_an_answer_is_cut_off() -> 
             BROKEN,
             "",
             500,
-            ["[+]ping ok", "[-]caches failed: not listed yet: pods", "for people", "readyz check failed", ""],
+            ["[+]ping ok", "[-]caches failed: caches not synced: pods", "for people", "readyz check failed", ""],
         ),
         (
             BROKEN | {"ping": "late"},
             "?verbose",
             500,
-            ["[-]ping failed: late", "[-]caches failed: not listed yet: pods", "for people", "readyz check failed", ""],
+            ["[-]ping failed: late", "[-]caches failed: caches not synced: pods", "for people", "readyz check failed", ""],
         ),
     ],
 )

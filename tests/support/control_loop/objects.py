@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeVar
 
-from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
 from controller.api.observed import ContainerUsage, Pod, PodRequests, PodUsage, Readiness, ResourceReading, Scale
 from controller.api.spec import (
     Behavior,
@@ -18,8 +18,7 @@ from controller.api.spec import (
     Target,
 )
 from controller.api.status import Status
-from controller.informer.pods import WatchedPod
-from controller.informer.store import Store
+from controller.informer.store import ReflectorStore
 
 T = TypeVar("T")
 
@@ -94,9 +93,9 @@ def usage(*milli: int, name: str = "web") -> ResourceReading:
     )
 
 
-def list_anew(store: Store[T], items: Iterable[T]) -> None:
+def list_anew(store: ReflectorStore[T], items: Iterable[T]) -> None:
     """Have a store take a new list."""
-    listing = store.listing()
+    listing = store.begin_replace()
     for item in items:
         listing.put(item)
-    listing.complete()
+    listing.commit()

@@ -14,8 +14,8 @@ from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Settings
 from controller.api.status import Condition, Status
 from controller.informer.freshness import Freshness
-from controller.informer.pods import PodCache
-from controller.informer.store import Cache
+from controller.informer.pods import PodStore
+from controller.informer.store import Store
 from controller.metrics.client import ResourceQuery
 from controller.reconciler.fetch import Fetcher
 from controller.reconciler.foreign_writers import ForeignWriterDetector
@@ -63,12 +63,12 @@ class Stage:
         self.sink = MemorySink(self.journal)
         self.metrics = MemoryMetrics()
         self.numbers = Numbers()
-        self.pods = PodCache()
+        self.pods = PodStore()
         self.rivals = SelectorIndex()
         self.ground, other_ground = Freshness(), Freshness()
-        self.ground.listed()
-        other_ground.listed()
-        self.autoscalers: Cache[HorizontalPodAutoscaler] = Cache(lambda watched: watched.key)
+        self.ground.mark_synced()
+        other_ground.mark_synced()
+        self.autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda watched: watched.key)
         self.schedule = SyncPeriodRateLimiter(PERIOD_S, self.autoscalers.__len__)
         self.turns = Turns(concurrency)
         self.yielded: list[bool] = []
@@ -81,12 +81,12 @@ class Stage:
         )
         self.shadow = Shadow(settings, period_s=PERIOD_S)
         self.company.observe(self.shadow.wrote)
-        self.autoscalers.observe(self.shadow)
-        self.autoscalers.observe(self.company)
+        self.autoscalers.add_event_handler(self.shadow)
+        self.autoscalers.add_event_handler(self.company)
         self.seen: list[SyncRecord] = []
         self.reconciler = Reconciler(
             autoscalers=self.autoscalers,
-            alive=lambda _: self.ground.alive and other_ground.alive,
+            alive=lambda _: self.ground.is_fresh and other_ground.is_fresh,
             scales=self.scales,
             gatherer=Fetcher(self.pods, self.metrics, self.rivals),
             statuses=self.statuses,

@@ -158,11 +158,11 @@ class Succession:
                 PERIOD_S,
                 KEEP_INTERVAL_S,
             )
-            stage.autoscalers.observe(keeper)
+            stage.autoscalers.add_event_handler(keeper)
         self.keeper = keeper
         reconciler = Reconciler(
             autoscalers=stage.autoscalers,
-            alive=lambda _: stage.ground.alive,
+            alive=lambda _: stage.ground.is_fresh,
             scales=stage.scales,
             gatherer=Fetcher(stage.pods, self.demand, stage.rivals),
             statuses=stage.statuses,

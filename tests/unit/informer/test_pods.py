@@ -7,11 +7,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from controller.api import selectors
+from controller.api.objects import WatchedPod
 from controller.api.observed import Pod
 from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
-from controller.informer.pods import SELECTORS_PER_GROUP, PodCache, WatchedPod
-from controller.informer.store import Cache, NamespaceStore
+from controller.informer.pods import SELECTORS_PER_GROUP, PodStore
+from controller.informer.store import NamespaceStore, Store
 from tests.support.control_loop.objects import list_anew, watched_pod
 
 NAMESPACES = ("shop", "bank")
@@ -61,15 +62,15 @@ def identity(item: WatchedPod) -> tuple[str, str]:
     return item.namespace, item.pod.name
 
 
-def ignore(cache: PodCache, known: Known) -> None:
+def ignore(cache: PodStore, known: Known) -> None:
     """Look at nothing."""
 
 
 def played(
-    script: list[tuple[str, list[WatchedPod]]], look: Callable[[PodCache, Known], None] = ignore
-) -> tuple[PodCache, Known]:
+    script: list[tuple[str, list[WatchedPod]]], look: Callable[[PodStore, Known], None] = ignore
+) -> tuple[PodStore, Known]:
     """A cache after these changes, and what must be in it; `look` is called with both before each of them."""
-    cache, known = PodCache(), Known()
+    cache, known = PodStore(), Known()
     for what, items in script:
         look(cache, known)
         match what:
@@ -93,7 +94,7 @@ def test_the_pods_found_are_those_that_a_scan_finds_in_name_order(
 ) -> None:
     parsed = selectors.parse(selector)
 
-    def look(cache: PodCache, known: Known) -> None:
+    def look(cache: PodStore, known: Known) -> None:
         pods = [pod for (within, _), pod in sorted(known.items()) if within == namespace and parsed.matches(pod.labels)]
         assert list(cache.matching(namespace, parsed)) == pods
         distinct = {frozenset(pod.labels.items()) for pod in pods}
@@ -167,7 +168,7 @@ def counted(text: str) -> Counted:
 
 
 def test_a_selector_is_matched_once_per_set_of_labels_that_it_may_mean_and_not_once_per_pod() -> None:
-    cache = PodCache()
+    cache = PodStore()
     for app in range(100):
         for number in range(50):
             cache.put(watched_pod(f"app-{app}-{number}", {"app": f"{app}", "tier": "web"}))
@@ -180,7 +181,7 @@ def test_a_selector_is_matched_once_per_set_of_labels_that_it_may_mean_and_not_o
 
 
 def test_what_a_selector_matches_is_known_until_there_are_other_groups_and_of_few_selectors() -> None:
-    cache = PodCache()
+    cache = PodStore()
     for app in range(3):
         cache.put(watched_pod(f"app-{app}", {"app": f"{app}", "tier": "web"}))
     cache.matching("shop", counted("tier=web"))
@@ -206,7 +207,7 @@ def test_only_hpas_that_demand_a_label_of_the_pods_are_matched() -> None:
 
 
 def test_pods_of_any_phase_count_and_without_pods_nothing_is_shared() -> None:
-    rivals, cache = SelectorIndex(), PodCache()
+    rivals, cache = SelectorIndex(), PodStore()
     for name in ("api", "web"):
         rivals.register("shop", name)
         rivals.store("shop", name, selectors.parse("app=web"))
@@ -225,7 +226,7 @@ def test_an_hpa_is_no_rival_before_its_own_sync_has_stored_a_selector() -> None:
 
 
 def test_one_namespace_is_replaced_alone() -> None:
-    cache = PodCache()
+    cache = PodStore()
     part = NamespaceStore(cache, "shop")
     for namespace in NAMESPACES:
         cache.put(watched_pod("old", namespace=namespace))
@@ -236,16 +237,16 @@ def test_one_namespace_is_replaced_alone() -> None:
     assert names_in(cache) == {"shop": ["new"], "bank": ["old"]}
 
 
-def names_in(cache: PodCache) -> dict[str, list[str]]:
+def names_in(cache: PodStore) -> dict[str, list[str]]:
     everything = selectors.parse("app=web")
     return {within: [pod.name for pod in cache.matching(within, everything)] for within in NAMESPACES}
 
 
 def test_of_a_list_nothing_is_seen_before_it_is_complete() -> None:
-    cache = PodCache()
+    cache = PodStore()
     for namespace in NAMESPACES:
         cache.put(watched_pod("old", namespace=namespace))
-    listing, abandoned = cache.listing(), cache.listing()
+    listing, abandoned = cache.begin_replace(), cache.begin_replace()
     for item in (watched_pod("new"), watched_pod("gone again"), watched_pod("gone again", namespace="bank")):
         listing.put(item)
         abandoned.put(item)
@@ -253,13 +254,13 @@ def test_of_a_list_nothing_is_seen_before_it_is_complete() -> None:
     listing.remove("bank/gone again")
     listing.remove("bank/never there")
     assert names_in(cache) == {"shop": ["old"], "bank": ["old"]}
-    listing.complete()
+    listing.commit()
     assert names_in(cache) == {"shop": ["new"], "bank": []}
     assert (len(cache), set(cache._namespaces)) == (1, {"shop"})
 
 
 def test_nothing_remains_of_a_namespace_whose_list_is_empty() -> None:
-    cache = PodCache()
+    cache = PodStore()
     for namespace in NAMESPACES:
         cache.put(watched_pod("old", namespace=namespace))
     list_anew(NamespaceStore(cache, "shop"), [])
@@ -267,7 +268,7 @@ def test_nothing_remains_of_a_namespace_whose_list_is_empty() -> None:
 
 
 def test_a_namespace_whose_name_begins_alike_is_another() -> None:
-    cache: Cache[WatchedPod] = Cache(key)
+    cache: Store[WatchedPod] = Store(key)
     for namespace in ("shop", "shop-2"):
         cache.put(watched_pod("old", namespace=namespace))
     list_anew(NamespaceStore(cache, "shop"), [watched_pod("new")])
@@ -283,10 +284,10 @@ def test_a_list_of_one_namespace_announces_nothing_of_the_others() -> None:
             assert known is not None
             announced.append((f"{known.namespace}/{known.pod.name}", new is not None))
 
-    cache: Cache[WatchedPod] = Cache(key)
+    cache: Store[WatchedPod] = Store(key)
     for namespace in NAMESPACES:
         cache.put(watched_pod("old", namespace=namespace))
-    cache.observe(Observer())
+    cache.add_event_handler(Observer())
     list_anew(NamespaceStore(cache, "shop"), [watched_pod("new")])
     assert announced == [("shop/old", False), ("shop/new", True)]
     assert {f"{item.namespace}/{item.pod.name}" for item in cache} == {"shop/new", "bank/old"}

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 import pytest
 from structlog.testing import capture_logs
 
-from controller.informer.freshness import REOPENED_MAX_S
+from controller.informer.freshness import REOPEN_MAX_S
 from controller.informer.reflector import Reflector, ReflectorTimeouts
-from controller.informer.store import RESYNC_SLICE, Cache, resync_forever
+from controller.informer.store import RESYNC_SLICE, Store, resync_forever
 from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
 from controller.kube.watch_events import Bookmark, Put, Removed
 from tests.support.control_loop.objects import list_anew
@@ -26,7 +26,7 @@ A, B, C = Thing("a"), Thing("b"), Thing("c")
 class Witness:
     """Hears of every change, and looks at the whole cache each time."""
 
-    def __init__(self, cache: Cache[Thing]) -> None:
+    def __init__(self, cache: Store[Thing]) -> None:
         self.heard: list[tuple[str, str]] = []
         self.seen: list[set[Thing]] = []
         self._cache = cache
@@ -53,24 +53,24 @@ class Post:
         relists: bool = False,
     ) -> None:
         self.server = server
-        self.cache: Cache[Thing] = Cache(lambda thing: thing.name)
+        self.cache: Store[Thing] = Store(lambda thing: thing.name)
         self.witness = Witness(self.cache)
-        self.cache.observe(self.witness)
+        self.cache.add_event_handler(self.witness)
         self.numbers = Numbers()
         self.watch = Reflector(
             "things",
             server,
             self.cache,
             random=lambda: 0.0,
-            instruments=self.numbers,
-            otherwise=otherwise,
-            relists=relists,
-            patience=patience or ReflectorTimeouts(),
+            monitor=self.numbers,
+            fallback=otherwise,
+            poll_if_forbidden=relists,
+            timeouts=patience or ReflectorTimeouts(),
         )
 
     @property
     def alive(self) -> bool:
-        return self.watch.liveness.alive
+        return self.watch.freshness.is_fresh
 
     @property
     def content(self) -> set[Thing]:
@@ -239,12 +239,12 @@ async def test_after_a_watch_has_ended_the_next_one_has_to_be_open_soon() -> Non
     async with watching(MemoryServer(), A) as post:
         post.server.end()
         await settle()
-        await asyncio.sleep(REOPENED_MAX_S + 1)
+        await asyncio.sleep(REOPEN_MAX_S + 1)
         assert (len(post.openings()), post.alive) == (2, True), "it was, so nothing was missed"
         post.server.put(B)
         post.server.hangs = True
         post.server.end()
-        await asyncio.sleep(REOPENED_MAX_S - 0.1)
+        await asyncio.sleep(REOPEN_MAX_S - 0.1)
         assert post.alive
         await asyncio.sleep(0.2)
         assert not post.alive
@@ -315,9 +315,9 @@ async def test_an_observer_that_fails_costs_the_watch_nothing() -> None:
             raise LookupError(f"{old} and {new} are beyond me")
 
     async with watching(MemoryServer(), A) as post:
-        post.cache.observe(Broken())
+        post.cache.add_event_handler(Broken())
         later = Witness(post.cache)
-        post.cache.observe(later)
+        post.cache.add_event_handler(later)
         post.server.put(B)
         post.server.delete("a")
         await settle()
@@ -428,7 +428,7 @@ async def test_a_refusal_after_rights_were_there_for_a_while_is_told_again() -> 
             assert post.alive
             server.end(AuthError("no longer", 403))
             await asyncio.sleep(60)
-    assert [line["event"] for line in logs].count("may not be watched") == 2
+    assert [line["event"] for line in logs].count("watch forbidden") == 2
 
 
 async def test_what_is_listed_again_where_it_may_not_be_watched_is_heard_of_and_the_refusal_told_once() -> None:
@@ -442,7 +442,7 @@ async def test_what_is_listed_again_where_it_may_not_be_watched_is_heard_of_and_
             server.put(B)
             await asyncio.sleep(61)
             assert post.content == {A, B}
-    assert [line["event"] for line in logs].count("may not be watched") == 1
+    assert [line["event"] for line in logs].count("watch forbidden") == 1
 
 
 @pytest.mark.parametrize(
@@ -473,7 +473,7 @@ async def test_no_wait_is_longer_than_the_longest() -> None:
     server = MemoryServer()
     server.list_faults.extend(TransportError("no route") for _ in range(8))
     server.watch_faults.extend(TransportError("no route") for _ in range(8))
-    post = Post(server, patience=ReflectorTimeouts(wait_max_s=5.0))
+    post = Post(server, patience=ReflectorTimeouts(backoff_max_s=5.0))
     async with running(post.watch.run()):
         await asyncio.sleep(200)
         expected = [0.0, 0.8, 2.4, 5.6, 10.6, 15.6, 20.6, 25.6, 30.6]
@@ -571,14 +571,14 @@ async def test_a_cache_is_synced_from_its_first_list_on_and_dead_until_then() ->
     server.page_s = 3.0
     server.put(A)
     post = Post(server)
-    async with running(post.watch.run(), asyncio.wait_for(post.watch.liveness.wait_synced(), 10)):
+    async with running(post.watch.run(), asyncio.wait_for(post.watch.freshness.wait_synced(), 10)):
         await asyncio.sleep(2)
-        assert (post.alive, post.watch.liveness.synced) == (False, False)
+        assert (post.alive, post.watch.freshness.has_synced) == (False, False)
         await asyncio.sleep(2)
-        assert (post.alive, post.watch.liveness.synced) == (True, True)
+        assert (post.alive, post.watch.freshness.has_synced) == (True, True)
         server.end(TransportError("connection reset"))
         await settle()
-        assert (post.alive, post.watch.liveness.synced) == (False, True)
+        assert (post.alive, post.watch.freshness.has_synced) == (False, True)
 
 
 async def test_a_stopped_watch_leaves_no_stream_open() -> None:
@@ -589,10 +589,10 @@ async def test_a_stopped_watch_leaves_no_stream_open() -> None:
 
 @pytest.mark.parametrize("count", [1, RESYNC_SLICE + 10, 500])
 async def test_a_resync_announces_every_object_each_period(count: int) -> None:
-    cache: Cache[Thing] = Cache(lambda thing: thing.name)
+    cache: Store[Thing] = Store(lambda thing: thing.name)
     witness = Witness(cache)
     list_anew(cache, [Thing(f"{number}") for number in range(count)])
-    cache.observe(witness)
+    cache.add_event_handler(witness)
     async with running(resync_forever(cache, 15.0)):
         await asyncio.sleep(7.5)
         assert len(witness.heard) == pytest.approx(count / 2, abs=RESYNC_SLICE)

@@ -57,7 +57,7 @@ async def test_a_refusal_is_told_again_once_there_has_been_a_watch() -> None:
                 server.watch_faults.extend(AuthError("no longer", 403) for _ in range(3))
                 server.end(AuthError("no longer", 403))
                 await asyncio.sleep(60)
-                assert [line["event"] for line in logs].count("may not be watched") == told
+                assert [line["event"] for line in logs].count("watch forbidden") == told
 
 
 async def test_an_event_without_a_version_leaves_the_one_before_to_go_on_from() -> None:

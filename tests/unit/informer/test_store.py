@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from controller.informer.store import TOLD_PER_ITERATION, Cache
+from controller.informer.store import TOLD_PER_ITERATION, Store
 from tests.support.control_loop.objects import list_anew
 
 LONG = 3 * TOLD_PER_ITERATION
@@ -22,11 +22,11 @@ class Thing:
 class Follower:
     """Knows of a cache only what it is told."""
 
-    def __init__(self, cache: Cache[Thing]) -> None:
+    def __init__(self, cache: Store[Thing]) -> None:
         self.known: dict[str, Thing] = {}
         self.heard = 0
         self.out_of_order: list[str] = []
-        cache.observe(self)
+        cache.add_event_handler(self)
 
     def changed(self, old: Thing | None, new: Thing | None) -> None:
         thing = new or old
@@ -44,8 +44,8 @@ def things(count: int, version: int = 1) -> list[Thing]:
     return [Thing(f"team-{number % 2}/{number}", version) for number in range(count)]
 
 
-def cache_of_things() -> Cache[Thing]:
-    return Cache(lambda thing: thing.name)
+def cache_of_things() -> Store[Thing]:
+    return Store(lambda thing: thing.name)
 
 
 def test_of_a_short_list_observers_hear_at_once() -> None:
@@ -97,11 +97,11 @@ async def test_what_happens_meanwhile_is_heard_of_afterwards(*, named: bool) -> 
     assert follower.known[last.name].version == 2
     announced = cache.get(things(LONG)[-2].name)
     assert announced is not None
-    cache.announce(announced)
+    cache.resync(announced)
     cache.remove(things(LONG)[-3].name)
-    listing = cache.listing("team-0") if named else cache.listing()
+    listing = cache.begin_replace("team-0") if named else cache.begin_replace()
     listing.put(Thing(first.name, 3))
-    listing.complete()
+    listing.commit()
     for _ in range(6):
         await asyncio.sleep(0)
     assert follower.known == {thing.name: thing for thing in cache}
@@ -135,11 +135,11 @@ async def test_whatever_happens_an_observer_ends_up_with_what_the_cache_has(oper
             await asyncio.sleep(0)
         else:
             namespace = operation.removeprefix("list").strip()
-            listing = cache.listing(namespace)
+            listing = cache.begin_replace(namespace)
             for thing in things(LONG, version)[:: 1 + version]:
                 if thing.name.startswith(namespace):
                     listing.put(thing)
-            listing.complete()
+            listing.commit()
     for _ in range(10):
         await asyncio.sleep(0)
     assert follower.known == {thing.name: thing for thing in cache}

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from controller.informer.reflector import Reflector, ReflectorTimeouts
-from controller.informer.store import Cache
+from controller.informer.store import Store
 from controller.kube.watch_events import Bookmark, Page, Put, WatchEvent
 from tests.support.control_loop.server import Thing
 from tests.support.control_loop.tasks import running
@@ -45,14 +45,14 @@ class Unfinished:
 async def streamed(lasts_s: float) -> int:
     """How many streaming lists are tried in ten minutes of which the watch fails every minute."""
     server = Unfinished(lasts_s)
-    cache: Cache[Thing] = Cache(lambda thing: thing.name)
+    cache: Store[Thing] = Store(lambda thing: thing.name)
     watch = Reflector(
         "things",
         server,
         cache,
         random=lambda: 0.0,
-        instruments=Numbers(),
-        patience=ReflectorTimeouts(server_timeout_s=100.0),
+        monitor=Numbers(),
+        timeouts=ReflectorTimeouts(server_timeout_s=100.0),
     )
     async with running(watch.run()):
         await asyncio.sleep(600)

@@ -9,7 +9,7 @@ import pytest
 from controller.api import selectors
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
-from controller.informer.store import Cache, resync_forever
+from controller.informer.store import Store, resync_forever
 from controller.reconciler.handlers import Arrivals
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 from controller.workqueue.queue import DelayQueue
@@ -31,10 +31,10 @@ class Porch:
         self.queue = DelayQueue(time_s)
         self.rivals = SelectorIndex()
         self.numbers = Numbers()
-        self.cache: Cache[HorizontalPodAutoscaler] = Cache(lambda watched: watched.key)
+        self.cache: Store[HorizontalPodAutoscaler] = Store(lambda watched: watched.key)
         self.schedule = SyncPeriodRateLimiter(PERIOD_S, self.cache.__len__)
         self.arrivals = Arrivals(self.queue, self.rivals, self.numbers, LoopClock(), time_s, self.schedule)
-        self.cache.observe(self.arrivals)
+        self.cache.add_event_handler(self.arrivals)
         self.taken_s: list[float] = []
         self.change_after_s: float | None = None
 

@@ -202,7 +202,7 @@ async def test_a_resync_does_not_make_our_own_echo_foreign() -> None:
     await asyncio.sleep(1)
     cached = stage.autoscalers.get(KEY)
     assert cached is not None
-    stage.autoscalers.announce(cached)
+    stage.autoscalers.resync(cached)
     stage.orders.put(Modes("freeze"))
     await sync
     assert stage.taken_lines()[-1] == "status 2→4"

@@ -20,7 +20,7 @@ from controller.api.spec import (
     UnknownMetric,
 )
 from controller.api.status import Status
-from controller.informer.pods import PodCache
+from controller.informer.pods import PodStore
 from controller.metrics.client import ExternalQuery, MetricQuery, ObjectQuery, PodsQuery, ResourceQuery
 from controller.reconciler.fetch import Fetcher, Gathered
 from tests.support.control_loop.objects import (
@@ -53,7 +53,7 @@ class Field:
     """Three pods of one registered HPA, and metrics that answer everything after a second."""
 
     def __init__(self) -> None:
-        self.pods = PodCache()
+        self.pods = PodStore()
         list_anew(self.pods, pods_of("web", 3))
         self.rivals = SelectorIndex()
         self.rivals.register(NAMESPACE, "web")

@@ -6,8 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from controller.kube.list_watch import decode_modes
-from controller.reconciler.modes import MODES, REMINDED_EVERY_S, Modes, ModeStore, parse
+from controller.reconciler.modes import MODES, REMINDED_EVERY_S, Modes, ModeStore, decode_modes, parse
 from tests.support.control_loop.foreign import overloaded
 from tests.support.control_loop.objects import list_anew
 from tests.support.control_loop.stage import Stage

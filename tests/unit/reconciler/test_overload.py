@@ -37,7 +37,7 @@ class Crowd:
         loop = asyncio.get_running_loop()
         self.stage = stage = Stage(concurrency=concurrency)
         self.queue = DelayQueue(loop.time)
-        stage.autoscalers.observe(
+        stage.autoscalers.add_event_handler(
             Arrivals(self.queue, stage.rivals, stage.numbers, LoopClock(), loop.time, stage.schedule)
         )
         self.workers = Workers(

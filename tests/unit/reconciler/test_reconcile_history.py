@@ -86,7 +86,7 @@ async def test_a_sync_that_was_not_decided_leaves_the_memory_alone() -> None:
     stage = idle()
     await stage.sync()
     before = stage.history()
-    stage.ground.lost()
+    stage.ground.mark_stale()
     await stage.syncs(3)
     assert stage.history() is before
 

@@ -277,7 +277,7 @@ async def test_a_rescale_just_before_the_lease_was_lost_is_still_counted_and_log
 
 async def test_nothing_is_decided_on_a_dead_cache() -> None:
     stage = web(2, 200, 200)
-    stage.ground.lost()
+    stage.ground.mark_stale()
     assert await stage.sync() == pytest.approx(ALIVE_AGAIN_PERIODS * PERIOD_S), "most watches are back in a second"
     assert stage.taken_lines() == []
     assert stage.numbers.postponed == {"cache-not-alive": 1}
@@ -286,16 +286,16 @@ async def test_nothing_is_decided_on_a_dead_cache() -> None:
         due_s = await stage.sync()
         assert due_s is not None
         assert due_s > 0.9 * PERIOD_S, "all would come together if it lasts"
-    stage.ground.watching()
+    stage.ground.mark_caught_up()
     await stage.syncs(1)
     assert stage.taken_lines()[0] == "scale 4"
-    stage.ground.lost()
+    stage.ground.mark_stale()
     assert await stage.sync() == pytest.approx((1 + ALIVE_AGAIN_PERIODS) * PERIOD_S), "that is another loss"
 
 
 async def test_a_cache_that_dies_between_two_attempts_stops_the_second() -> None:
     stage = web(2, 200, 200)
-    stage.scales.while_writing.append(stage.ground.lost)
+    stage.scales.while_writing.append(stage.ground.mark_stale)
     stage.scales.write_faults.append(conflict())
     await stage.sync()
     assert stage.taken_lines() == []
@@ -308,7 +308,7 @@ async def test_a_cache_that_dies_while_a_sync_waits_for_its_turn_stops_the_decis
     async with stage.turns.held(0, 0.0):
         sync = asyncio.create_task(stage.sync())
         await asyncio.sleep(1)
-        stage.ground.lost()
+        stage.ground.mark_stale()
     await sync
     assert stage.taken_lines() == []
     assert stage.numbers.postponed == {"cache-not-alive": 1}

@@ -100,11 +100,11 @@ class Spine:
         # A status that is written comes back by the watch, and only by it.
         stage.statuses.observers[:] = [self.shelf.store_status]
         self.queue = DelayQueue(loop.time)
-        stage.autoscalers.observe(
+        stage.autoscalers.add_event_handler(
             Arrivals(self.queue, stage.rivals, stage.numbers, LoopClock(), loop.time, stage.schedule)
         )
         self.watch = Reflector(
-            "autoscalers", self.shelf, stage.autoscalers, random=lambda: 0.0, instruments=stage.numbers
+            "autoscalers", self.shelf, stage.autoscalers, random=lambda: 0.0, monitor=stage.numbers
         )
         self.workers = Workers(
             self.queue,
@@ -246,11 +246,11 @@ async def test_a_lost_connection_stops_nothing_but_the_news() -> None:
         await asyncio.sleep(60)
         spine.shelf.cut()
         await settle()
-        assert not spine.watch.liveness.alive
+        assert not spine.watch.freshness.is_fresh
         assert len(spine.stage.autoscalers) == HPAS
         spine.shelf.delete(keys[0])
         await asyncio.sleep(2)
-        assert spine.watch.liveness.alive
+        assert spine.watch.freshness.is_fresh
         assert spine.shelf.lists == 1
         assert len(spine.stage.autoscalers) == HPAS - 1
 

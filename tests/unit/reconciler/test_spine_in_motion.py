@@ -10,9 +10,8 @@ import msgspec
 import pytest
 
 from controller.api import selectors
-from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
 from controller.api.status import Status
-from controller.informer.pods import WatchedPod
 from controller.informer.reflector import Reflector
 from controller.informer.store import resync_forever
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
@@ -75,7 +74,7 @@ class Spine:
         self.queue = DelayQueue(loop.time, beat_s=0.01)
         rivals, numbers, schedule = self.stage.rivals, self.stage.numbers, self.stage.schedule
         arrivals = Arrivals(self.queue, rivals, numbers, LoopClock(), loop.time, schedule)
-        self.stage.autoscalers.observe(arrivals)
+        self.stage.autoscalers.add_event_handler(arrivals)
         # Statuses come back through the watch here, a moment after they were written.
         self.stage.statuses.observers[:] = [self._stored]
         self.feed = Feed(autoscalers)
@@ -86,9 +85,9 @@ class Spine:
                 self.feed,
                 self.stage.autoscalers,
                 random=lambda: 0.5,
-                instruments=self.stage.numbers,
+                monitor=self.stage.numbers,
             ),
-            Reflector("pods", Feed(pods), self.stage.pods, random=lambda: 0.5, instruments=self.stage.numbers),
+            Reflector("pods", Feed(pods), self.stage.pods, random=lambda: 0.5, monitor=self.stage.numbers),
         ]
         self.workers = Workers(
             self.queue,
@@ -120,7 +119,7 @@ async def under_way(spine: Spine) -> AsyncIterator[asyncio.Task[None]]:
     before = others()
     background = [asyncio.create_task(watch.run()) for watch in spine.watches]
     for watch in spine.watches:
-        await asyncio.wait_for(watch.liveness.wait_synced(), 10)
+        await asyncio.wait_for(watch.freshness.wait_synced(), 10)
     background.append(asyncio.create_task(resync_forever(spine.stage.autoscalers, PERIOD_S)))
     working = asyncio.create_task(spine.workers.run())
     try:

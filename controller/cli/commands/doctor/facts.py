@@ -15,12 +15,12 @@ from controller.api.codec.errors import UNDECODABLE, DecodeError
 from controller.api.codec.objects import decode_list
 from controller.api.codec.pods import decode_pod
 from controller.api.codec.scales import decode_workload
+from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.observed import PodRequests
 from controller.api.spec import ContainerResourceMetric, ResourceMetric
 from controller.kube.discovery import ResourceEntry, get_group_versions, get_resources
 from controller.kube.errors import ApiError, NotFound, ServerFailure, TransportError
 from controller.kube.flowcontrol import RequestClass
-from controller.kube.list_watch import decode_watched_autoscaler
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of

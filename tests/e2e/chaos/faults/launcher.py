@@ -81,7 +81,7 @@ def _write_without_lease() -> None:
 
 def _decide_on_dead_caches() -> None:
     """A cache counts as alive from its first list on."""
-    Freshness.alive = property(lambda self: self.synced)  # type: ignore[assignment,method-assign]  # the same
+    Freshness.is_fresh = property(lambda self: self.synced)  # type: ignore[assignment,method-assign]  # the same
 
 
 def _shrink_on_failure() -> None:

@@ -9,9 +9,9 @@ from controller.algorithm.history import History
 from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.answer import Answer
 from controller.analysis.explain.rows import row
+from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
-from controller.kube.list_watch import decode_watched_autoscaler, decode_watched_pod
 from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.explain import told
 from controller.server.routes.top import Top
