@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from prometheus_client.core import Metric
 
@@ -12,7 +12,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.informer import Informer
 from controller.informer.pods import PodStore
 from controller.informer.reflector import Reflector, ReflectorTimeouts
-from controller.informer.store import EventHandler, NamespaceStore, ReflectorStore, Store
+from controller.informer.store import EventHandler, MultiNamespaceStore, NamespaceStore, ReflectorStore, Store
 from controller.kube.list_watch import Decode, KubeListWatch, list_path, watch_name
 from controller.kube.rest.client import RestClient
 from controller.kube.retry import WATCH_MAX_S, Random
@@ -64,18 +64,20 @@ class InformerFactory:
         decode: Decode[Any],
         store: S,
         *,
+        namespace: str = "",
         field_selector: str = "",
         fallback: str = "",
         poll_if_forbidden: bool = False,
     ) -> Informer[S]:
         """Create an informer for the collection at `path`. After `start`, it runs immediately.
 
+        Set `namespace` if `store` is a `MultiNamespaceStore` shared with the informers of other namespaces.
         See `Reflector` for `fallback` and `poll_if_forbidden`.
         """
         reflector = Reflector(
             name,
             KubeListWatch(self._client, path, decode, silence_max_s=SOCKET_SILENCE_S, field_selector=field_selector),
-            store,
+            NamespaceStore(cast("MultiNamespaceStore[Any]", store), namespace) if namespace else store,
             random=self._random,
             monitor=self._monitor,
             timeouts=self._timeouts,
@@ -90,7 +92,7 @@ class InformerFactory:
 
     def add_event_handler(self, handler: EventHandler[HorizontalPodAutoscaler]) -> None:
         """Call `handler` for every later change to an HPA in any watched namespace."""
-        self.autoscalers.add_event_handler(handler)
+        self._required[0].add_event_handler(handler)  # All HPA informers share one store.
 
     def start(self, spawn: Spawn) -> None:
         """Run all current and future informers in the background."""
@@ -151,13 +153,15 @@ class InformerFactory:
                 watch_name("horizontalpodautoscalers", namespace),
                 list_path("/apis/autoscaling/v2", "horizontalpodautoscalers", namespace),
                 partial(decode_watched_autoscaler, known=self.autoscalers.get),
-                NamespaceStore(self.autoscalers, namespace) if namespace else self.autoscalers,
+                self.autoscalers,
+                namespace=namespace,
             ),
             self.add(
                 watch_name("pods", namespace),
                 list_path("/api/v1", "pods", namespace),
                 decode_watched_pod,
-                NamespaceStore(self.pods, namespace) if namespace else self.pods,
+                self.pods,
+                namespace=namespace,
             ),
         )
 

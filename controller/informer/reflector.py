@@ -9,12 +9,11 @@ import structlog
 import tenacity
 
 from controller.informer.freshness import Freshness
-from controller.informer.store import StagedReplace, ReflectorStore
+from controller.informer.store import ReflectorStore, StagedReplace
 from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
 from controller.kube.retry import WATCH_MAX_S, ExponentialBackoff, Random
 from controller.kube.watch_events import Bookmark, ListWatch, Put, Removed, WatchEvent
 from controller.telemetry.interface import Monitor
-
 
 
 class ReflectorTimeouts(msgspec.Struct, frozen=True):
@@ -34,7 +33,6 @@ class ReflectorTimeouts(msgspec.Struct, frozen=True):
     silence_max_s: float = 150.0
     short_watch_s: float = 1.0
     backoff_max_s: float = WATCH_MAX_S
-
 
 
 T = TypeVar("T")
@@ -229,7 +227,9 @@ class Reflector(Generic[T]):
                 f"resource version {version} may be ahead of the server"
             )
             return ServerFailure(message, HTTPStatus.OK)
-        return TransportError(f"no event or bookmark for {self._timeouts.silence_max_s:g} s: the connection may be half-open")
+        return TransportError(
+            f"no event or bookmark for {self._timeouts.silence_max_s:g} s: the connection may be half-open"
+        )
 
     def _on_opened(self) -> None:
         self.freshness.mark_watch_opened()

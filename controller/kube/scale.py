@@ -24,7 +24,6 @@ WATCHED: Final[dict[tuple[str, str], Resource]] = {
 """Kinds that every cluster serves under these names, and whose scale follows from the object itself."""
 
 
-
 class ScaleClient:
     """An uncached client for scale subresources."""
 
@@ -106,7 +105,6 @@ class ScaleClient:
             return decode_scale(body)
         except DecodeError as error:
             raise ApiError(f"the scale of {resource.qualified} {name!r} cannot be decoded: {error}") from error
-
 
 
 def group_of(api_version: str) -> str:

@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from controller.api.codec.echoes import Echoes
 from controller.api.codec.status import serialize_status
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
@@ -22,16 +21,13 @@ _NAMESPACES: Final = path_of("apis", "autoscaling", "v2", "namespaces")
 class KubeStatusWriter:
     """The port `StatusWriter` over HTTP."""
 
-    def __init__(self, client: RestClient, echoes: Echoes) -> None:
-        """`echoes` is told of what is sent."""
+    def __init__(self, client: RestClient) -> None:
         self._client = client
-        self._echoes = echoes
 
     async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
         """See ports.StatusWriter. The spec is left out: the server keeps its own."""
         path = _NAMESPACES + path_of(autoscaler.namespace, "horizontalpodautoscalers", autoscaler.name, "status")
         encoded = msgspec.json.encode(serialize_status(status))
-        self._echoes.expect(encoded, status)
         await self._client.write("PUT", path, RequestClass.STATUS, _body(autoscaler, encoded), may_send=may_send)
 
 

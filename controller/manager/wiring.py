@@ -13,19 +13,18 @@ from controller.api.annotations import get_queries
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
 from controller.informer.factory import InformerFactory
+from controller.informer.scales import CachedScaleClient
 from controller.kube.config import RestConfig
 from controller.kube.discovery import Discovery, ServerInfoReader
 from controller.kube.events.recorder import EventRecorder
 from controller.kube.leaderelection.elector import AlwaysLeading, LeaderElector, LeaseSettings, ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
+from controller.kube.list_watch import list_path
 from controller.kube.permissions import rbac_hint
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.kube.retry import Random
 from controller.kube.scale import ScaleClient
-from controller.informer.scales import CachedScaleClient
-from controller.kube.list_watch import list_path
-from controller.reconciler.modes import decode_modes
 from controller.kube.status import KubeStatusWriter
 from controller.manager.memory import Collecting
 from controller.manager.observers import SyncObservers
@@ -39,7 +38,7 @@ from controller.reconciler.controller import Workers
 from controller.reconciler.fetch import Fetcher
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import Arrivals
-from controller.reconciler.modes import MODES, OBEYED, Modes, ModeStore
+from controller.reconciler.modes import MODES, OBEYED, Modes, ModeStore, decode_modes
 from controller.reconciler.reconcile import Reconciler
 from controller.server.preflight import PreflightChecks
 from controller.server.server import Server, ServerOptions
@@ -130,7 +129,15 @@ class Components:
         """Make the watches of what decisions rest on, and of what operators order."""
         settings = self.settings
         if settings.modes_configmap:
-            self.watches.add(f"configmap {self._lease_namespace}/{settings.modes_configmap}", list_path("/api/v1", "configmaps", self._lease_namespace), decode_modes, self.orders, field_selector=f"metadata.name={settings.modes_configmap}", fallback="writes wait for the first successful list, and mode changes take up to a minute", poll_if_forbidden=True)
+            self.watches.add(
+                f"configmap {self._lease_namespace}/{settings.modes_configmap}",
+                list_path("/api/v1", "configmaps", self._lease_namespace),
+                decode_modes,
+                self.orders,
+                field_selector=f"metadata.name={settings.modes_configmap}",
+                fallback="writes wait for the first successful list, and mode changes take up to a minute",
+                poll_if_forbidden=True,
+            )
 
     def _scheduled(self, clock: Clock) -> SyncPeriodRateLimiter:
         """When HPAs are due, by phases that are counted from the wall clock's zero."""
@@ -227,7 +234,9 @@ class Components:
         return Reconciler(
             autoscalers=self.autoscalers,
             alive=self.watches.is_fresh,
-            scales=CachedScaleClient(ScaleClient(self.client, discovery), None if settings.scale_reads == "api" else self.watches),
+            scales=CachedScaleClient(
+                ScaleClient(self.client, discovery), None if settings.scale_reads == "api" else self.watches
+            ),
             gatherer=Fetcher(self.pods, self.sources, self._rivals, *looked_for),
             statuses=KubeStatusWriter(self.client),
             sink=self.sink,

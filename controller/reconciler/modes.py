@@ -17,7 +17,6 @@ from controller.api.codec.objects import (
     decode_identity,
 )
 from controller.informer.store import StagedReplace
-from controller.kube.list_watch import _log
 from controller.util.flags import is_namespace
 
 Mode = Literal["write", "shadow", "freeze"]

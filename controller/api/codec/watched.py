@@ -57,5 +57,6 @@ def decode_watched_autoscaler(
         problem,
         tuple([StatusWrite(*write) for write in encoded.status_writes if write[0] != PROGRAM]),
         spec_text=spec_text,
+        generation=identity.generation,
     )
     return watched, identity.resource_version

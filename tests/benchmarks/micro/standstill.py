@@ -13,7 +13,7 @@ from controller.api.codec.watched import decode_watched_pod
 from controller.api.objects import HorizontalPodAutoscaler, WatchedPod
 from controller.api.selector_index import SelectorIndex
 from controller.informer.pods import PodStore
-from controller.informer.store import TOLD_PER_ITERATION, Store
+from controller.informer.store import Store
 from controller.manager.memory import COLLECT_AFTER, freeze_young
 from controller.reconciler.controller import Workers
 from controller.reconciler.handlers import Arrivals
@@ -142,7 +142,7 @@ async def _new_autoscalers() -> list[Figure]:
     async def fill(cache: Store[HorizontalPodAutoscaler]) -> None:
         await asyncio.sleep(0.01)
         list_anew(cache, items)
-        for _ in range(AUTOSCALERS // TOLD_PER_ITERATION):
+        for _ in range(2):
             await asyncio.sleep(0)
 
     first = await loop_held(f"a first list of {AUTOSCALERS:,} HPAs", lambda: fill(empty()))

@@ -104,7 +104,13 @@ async def test_a_visitor_who_does_not_take_the_end_of_an_answer_is_cut_off() -> 
             BROKEN | {"ping": "late"},
             "?verbose",
             500,
-            ["[-]ping failed: late", "[-]caches failed: caches not synced: pods", "for people", "readyz check failed", ""],
+            [
+                "[-]ping failed: late",
+                "[-]caches failed: caches not synced: pods",
+                "for people",
+                "readyz check failed",
+                "",
+            ],
         ),
     ],
 )

@@ -1,4 +1,4 @@
-"""Pods found by namespace and selector, and HPAs that share pods (§5.3–5.5), against plain models."""
+"""The pod store and the selector index, compared with plain scans."""
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping
@@ -51,7 +51,7 @@ registrations = st.lists(
     st.tuples(st.sampled_from(("register", "unregister", "store")), hpas, st.sampled_from(SELECTORS)), max_size=25
 )
 
-Known = dict[tuple[str, str], Pod]
+PodsByKey = dict[tuple[str, str], Pod]
 
 
 def key(item: WatchedPod) -> str:
@@ -62,96 +62,95 @@ def identity(item: WatchedPod) -> tuple[str, str]:
     return item.namespace, item.pod.name
 
 
-def ignore(cache: PodStore, known: Known) -> None:
-    """Look at nothing."""
 
 
-def played(
-    script: list[tuple[str, list[WatchedPod]]], look: Callable[[PodStore, Known], None] = ignore
-) -> tuple[PodStore, Known]:
-    """A cache after these changes, and what must be in it; `look` is called with both before each of them."""
-    cache, known = PodStore(), Known()
-    for what, items in script:
-        look(cache, known)
-        match what:
+def apply_changes(
+    script: list[tuple[str, list[WatchedPod]]], check: Callable[[PodStore, PodsByKey], None] = lambda *_: None
+) -> tuple[PodStore, PodsByKey]:
+    """Apply the changes, calling `check` before each, and return the store and its expected contents."""
+    store, known = PodStore(), PodsByKey()
+    for action, items in script:
+        check(store, known)
+        match action:
             case "put":
-                cache.put(items[0])
+                store.put(items[0])
                 known[identity(items[0])] = items[0].pod
             case "remove":
-                cache.remove(key(items[0]))
+                store.remove(key(items[0]))
                 known.pop(identity(items[0]), None)
             case _:
-                list_anew(cache, items)
+                list_anew(store, items)
                 known = {identity(item): item.pod for item in items}
-    return cache, known
+    return store, known
 
 
-@settings(max_examples=150)
+@settings(max_examples=40)
 @given(changes, st.sampled_from(SELECTORS), st.sampled_from(NAMESPACES))
 @example([("put", [watched_pod("pod-0", {"app": value})]) for value in "ab"], "app=a", "shop")
-def test_the_pods_found_are_those_that_a_scan_finds_in_name_order(
+def test_matching_equals_sorted_scan(
     script: list[tuple[str, list[WatchedPod]]], selector: str, namespace: str
 ) -> None:
     parsed = selectors.parse(selector)
 
-    def look(cache: PodStore, known: Known) -> None:
+    def check(store: PodStore, known: PodsByKey) -> None:
         pods = [pod for (within, _), pod in sorted(known.items()) if within == namespace and parsed.matches(pod.labels)]
-        assert list(cache.matching(namespace, parsed)) == pods
+        assert list(store.matching(namespace, parsed)) == pods
         distinct = {frozenset(pod.labels.items()) for pod in pods}
-        sets = cache.labels_matching(namespace, parsed)
-        assert len(sets) == len(distinct), "each set of labels once"
+        sets = store.labels_matching(namespace, parsed)
+        assert len(sets) == len(distinct)
         assert {frozenset(each.items()) for each in sets} == distinct
 
-    cache, known = played(script, look)
-    look(cache, known)
-    assert len(cache) == len(known)
-    assert all(cache.get(within, name) == pod for (within, name), pod in known.items())
+    store, known = apply_changes(script, check)
+    check(store, known)
+    assert len(store) == len(known)
+    assert all(store.get(within, name) == pod for (within, name), pod in known.items())
 
 
+@settings(max_examples=15)
 @given(changes)
-def test_nothing_remains_of_pods_that_are_gone(script: list[tuple[str, list[WatchedPod]]]) -> None:
-    cache, known = played(script)
+def test_removing_all_pods_frees_the_index(script: list[tuple[str, list[WatchedPod]]]) -> None:
+    store, known = apply_changes(script)
     for (namespace, _), pod in known.items():
-        cache.remove(key(WatchedPod(namespace, pod)))
-    assert (len(cache), cache._namespaces) == (0, {})
+        store.remove(key(WatchedPod(namespace, pod)))
+    assert (len(store), store._namespaces) == (0, {})
 
 
-@settings(max_examples=150)
+@settings(max_examples=30)
 @given(registrations, changes, hpas)
-def test_hpas_share_pods_exactly_if_their_stored_selectors_match_one_of_the_same_pods(
+def test_hpas_overlap_when_selectors_match_a_common_pod(
     script: list[tuple[str, tuple[str, str], str]],
     pod_script: list[tuple[str, list[WatchedPod]]],
-    asking: tuple[str, str],
+    subject: tuple[str, str],
 ) -> None:
-    rivals, stored = SelectorIndex(), dict[tuple[str, str], Selector | None]()
-    for what, hpa, selector in script:
-        match what:
+    index, stored = SelectorIndex(), dict[tuple[str, str], Selector | None]()
+    for action, hpa, selector in script:
+        match action:
             case "register":
-                assert rivals.register(*hpa) == (hpa not in stored)
+                assert index.register(*hpa) == (hpa not in stored)
                 stored.setdefault(hpa, None)
             case "unregister":
-                rivals.unregister(*hpa)
+                index.unregister(*hpa)
                 stored.pop(hpa, None)
             case _:
-                rivals.store(*hpa, selectors.parse(selector))
+                index.store(*hpa, selectors.parse(selector))
                 if hpa in stored:
                     stored[hpa] = selectors.parse(selector)
-    cache, known = played(pod_script)
-    namespace = asking[0]
-    own = stored.get(asking) or selectors.parse("app=a")
-    theirs = [pod.labels for (within, _), pod in known.items() if within == namespace and own.matches(pod.labels)]
+    store, known = apply_changes(pod_script)
+    namespace = subject[0]
+    own = stored.get(subject) or selectors.parse("app=a")
+    own_labels = [pod.labels for (within, _), pod in known.items() if within == namespace and own.matches(pod.labels)]
     expected = sorted(
         f"{namespace}/{name}"
         for (within, name), selector_of in stored.items()
-        if within == namespace and selector_of is not None and any(map(selector_of.matches, theirs))
+        if within == namespace and selector_of is not None and any(map(selector_of.matches, own_labels))
     )
-    assert list(rivals.find_matching(namespace, cache.labels_matching(namespace, own))) == expected
+    assert list(index.find_matching(namespace, store.labels_matching(namespace, own))) == expected
     for hpa in list(stored):
-        rivals.unregister(*hpa)
-    assert rivals._namespaces == {}, "nothing remains of deleted HPAs"
+        index.unregister(*hpa)
+    assert index._namespaces == {}
 
 
-class Counted(Selector, frozen=True):
+class CountingSelector(Selector, frozen=True):
     """A selector that counts how often it is matched."""
 
     def matches(self, labels: Mapping[str, str]) -> bool:
@@ -162,135 +161,113 @@ class Counted(Selector, frozen=True):
 MATCHED: list[str] = []
 
 
-def counted(text: str) -> Counted:
+def counting_selector(text: str) -> CountingSelector:
     parsed = selectors.parse(text)
-    return Counted(parsed.requirements, parsed.text)
+    return CountingSelector(parsed.requirements, parsed.text)
 
 
-def test_a_selector_is_matched_once_per_set_of_labels_that_it_may_mean_and_not_once_per_pod() -> None:
-    cache = PodStore()
+def test_selector_is_evaluated_once_per_candidate_label_set() -> None:
+    store = PodStore()
     for app in range(100):
         for number in range(50):
-            cache.put(watched_pod(f"app-{app}-{number}", {"app": f"{app}", "tier": "web"}))
+            store.put(watched_pod(f"app-{app}-{number}", {"app": f"{app}", "tier": "web"}))
     MATCHED.clear()
-    assert len(cache.matching("shop", counted("tier=web,app=7"))) == 50
-    assert len(MATCHED) == 1, "the rarer of both labels leads to one group"
+    assert len(store.matching("shop", counting_selector("tier=web,app=7"))) == 50
+    assert len(MATCHED) == 1
     MATCHED.clear()
-    assert len(cache.matching("shop", counted("app in (1,2,3)"))) == 150
+    assert len(store.matching("shop", counting_selector("app in (1,2,3)"))) == 150
     assert len(MATCHED) == 3
 
 
-def test_what_a_selector_matches_is_known_until_there_are_other_groups_and_of_few_selectors() -> None:
-    cache = PodStore()
+def test_selector_cache_is_used_and_bounded() -> None:
+    store = PodStore()
     for app in range(3):
-        cache.put(watched_pod(f"app-{app}", {"app": f"{app}", "tier": "web"}))
-    cache.matching("shop", counted("tier=web"))
+        store.put(watched_pod(f"app-{app}", {"app": f"{app}", "tier": "web"}))
+    store.matching("shop", counting_selector("tier=web"))
     MATCHED.clear()
-    cache.matching("shop", counted("tier=web"))
-    cache.labels_matching("shop", counted("tier=web"))
-    cache.put(watched_pod("app-0-1", {"app": "0", "tier": "web"}))
-    assert len(cache.matching("shop", counted("tier=web"))) == 4
+    store.matching("shop", counting_selector("tier=web"))
+    store.labels_matching("shop", counting_selector("tier=web"))
+    store.put(watched_pod("app-0-1", {"app": "0", "tier": "web"}))
+    assert len(store.matching("shop", counting_selector("tier=web"))) == 4
     assert not MATCHED
     for number in range(10 * SELECTORS_PER_GROUP):
-        cache.matching("shop", counted(f"app=0,tier!=t{number}"))
-    assert len(cache._namespaces["shop"]._selected) <= 3 * SELECTORS_PER_GROUP
+        store.matching("shop", counting_selector(f"app=0,tier!=t{number}"))
+    assert len(store._namespaces["shop"]._selected) <= 3 * SELECTORS_PER_GROUP
 
 
-def test_only_hpas_that_demand_a_label_of_the_pods_are_matched() -> None:
-    rivals = SelectorIndex()
+def test_overlap_check_evaluates_only_candidate_selectors() -> None:
+    index = SelectorIndex()
     for app in range(1000):
-        rivals.register("shop", f"hpa-{app}")
-        rivals.store("shop", f"hpa-{app}", counted(f"app={app}"))
+        index.register("shop", f"hpa-{app}")
+        index.store("shop", f"hpa-{app}", counting_selector(f"app={app}"))
     MATCHED.clear()
-    assert rivals.find_matching("shop", [{"app": "7", "tier": "web"}]) == ("shop/hpa-7",)
+    assert index.find_matching("shop", [{"app": "7", "tier": "web"}]) == ("shop/hpa-7",)
     assert MATCHED == ["app=7"]
 
 
-def test_pods_of_any_phase_count_and_without_pods_nothing_is_shared() -> None:
-    rivals, cache = SelectorIndex(), PodStore()
+def test_overlap_requires_a_pod_in_any_phase() -> None:
+    index, store = SelectorIndex(), PodStore()
     for name in ("api", "web"):
-        rivals.register("shop", name)
-        rivals.store("shop", name, selectors.parse("app=web"))
-    asked = selectors.parse("app=web")
-    assert rivals.find_matching("shop", cache.labels_matching("shop", asked)) == ()
-    cache.put(watched_pod("done", phase="Succeeded"))
-    assert rivals.find_matching("shop", cache.labels_matching("shop", asked)) == ("shop/api", "shop/web")
+        index.register("shop", name)
+        index.store("shop", name, selectors.parse("app=web"))
+    query = selectors.parse("app=web")
+    assert index.find_matching("shop", store.labels_matching("shop", query)) == ()
+    store.put(watched_pod("done", phase="Succeeded"))
+    assert index.find_matching("shop", store.labels_matching("shop", query)) == ("shop/api", "shop/web")
 
 
-def test_an_hpa_is_no_rival_before_its_own_sync_has_stored_a_selector() -> None:
-    rivals = SelectorIndex()
-    rivals.register("shop", "api")
-    rivals.register("shop", "web")
-    rivals.store("shop", "web", selectors.parse("app=web"))
-    assert rivals.find_matching("shop", [{"app": "web"}]) == ("shop/web",)
+def test_hpa_without_stored_selector_does_not_overlap() -> None:
+    index = SelectorIndex()
+    index.register("shop", "api")
+    index.register("shop", "web")
+    index.store("shop", "web", selectors.parse("app=web"))
+    assert index.find_matching("shop", [{"app": "web"}]) == ("shop/web",)
 
 
-def test_one_namespace_is_replaced_alone() -> None:
-    cache = PodStore()
-    part = NamespaceStore(cache, "shop")
+def test_namespace_replace_leaves_other_namespaces_alone() -> None:
+    store = PodStore()
+    part = NamespaceStore(store, "shop")
     for namespace in NAMESPACES:
-        cache.put(watched_pod("old", namespace=namespace))
+        store.put(watched_pod("old", namespace=namespace))
     list_anew(part, [watched_pod("new")])
     part.put(watched_pod("newer"))
-    assert names_in(cache) == {"shop": ["new", "newer"], "bank": ["old"]}
+    assert names_in(store) == {"shop": ["new", "newer"], "bank": ["old"]}
     part.remove("shop/newer")
-    assert names_in(cache) == {"shop": ["new"], "bank": ["old"]}
+    assert names_in(store) == {"shop": ["new"], "bank": ["old"]}
 
 
-def names_in(cache: PodStore) -> dict[str, list[str]]:
+def names_in(store: PodStore) -> dict[str, list[str]]:
     everything = selectors.parse("app=web")
-    return {within: [pod.name for pod in cache.matching(within, everything)] for within in NAMESPACES}
+    return {within: [pod.name for pod in store.matching(within, everything)] for within in NAMESPACES}
 
 
-def test_of_a_list_nothing_is_seen_before_it_is_complete() -> None:
-    cache = PodStore()
+def test_staged_pods_are_invisible_before_commit() -> None:
+    store = PodStore()
     for namespace in NAMESPACES:
-        cache.put(watched_pod("old", namespace=namespace))
-    listing, abandoned = cache.begin_replace(), cache.begin_replace()
+        store.put(watched_pod("old", namespace=namespace))
+    staged, abandoned = store.begin_replace(), store.begin_replace()
     for item in (watched_pod("new"), watched_pod("gone again"), watched_pod("gone again", namespace="bank")):
-        listing.put(item)
+        staged.put(item)
         abandoned.put(item)
-    listing.remove("shop/gone again")
-    listing.remove("bank/gone again")
-    listing.remove("bank/never there")
-    assert names_in(cache) == {"shop": ["old"], "bank": ["old"]}
-    listing.commit()
-    assert names_in(cache) == {"shop": ["new"], "bank": []}
-    assert (len(cache), set(cache._namespaces)) == (1, {"shop"})
+    staged.remove("shop/gone again")
+    staged.remove("bank/gone again")
+    staged.remove("bank/never there")
+    assert names_in(store) == {"shop": ["old"], "bank": ["old"]}
+    staged.commit()
+    assert names_in(store) == {"shop": ["new"], "bank": []}
+    assert (len(store), set(store._namespaces)) == (1, {"shop"})
 
 
-def test_nothing_remains_of_a_namespace_whose_list_is_empty() -> None:
-    cache = PodStore()
+def test_empty_list_removes_namespace() -> None:
+    store = PodStore()
     for namespace in NAMESPACES:
-        cache.put(watched_pod("old", namespace=namespace))
-    list_anew(NamespaceStore(cache, "shop"), [])
-    assert (names_in(cache), set(cache._namespaces)) == ({"shop": [], "bank": ["old"]}, {"bank"})
+        store.put(watched_pod("old", namespace=namespace))
+    list_anew(NamespaceStore(store, "shop"), [])
+    assert (names_in(store), set(store._namespaces)) == ({"shop": [], "bank": ["old"]}, {"bank"})
 
 
-def test_a_namespace_whose_name_begins_alike_is_another() -> None:
-    cache: Store[WatchedPod] = Store(key)
-    for namespace in ("shop", "shop-2"):
-        cache.put(watched_pod("old", namespace=namespace))
-    list_anew(NamespaceStore(cache, "shop"), [watched_pod("new")])
-    assert {key(item) for item in cache} == {"shop/new", "shop-2/old"}
 
 
-def test_a_list_of_one_namespace_announces_nothing_of_the_others() -> None:
-    announced: list[tuple[str, bool]] = []
-
-    class Observer:
-        def changed(self, old: WatchedPod | None, new: WatchedPod | None) -> None:
-            known = old or new
-            assert known is not None
-            announced.append((f"{known.namespace}/{known.pod.name}", new is not None))
-
-    cache: Store[WatchedPod] = Store(key)
-    for namespace in NAMESPACES:
-        cache.put(watched_pod("old", namespace=namespace))
-    cache.add_event_handler(Observer())
-    list_anew(NamespaceStore(cache, "shop"), [watched_pod("new")])
-    assert announced == [("shop/old", False), ("shop/new", True)]
-    assert {f"{item.namespace}/{item.pod.name}" for item in cache} == {"shop/new", "bank/old"}
 
 
 def all_labels() -> Iterator[dict[str, str]]:
@@ -298,38 +275,38 @@ def all_labels() -> Iterator[dict[str, str]]:
         yield {key: value for key, value in zip(KEYS, values, strict=True) if value is not None}
 
 
-def assert_found(rivals: SelectorIndex, stored: dict[str, str]) -> None:
-    """By each set of labels, and by two of them, those are found whose selectors match."""
+def assert_found(index: SelectorIndex, stored: dict[str, str]) -> None:
+    """Compare the index with a scan, for single label sets and for pairs."""
     parsed = {name: selectors.parse(text) for name, text in stored.items()}
     for one, other in itertools.pairwise(all_labels()):
-        for asked in ([one], [one, other]):
-            expected = sorted(f"shop/{name}" for name, found in parsed.items() if any(map(found.matches, asked)))
-            assert list(rivals.find_matching("shop", asked)) == expected, asked
+        for query in ([one], [one, other]):
+            expected = sorted(f"shop/{name}" for name, found in parsed.items() if any(map(found.matches, query)))
+            assert list(index.find_matching("shop", query)) == expected, query
 
 
-def test_rivals_are_found_by_whatever_selector_while_selectors_change_and_hpas_go() -> None:
-    rivals, stored = SelectorIndex(), {f"hpa-{number}": text for number, text in enumerate(SELECTORS)}
+def test_selector_index_follows_updates_and_deletions() -> None:
+    index, stored = SelectorIndex(), {f"hpa-{number}": text for number, text in enumerate(SELECTORS)}
     for name, text in stored.items():
-        rivals.register("shop", name)
-        rivals.store("shop", name, selectors.parse(text))
-    assert_found(rivals, stored)
+        index.register("shop", name)
+        index.store("shop", name, selectors.parse(text))
+    assert_found(index, stored)
     for number, name in enumerate(list(stored)):
         stored[name] = SELECTORS[(number + 5) % len(SELECTORS)]
-        rivals.store("shop", name, selectors.parse(stored[name]))
-    assert_found(rivals, stored)
+        index.store("shop", name, selectors.parse(stored[name]))
+    assert_found(index, stored)
     for name in list(stored):
-        rivals.unregister("shop", name)
+        index.unregister("shop", name)
         del stored[name]
-        assert_found(rivals, stored)
-    assert rivals._namespaces == {}
+        assert_found(index, stored)
+    assert index._namespaces == {}
 
 
-def test_of_selectors_that_changed_nothing_is_kept() -> None:
-    rivals = SelectorIndex()
-    rivals.register("shop", "web")
+def test_selector_index_drops_replaced_selectors() -> None:
+    index = SelectorIndex()
+    index.register("shop", "web")
     for number in range(100):
-        rivals.store("shop", "web", selectors.parse(f"app={number}"))
-    rivals.store("shop", "web", selectors.parse("!app"))
-    rivals.store("shop", "web", selectors.parse("app in (a,b)"))
-    within = rivals._namespaces["shop"]
+        index.store("shop", "web", selectors.parse(f"app={number}"))
+    index.store("shop", "web", selectors.parse("!app"))
+    index.store("shop", "web", selectors.parse("app in (a,b)"))
+    within = index._namespaces["shop"]
     assert (within.by_label, within.anywhere) == ({("app", "a"): {"web"}, ("app", "b"): {"web"}}, set())

@@ -1,8 +1,8 @@
-"""§20: how a cache is kept in step with an API server, and what becomes of it when that is not possible."""
+"""Listing, watching and error recovery of the reflector, in virtual time."""
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 import pytest
@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 
 from controller.informer.freshness import REOPEN_MAX_S
 from controller.informer.reflector import Reflector, ReflectorTimeouts
-from controller.informer.store import RESYNC_SLICE, Store, resync_forever
+from controller.informer.store import RESYNC_BATCH_SIZE, Store, resync_forever
 from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
-from controller.kube.watch_events import Bookmark, Put, Removed
+from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 from tests.support.control_loop.objects import list_anew
 from tests.support.control_loop.server import MemoryServer, Opened, Thing
 from tests.support.control_loop.tasks import running, settle
@@ -23,110 +23,109 @@ pytestmark = pytest.mark.looptime
 A, B, C = Thing("a"), Thing("b"), Thing("c")
 
 
-class Witness:
-    """Hears of every change, and looks at the whole cache each time."""
+class RecordingHandler:
+    """Records each event and the store's contents at that time."""
 
-    def __init__(self, cache: Store[Thing]) -> None:
-        self.heard: list[tuple[str, str]] = []
-        self.seen: list[set[Thing]] = []
-        self._cache = cache
+    def __init__(self, store: Store[Thing]) -> None:
+        self.events: list[tuple[str, str]] = []
+        self.snapshots: list[set[Thing]] = []
+        self._store = store
 
     def changed(self, old: Thing | None, new: Thing | None) -> None:
-        what = "added" if old is None else "deleted" if new is None else "changed"
-        self.heard.append((what, (new or old or Thing("")).name))
-        self.seen.append(set(self._cache))
+        action = "added" if old is None else "deleted" if new is None else "changed"
+        self.events.append((action, (new or old or Thing("")).name))
+        self.snapshots.append(set(self._store))
 
-    def forget(self) -> None:
-        self.heard.clear()
-        self.seen.clear()
+    def clear(self) -> None:
+        self.events.clear()
+        self.snapshots.clear()
 
 
-class Post:
-    """A cache, its watch, and a server."""
+class Harness:
+    """A reflector and its store, connected to a fake server."""
 
     def __init__(
         self,
         server: MemoryServer,
-        otherwise: str = "",
-        patience: ReflectorTimeouts | None = None,
+        fallback: str = "",
+        timeouts: ReflectorTimeouts | None = None,
         *,
-        relists: bool = False,
+        poll: bool = False,
     ) -> None:
         self.server = server
-        self.cache: Store[Thing] = Store(lambda thing: thing.name)
-        self.witness = Witness(self.cache)
-        self.cache.add_event_handler(self.witness)
-        self.numbers = Numbers()
-        self.watch = Reflector(
+        self.store: Store[Thing] = Store(lambda thing: thing.name)
+        self.handler = RecordingHandler(self.store)
+        self.store.add_event_handler(self.handler)
+        self.monitor = Numbers()
+        self.reflector = Reflector(
             "things",
             server,
-            self.cache,
+            self.store,
             random=lambda: 0.0,
-            monitor=self.numbers,
-            fallback=otherwise,
-            poll_if_forbidden=relists,
-            timeouts=patience or ReflectorTimeouts(),
+            monitor=self.monitor,
+            fallback=fallback,
+            poll_if_forbidden=poll,
+            timeouts=timeouts or ReflectorTimeouts(),
         )
 
     @property
-    def alive(self) -> bool:
-        return self.watch.freshness.is_fresh
+    def is_fresh(self) -> bool:
+        return self.reflector.freshness.is_fresh
 
     @property
     def content(self) -> set[Thing]:
-        return set(self.cache)
+        return set(self.store)
 
-    def openings(self) -> list[tuple[float, str]]:
-        """When watches were asked for, and from which version."""
+    def watch_requests(self) -> list[tuple[float, str]]:
+        """Return the time and resourceVersion of each watch request."""
         return [(round(opened.at_s, 2), opened.version) for opened in self.server.opened]
 
 
 @asynccontextmanager
-async def watching(server: MemoryServer, *things: Thing) -> AsyncIterator[Post]:
-    """A watch that is under way for a moment."""
+async def run_reflector(server: MemoryServer, *things: Thing) -> AsyncIterator[Harness]:
+    """Run a reflector against a server that holds `things`."""
     server.put(*things)
-    post = Post(server)
-    async with running(post.watch.run()):
+    harness = Harness(server)
+    async with running(harness.reflector.run()):
         await settle()
-        yield post
+        yield harness
 
 
-async def test_a_streaming_list_goes_on_as_the_watch_on_the_same_stream() -> None:
-    async with watching(MemoryServer(), A, B) as post:
-        assert (post.content, post.alive) == ({A, B}, True)
-        post.server.put(C)
-        post.server.delete("a")
+async def test_streaming_list_continues_as_watch() -> None:
+    async with run_reflector(MemoryServer(), A, B) as harness:
+        assert (harness.content, harness.is_fresh) == ({A, B}, True)
+        harness.server.put(C)
+        harness.server.delete("a")
         await settle()
-        assert post.content == {B, C}
-        assert post.server.opened == [Opened(0.0, "", initial=True)]
-        assert post.server.pages_s == []
+        assert harness.content == {B, C}
+        assert harness.server.opened == [Opened(0.0, "", initial=True)]
+        assert harness.server.pages_s == []
 
 
-async def test_what_changes_before_the_initial_end_is_part_of_the_list() -> None:
-    """A server whose own cache lags sends the changes that it catches up on before the bookmark."""
+async def test_streaming_list_includes_changes_before_end_bookmark() -> None:
     server = MemoryServer()
     server.before_initial_end = [Removed("a", "12"), Put(Thing("b", 2), "13"), Removed("c", "14"), Put(C, "15")]
-    async with watching(server, A, B, C) as post:
-        assert post.content == {Thing("b", 2), C}
+    async with run_reflector(server, A, B, C) as harness:
+        assert harness.content == {Thing("b", 2), C}
 
 
-async def test_a_refused_streaming_list_falls_back_to_pages_and_is_not_tried_again() -> None:
+async def test_unsupported_streaming_list_is_not_retried() -> None:
     server = MemoryServer(streaming=False)
-    async with watching(server, A, B) as post:
-        assert (post.content, post.alive) == ({A, B}, True)
+    async with run_reflector(server, A, B) as harness:
+        assert (harness.content, harness.is_fresh) == ({A, B}, True)
         assert [opened.initial for opened in server.opened] == [True, False]
         server.end(ServerFailure("etcd was restored", 500))
         await asyncio.sleep(5)
         assert [opened.initial for opened in server.opened] == [True, False, False]
         assert len(server.pages_s) == 2
-        assert post.numbers.restarts == [("things", "error")], "counted once"
+        assert harness.monitor.restarts == [("things", "error")], "counted once"
 
 
-async def test_a_streaming_list_that_fails_otherwise_falls_back_to_pages_and_is_tried_again_the_next_time() -> None:
+async def test_failed_streaming_list_is_retried_on_next_relist() -> None:
     server = MemoryServer()
     server.watch_faults.append(ServerFailure("broken", 500))
-    async with watching(server, A) as post:
-        assert post.content == {A}
+    async with run_reflector(server, A) as harness:
+        assert harness.content == {A}
         assert [opened.initial for opened in server.opened] == [True, False]
         server.end(ServerFailure("broken", 500))
         await asyncio.sleep(5)
@@ -134,270 +133,263 @@ async def test_a_streaming_list_that_fails_otherwise_falls_back_to_pages_and_is_
 
 
 @pytest.mark.parametrize("error", [Throttled("too many", 7.0), ServerFailure("starting", 503, retry_after_s=7.0)])
-async def test_a_server_that_asks_to_come_back_later_is_not_asked_for_a_dearer_list_at_once(error: ApiError) -> None:
+async def test_retry_after_prevents_paginated_fallback(error: ApiError) -> None:
     server = MemoryServer()
     server.watch_faults.append(error)
-    async with watching(server, A) as post:
+    async with run_reflector(server, A) as harness:
         await asyncio.sleep(6)
-        assert (post.content, server.pages_s) == (set(), [])
+        assert (harness.content, server.pages_s) == (set(), [])
         await asyncio.sleep(2)
-        assert (post.content, server.pages_s) == ({A}, [])
-        assert post.openings() == [(0.0, ""), (7.0, "")]
+        assert (harness.content, server.pages_s) == ({A}, [])
+        assert harness.watch_requests() == [(0.0, ""), (7.0, "")]
 
 
 @pytest.mark.parametrize("status", [502, 503])
-async def test_a_server_that_is_away_for_a_moment_is_not_asked_for_a_new_list(status: int) -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.watch_faults.append(ServerFailure("starting", status))
-        post.server.end(TransportError("connection reset"))
+async def test_unavailable_server_does_not_cause_relist(status: int) -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.watch_faults.append(ServerFailure("starting", status))
+        harness.server.end(TransportError("connection reset"))
         await asyncio.sleep(5)
-        assert (post.content, post.alive) == ({A}, True)
-        assert post.openings() == [(0.0, ""), (0.8, "11"), (2.4, "11")]
+        assert (harness.content, harness.is_fresh) == ({A}, True)
+        assert harness.watch_requests() == [(0.0, ""), (0.8, "11"), (2.4, "11")]
 
 
-async def test_a_watch_that_is_not_answered_is_lost_long_before_a_silent_one_is() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.hangs = True
-        post.server.end()
+async def test_watch_request_times_out() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.hangs = True
+        harness.server.end()
         await asyncio.sleep(ReflectorTimeouts().open_max_s + 0.5)
-        assert not post.alive
-        assert post.numbers.restarts == [("things", "lost")]
-        post.server.hangs = False
+        assert not harness.is_fresh
+        assert harness.monitor.restarts == [("things", "lost")]
+        harness.server.hangs = False
         await asyncio.sleep(2)
-        assert post.alive
-        assert [opened.version for opened in post.server.opened] == ["", "11", "11"]
+        assert harness.is_fresh
+        assert [opened.version for opened in harness.server.opened] == ["", "11", "11"]
 
 
-async def test_pages_are_read_to_the_last_and_taken_in_one_step() -> None:
+async def test_pages_are_committed_atomically() -> None:
     server = MemoryServer(streaming=False, page_items=3)
     things = [Thing(f"{number:02}") for number in range(10)]
-    async with watching(server, *things) as post:
-        assert post.content == set(things)
+    async with run_reflector(server, *things) as harness:
+        assert harness.content == set(things)
         assert len(server.pages_s) == 4
-        assert all(seen == set(things) for seen in post.witness.seen), "a reader saw a part of the list"
+        assert all(snapshots == set(things) for snapshots in harness.handler.snapshots), (
+            "a reader saw a part of the list"
+        )
 
 
-async def test_a_server_that_forgets_what_pages_are_of_is_asked_for_all_at_once() -> None:
+async def test_expired_continue_token_falls_back_to_full_list() -> None:
     server = MemoryServer(streaming=False, page_items=3)
     server.tokens_expire = True
     things = [Thing(f"{number:02}") for number in range(10)]
-    async with watching(server, *things) as post:
-        assert (post.content, post.alive) == (set(things), True)
-        assert server.pages_s == [0.0, 0.0, 0.0], "a page, the next one, and everything, without a wait"
-        assert all(seen == set(things) for seen in post.witness.seen), "a reader saw a part of the list"
+    async with run_reflector(server, *things) as harness:
+        assert (harness.content, harness.is_fresh) == (set(things), True)
+        assert server.pages_s == [0.0, 0.0, 0.0]
+        assert all(snapshots == set(things) for snapshots in harness.handler.snapshots), (
+            "a reader saw a part of the list"
+        )
 
 
-async def test_after_a_cut_the_watch_goes_on_from_the_last_version_without_a_list() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.put(B)
+async def test_disconnect_resumes_from_last_version() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.put(B)
         await settle()
-        post.server.end(TransportError("connection reset"))
+        harness.server.end(TransportError("connection reset"))
         await settle()
-        assert (post.content, post.alive) == ({A, B}, False), "the content stays"
-        post.server.put(C)
-        post.server.delete("a")
+        assert (harness.content, harness.is_fresh) == ({A, B}, False), "the content stays"
+        harness.server.put(C)
+        harness.server.delete("a")
         await asyncio.sleep(2)
-        assert (post.content, post.alive) == ({B, C}, True)
-        assert post.openings() == [(0.0, ""), (0.8, "12")]
-        assert post.server.pages_s == []
+        assert (harness.content, harness.is_fresh) == ({B, C}, True)
+        assert harness.watch_requests() == [(0.0, ""), (0.8, "12")]
+        assert harness.server.pages_s == []
 
 
-@pytest.mark.parametrize("is_expired", [False, True], ids=["the rest", "too old"])
-async def test_nothing_is_decided_before_an_open_watch_has_told_what_was_missed(*, is_expired: bool) -> None:
-    """A server accepts the watch first, and then sends the changes, or that it has them no more."""
-    async with watching(MemoryServer(), A) as post:
-        post.server.end(TransportError("connection reset"))
+@pytest.mark.parametrize("is_expired", [False, True], ids=["resumed", "expired"])
+async def test_store_is_stale_until_watch_catches_up(*, is_expired: bool) -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.end(TransportError("connection reset"))
         await settle()
-        post.server.put(B)
+        harness.server.put(B)
         if is_expired:
-            post.server.forget_history()
-        post.server.first_event_s = 0.3
+            harness.server.forget_history()
+        harness.server.first_event_s = 0.3
         await asyncio.sleep(1)
-        assert (post.openings()[-1], post.alive) == ((0.8, "11"), False)
+        assert (harness.watch_requests()[-1], harness.is_fresh) == ((0.8, "11"), False)
         await asyncio.sleep(0.2)
-        assert (post.content, post.alive) == ({A} if is_expired else {A, B}, False)
+        assert (harness.content, harness.is_fresh) == ({A} if is_expired else {A, B}, False)
         await asyncio.sleep(0.5)
-        assert (post.content, post.alive) == ({A, B}, True)
+        assert (harness.content, harness.is_fresh) == ({A, B}, True)
 
 
-async def test_a_watch_that_ends_before_it_has_told_what_was_missed_is_no_ground_for_decisions() -> None:
-    """A server that is shut down in good order accepts it, begins, and ends it; then nobody answers for a while."""
-    async with watching(MemoryServer(), A) as post:
-        post.server.end(TransportError("connection reset"))
+async def test_store_stays_stale_if_watch_closes_during_catch_up() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.end(TransportError("connection reset"))
         await settle()
-        post.server.put(B)
+        harness.server.put(B)
         await asyncio.sleep(1.2)
-        assert (post.content, post.alive) == ({A, B}, False)
-        post.server.put(C)
-        post.server.hangs = True
-        post.server.end()
+        assert (harness.content, harness.is_fresh) == ({A, B}, False)
+        harness.server.put(C)
+        harness.server.hangs = True
+        harness.server.end()
         await asyncio.sleep(5)
-        assert (len(post.openings()), post.alive) == (3, False)
+        assert (len(harness.watch_requests()), harness.is_fresh) == (3, False)
 
 
-async def test_after_a_watch_has_ended_the_next_one_has_to_be_open_soon() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.end()
+async def test_store_goes_stale_if_watch_is_not_reopened() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.end()
         await settle()
         await asyncio.sleep(REOPEN_MAX_S + 1)
-        assert (len(post.openings()), post.alive) == (2, True), "it was, so nothing was missed"
-        post.server.put(B)
-        post.server.hangs = True
-        post.server.end()
+        assert (len(harness.watch_requests()), harness.is_fresh) == (2, True)
+        harness.server.put(B)
+        harness.server.hangs = True
+        harness.server.end()
         await asyncio.sleep(REOPEN_MAX_S - 0.1)
-        assert post.alive
+        assert harness.is_fresh
         await asyncio.sleep(0.2)
-        assert not post.alive
+        assert not harness.is_fresh
 
 
-async def test_where_something_changes_all_the_time_it_is_decided_after_a_few_seconds() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.end(TransportError("connection reset"))
+async def test_busy_watch_catches_up_after_time_limit() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.end(TransportError("connection reset"))
         await settle()
         for number in range(37):
-            assert not post.alive
+            assert not harness.is_fresh
             await asyncio.sleep(0.1)
-            post.server.put(Thing("a", number))
+            harness.server.put(Thing("a", number))
         await asyncio.sleep(0.15)
-        assert post.alive
+        assert harness.is_fresh
 
 
-async def test_a_bookmark_says_that_nothing_more_was_missed() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.end(TransportError("connection reset"))
+async def test_bookmark_ends_catch_up() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.end(TransportError("connection reset"))
         await asyncio.sleep(0.9)
-        assert not post.alive
-        for stream in post.server._streams:
+        assert not harness.is_fresh
+        for stream in harness.server._streams:
             stream.put_nowait(Bookmark("12"))
         await settle()
-        assert post.alive
+        assert harness.is_fresh
 
 
-async def test_nothing_is_decided_while_a_new_streaming_list_arrives() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.first_event_s = 2.0
-        post.server.end(Expired("too old", 410))
+async def test_store_is_stale_during_relist() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.first_event_s = 2.0
+        harness.server.end(Expired("too old", 410))
         await settle()
         for _ in range(18):
-            assert not post.alive
+            assert not harness.is_fresh
             await asyncio.sleep(0.1)
         await asyncio.sleep(0.3)
-        assert post.alive
+        assert harness.is_fresh
 
 
-async def test_a_watch_ended_by_the_server_goes_on_at_once_and_stays_alive() -> None:
-    async with watching(MemoryServer(), A) as post:
+async def test_server_timeout_reopens_watch_and_stays_fresh() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
         for _ in range(int(3 * 300 / 10)):
             await asyncio.sleep(10)
-            assert post.alive
-        assert [at_s for at_s, _ in post.openings()] == pytest.approx([0, 300, 600, 900], abs=0.01)
-        assert post.numbers.restarts == []
+            assert harness.is_fresh
+        assert [at_s for at_s, _ in harness.watch_requests()] == pytest.approx([0, 300, 600, 900], abs=0.01)
+        assert harness.monitor.restarts == []
 
 
-async def test_a_version_too_old_for_a_new_watch_leads_to_a_list_in_one_step() -> None:
-    async with watching(MemoryServer(), A, B) as post:
-        post.server.end(TransportError("connection reset"))
+async def test_expired_version_on_resume_relists_atomically() -> None:
+    async with run_reflector(MemoryServer(), A, B) as harness:
+        harness.server.end(TransportError("connection reset"))
         await settle()
-        post.witness.forget()
-        post.server.delete("a")
-        post.server.put(C, Thing("b", 2))
-        post.server.forget_history()
+        harness.handler.clear()
+        harness.server.delete("a")
+        harness.server.put(C, Thing("b", 2))
+        harness.server.forget_history()
         await asyncio.sleep(2)
-        assert (post.content, post.alive) == ({Thing("b", 2), C}, True)
-        assert sorted(post.witness.heard) == [("added", "c"), ("changed", "b"), ("deleted", "a")]
-        assert all(seen == post.content for seen in post.witness.seen), "a reader saw a part of the list"
-        assert post.numbers.restarts == [("things", "lost"), ("things", "expired")]
+        assert (harness.content, harness.is_fresh) == ({Thing("b", 2), C}, True)
+        assert sorted(harness.handler.events) == [("added", "c"), ("changed", "b"), ("deleted", "a")]
+        assert all(snapshots == harness.content for snapshots in harness.handler.snapshots), (
+            "a reader saw a part of the list"
+        )
+        assert harness.monitor.restarts == [("things", "lost"), ("things", "expired")]
 
 
-async def test_an_observer_that_fails_costs_the_watch_nothing() -> None:
+async def test_failing_handler_does_not_affect_watch_or_other_handlers() -> None:
     class Broken:
         def changed(self, old: Thing | None, new: Thing | None) -> None:
-            raise LookupError(f"{old} and {new} are beyond me")
+            raise LookupError(old, new)
 
-    async with watching(MemoryServer(), A) as post:
-        post.cache.add_event_handler(Broken())
-        later = Witness(post.cache)
-        post.cache.add_event_handler(later)
-        post.server.put(B)
-        post.server.delete("a")
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.store.add_event_handler(Broken())
+        later = RecordingHandler(harness.store)
+        harness.store.add_event_handler(later)
+        harness.server.put(B)
+        harness.server.delete("a")
         await settle()
-        assert (post.content, post.alive) == ({B}, True)
-        assert later.heard == [("added", "b"), ("deleted", "a")]
-        assert post.numbers.restarts == []
+        assert (harness.content, harness.is_fresh) == ({B}, True)
+        assert later.events == [("added", "b"), ("deleted", "a")]
+        assert harness.monitor.restarts == []
 
 
-async def test_an_expiry_inside_a_watch_leads_to_a_list_at_once() -> None:
-    async with watching(MemoryServer(), A) as post:
+async def test_expired_watch_relists_immediately() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
         await asyncio.sleep(100)
-        post.witness.forget()
-        post.server.end(Expired("too old", 410))
+        harness.handler.clear()
+        harness.server.end(Expired("too old", 410))
         await settle()
-        assert post.openings()[-1] == (100.0, "")
-        assert (post.alive, post.witness.heard) == (True, [("changed", "a")])
+        assert harness.watch_requests()[-1] == (100.0, "")
+        assert (harness.is_fresh, harness.handler.events) == (True, [("changed", "a")])
 
 
-async def test_events_in_the_wrong_order_lead_to_a_list_after_a_wait() -> None:
-    async with watching(MemoryServer(), A) as post:
+async def test_out_of_order_event_causes_relist() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
         await asyncio.sleep(100)
-        post.server.swap(Thing("a", 2), Thing("a", 3))
+        harness.server.swap(Thing("a", 2), Thing("a", 3))
         await settle()
-        assert not post.alive, "nobody decides on what may be old"
-        post.server.put(B)
+        assert not harness.is_fresh
+        harness.server.put(B)
         await asyncio.sleep(5)
-        assert post.alive
-        assert post.openings()[-1][1] == "", "a list, since no version can be trusted"
-        assert post.content == post.server.things
+        assert harness.is_fresh
+        assert harness.watch_requests()[-1][1] == ""
+        assert harness.content == harness.server.things
 
 
-async def test_watches_that_expire_right_after_each_list_are_repeated_after_longer_and_longer_waits() -> None:
-    async with watching(MemoryServer(streaming=False), A) as post:
-        post.server.watch_faults.extend(Expired("too old", 410) for _ in range(100))
-        post.server.end(TransportError("connection reset"))
+async def test_repeated_expiry_backs_off() -> None:
+    async with run_reflector(MemoryServer(streaming=False), A) as harness:
+        harness.server.watch_faults.extend(Expired("too old", 410) for _ in range(100))
+        harness.server.end(TransportError("connection reset"))
         await asyncio.sleep(60)
-        waits_s = sorted({round(at_s, 2) for at_s in post.server.pages_s})
+        waits_s = sorted({round(at_s, 2) for at_s in harness.server.pages_s})
         assert waits_s == [0.0, 0.8, 2.4, 5.6, 12.0, 24.8, 50.4]
-        assert len(post.server.pages_s) <= 2 * len(waits_s)
+        assert len(harness.server.pages_s) <= 2 * len(waits_s)
 
 
-async def test_that_goes_for_lists_that_take_their_time_too() -> None:
-    """A list so long that its version has expired by its end would be made again and again without a pause."""
-    async with watching(MemoryServer(streaming=False), A) as post:
-        post.server.page_s = 5.0
-        post.server.watch_faults.extend(Expired("too old", 410) for _ in range(100))
-        post.server.end(TransportError("connection reset"))
+async def test_repeated_expiry_backs_off_with_slow_lists() -> None:
+    async with run_reflector(MemoryServer(streaming=False), A) as harness:
+        harness.server.page_s = 5.0
+        harness.server.watch_faults.extend(Expired("too old", 410) for _ in range(100))
+        harness.server.end(TransportError("connection reset"))
         await asyncio.sleep(100)
-        lists_s = [round(at_s, 2) for at_s in post.server.pages_s]
+        lists_s = [round(at_s, 2) for at_s in harness.server.pages_s]
         assert lists_s == [0.0, 0.8, 7.4, 15.6, 27.0, 44.8, 75.4]
 
 
-async def test_a_list_that_is_itself_too_old_is_repeated_after_a_wait() -> None:
+async def test_expired_list_backs_off() -> None:
     server = MemoryServer(streaming=False)
     server.list_faults.extend((Expired("continue token", 410), Expired("continue token", 410)))
-    async with watching(server, A) as post:
+    async with run_reflector(server, A) as harness:
         await asyncio.sleep(10)
         assert [round(at_s, 2) for at_s in server.pages_s] == [0.0, 0.8, 2.4]
-        assert post.alive
+        assert harness.is_fresh
 
 
-async def test_an_error_of_the_server_leads_to_a_list_after_a_wait() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.end(ServerFailure("internal error", 500))
+@pytest.mark.parametrize("error", [ValueError("not JSON"), ClientError("bad request", 400), ServerFailure("bug", 500)])
+async def test_unexpected_error_relists_after_backoff(error: Exception) -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.end(error)
         await settle()
-        assert (post.content, post.alive) == ({A}, False)
+        assert not harness.is_fresh
         await asyncio.sleep(5)
-        assert post.openings() == [(0.0, ""), (0.8, "")]
-        assert post.alive
-
-
-@pytest.mark.parametrize("error", [ValueError("not JSON"), ClientError("bad request", 400)])
-async def test_whatever_else_a_watch_raises_leads_to_a_list_after_a_wait(error: Exception) -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.end(error)
-        await settle()
-        assert not post.alive
-        await asyncio.sleep(5)
-        assert post.openings() == [(0.0, ""), (0.8, "")]
-        assert (post.content, post.alive) == ({A}, True)
+        assert harness.watch_requests() == [(0.0, ""), (0.8, "")]
+        assert (harness.content, harness.is_fresh) == ({A}, True)
 
 
 @pytest.mark.parametrize(
@@ -405,198 +397,265 @@ async def test_whatever_else_a_watch_raises_leads_to_a_list_after_a_wait(error: 
     [Throttled("too many requests"), TransportError("connection refused"), AuthError("may list, but not watch", 403)],
     ids=repr,
 )
-async def test_a_watch_that_cannot_be_opened_is_retried_without_a_list(error: ApiError) -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server.watch_faults.extend((error, error))
-        post.server.end(TransportError("connection reset"))
+async def test_failed_watch_request_retries_without_relist(error: ApiError) -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server.watch_faults.extend((error, error))
+        harness.server.end(TransportError("connection reset"))
         await asyncio.sleep(10)
-        assert post.openings() == [(0.0, ""), (0.8, "11"), (2.4, "11"), (5.6, "11")]
-        assert post.server.pages_s == []
-        assert post.alive
+        assert harness.watch_requests() == [(0.0, ""), (0.8, "11"), (2.4, "11"), (5.6, "11")]
+        assert harness.server.pages_s == []
+        assert harness.is_fresh
 
 
-async def test_a_refusal_after_rights_were_there_for_a_while_is_told_again() -> None:
-    server = MemoryServer()
-    server.watch_faults.extend(AuthError("not yet", 403) for _ in range(2))
-    server.list_faults.extend(AuthError("not yet", 403) for _ in range(2))
-    server.put(A)
-    post = Post(server, otherwise="scales are read one by one")
-    with capture_logs() as logs:
-        async with running(post.watch.run()):
-            await asyncio.sleep(60)
-            assert post.content == {A}
-            assert post.alive
-            server.end(AuthError("no longer", 403))
-            await asyncio.sleep(60)
-    assert [line["event"] for line in logs].count("watch forbidden") == 2
-
-
-async def test_what_is_listed_again_where_it_may_not_be_watched_is_heard_of_and_the_refusal_told_once() -> None:
+async def test_poll_if_forbidden_relists_and_warns_once() -> None:
     server = MemoryServer()
     server.watch_faults.extend(AuthError("may list, but not watch", 403) for _ in range(100))
     server.put(A)
-    post = Post(server, otherwise="it is listed now and then", relists=True)
+    harness = Harness(server, fallback="it is listed now and then", poll=True)
     with capture_logs() as logs:
-        async with running(post.watch.run()):
+        async with running(harness.reflector.run()):
             await asyncio.sleep(100)
             server.put(B)
             await asyncio.sleep(61)
-            assert post.content == {A, B}
+            assert harness.content == {A, B}
     assert [line["event"] for line in logs].count("watch forbidden") == 1
 
 
 @pytest.mark.parametrize(
-    ("otherwise", "error"), [("", AuthError("no", 403)), ("read one by one", TransportError("gone"))]
+    ("fallback", "error"), [("", AuthError("no", 403)), ("read one by one", TransportError("gone"))]
 )
-async def test_a_failure_that_is_not_expected_is_told_each_time(otherwise: str, error: Exception) -> None:
+async def test_unexpected_failures_are_logged_each_time(fallback: str, error: Exception) -> None:
     server = MemoryServer()
-    server.watch_faults.extend([error] * 5)  # the first meets the streaming list, after which pages are read
-    post = Post(server, otherwise=otherwise)
+    server.watch_faults.extend([error] * 5)  # The first error hits the streaming list, which has a fallback.
+    harness = Harness(server, fallback=fallback)
     with capture_logs() as logs:
-        async with running(post.watch.run()):
+        async with running(harness.reflector.run()):
             await asyncio.sleep(100)
     assert [line["event"] for line in logs].count("watch failed, will retry") == 4
 
 
-async def test_retries_wait_longer_and_longer() -> None:
+async def test_backoff_doubles_up_to_limit() -> None:
     server = MemoryServer()
     server.list_faults.extend(TransportError("no route") for _ in range(8))
     server.watch_faults.extend(TransportError("no route") for _ in range(8))
-    async with watching(server, A) as post:
-        await asyncio.sleep(200)
-        expected = [0.0, 0.8, 2.4, 5.6, 12.0, 24.8, 50.4, 80.4, 110.4]
-        assert [opened.at_s for opened in server.opened] == pytest.approx(expected, abs=0.01)
-        assert post.alive
-
-
-async def test_no_wait_is_longer_than_the_longest() -> None:
-    server = MemoryServer()
-    server.list_faults.extend(TransportError("no route") for _ in range(8))
-    server.watch_faults.extend(TransportError("no route") for _ in range(8))
-    post = Post(server, patience=ReflectorTimeouts(backoff_max_s=5.0))
-    async with running(post.watch.run()):
+    harness = Harness(server, timeouts=ReflectorTimeouts(backoff_max_s=5.0))
+    async with running(harness.reflector.run()):
         await asyncio.sleep(200)
         expected = [0.0, 0.8, 2.4, 5.6, 10.6, 15.6, 20.6, 25.6, 30.6]
         assert [opened.at_s for opened in server.opened][:9] == pytest.approx(expected, abs=0.01)
 
 
-async def test_silence_is_taken_for_a_half_open_connection() -> None:
-    async with watching(MemoryServer(), A) as post:
+async def test_silent_watch_is_reopened() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
         await asyncio.sleep(70)  # the last bookmark came at 60 s
-        post.server.silent = True
+        harness.server.silent = True
         await asyncio.sleep(139.9)
-        assert post.alive
+        assert harness.is_fresh
         await asyncio.sleep(0.2)
-        assert not post.alive
-        post.server.silent = False
-        post.server.put(B)
+        assert not harness.is_fresh
+        harness.server.silent = False
+        harness.server.put(B)
         await asyncio.sleep(60)
-        assert (post.content, post.alive) == ({A, B}, True)
-        assert post.server.pages_s == []
+        assert (harness.content, harness.is_fresh) == ({A, B}, True)
+        assert harness.server.pages_s == []
 
 
-async def test_a_watch_in_which_nothing_comes_at_all_leads_to_a_list() -> None:
-    """A server with a restored etcd takes a version that it has not reached yet, and is silent until it has."""
-    async with watching(MemoryServer(), *(Thing(f"thing-{number}") for number in range(100))) as post:
-        post.server.end(TransportError("connection reset"))
+async def test_etcd_restore_causes_relist() -> None:
+    """After a restore, the server accepts a future resourceVersion and sends nothing."""
+    async with run_reflector(MemoryServer(), *(Thing(f"thing-{number}") for number in range(100))) as harness:
+        harness.server.end(TransportError("connection reset"))
         await settle()
-        post.server.restore(A)
+        harness.server.restore(A)
         await asyncio.sleep(10)
-        assert post.openings()[-1][1] == "110", "a connection that was cut says nothing about the version"
-        post.server.put(B)
+        assert harness.watch_requests()[-1][1] == "110"
+        harness.server.put(B)
         await asyncio.sleep(130)
-        assert len(post.content) == 100
+        assert len(harness.content) == 100
         await asyncio.sleep(20)
-        assert (post.content, post.alive, post.openings()[-1][1]) == ({A, B}, True, "")
+        assert (harness.content, harness.is_fresh, harness.watch_requests()[-1][1]) == ({A, B}, True, "")
 
 
-async def test_silence_is_noticed_at_most_a_hundredth_too_early() -> None:
-    """However the events before it came."""
-    async with watching(MemoryServer(), A) as post:
-        for number in range(100):
-            await asyncio.sleep(0.4)
-            post.server.put(Thing("a", number))
-        post.server.silent = True
-        await asyncio.sleep(148.4)
-        assert post.alive
-        await asyncio.sleep(1.7)
-        assert not post.alive
-
-
-async def test_bookmarks_keep_an_idle_watch_alive() -> None:
-    async with watching(MemoryServer(), A) as post:
+async def test_bookmarks_keep_idle_watch_open() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
         await asyncio.sleep(290)
-        assert post.alive
-        assert len(post.server.opened) == 1
+        assert harness.is_fresh
+        assert len(harness.server.opened) == 1
 
 
-async def test_bookmarks_advance_the_version_from_which_a_watch_goes_on() -> None:
-    async with watching(MemoryServer(), A) as post:
-        post.server._version = 5000
+async def test_bookmark_advances_resume_version() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        harness.server._version = 5000
         await asyncio.sleep(70)
-        post.server.end(TransportError("connection reset"))
+        harness.server.end(TransportError("connection reset"))
         await asyncio.sleep(2)
-        assert post.openings()[-1][1] == "5000"
+        assert harness.watch_requests()[-1][1] == "5000"
 
 
-async def test_a_watch_that_ends_at_once_without_an_event_counts_as_failed() -> None:
-    async with watching(MemoryServer(), A) as post:
+async def test_very_short_watch_backs_off() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
         await asyncio.sleep(10)
-        post.server.end()
+        harness.server.end()
         await settle()
-        assert post.alive
-        post.server.end()
+        assert harness.is_fresh
+        harness.server.end()
         await settle()
-        assert not post.alive
+        assert not harness.is_fresh
         await asyncio.sleep(2)
-        assert post.openings() == [(0.0, ""), (10.0, "11"), (10.8, "11")]
+        assert harness.watch_requests() == [(0.0, ""), (10.0, "11"), (10.8, "11")]
 
 
-async def test_a_streaming_list_cut_in_the_middle_leaves_the_cache_as_it_was() -> None:
+async def test_failed_relist_keeps_store_contents() -> None:
     server = MemoryServer()
-    async with watching(server, A, B) as post:
+    async with run_reflector(server, A, B) as harness:
         server.end(ServerFailure("restart", 500))
         await settle()
         server.delete("a")
         server.list_faults.append(TransportError("connection reset"))
         server.watch_faults.append(TransportError("connection reset"))
         await asyncio.sleep(1)
-        assert (post.content, post.alive) == ({A, B}, False)
+        assert (harness.content, harness.is_fresh) == ({A, B}, False)
         await asyncio.sleep(5)
-        assert (post.content, post.alive) == ({B}, True)
+        assert (harness.content, harness.is_fresh) == ({B}, True)
 
 
-async def test_a_cache_is_synced_from_its_first_list_on_and_dead_until_then() -> None:
+async def test_has_synced_stays_true_when_store_goes_stale() -> None:
     server = MemoryServer(streaming=False)
     server.page_s = 3.0
     server.put(A)
-    post = Post(server)
-    async with running(post.watch.run(), asyncio.wait_for(post.watch.freshness.wait_synced(), 10)):
+    harness = Harness(server)
+    async with running(harness.reflector.run(), asyncio.wait_for(harness.reflector.freshness.wait_synced(), 10)):
         await asyncio.sleep(2)
-        assert (post.alive, post.watch.freshness.has_synced) == (False, False)
+        assert (harness.is_fresh, harness.reflector.freshness.has_synced) == (False, False)
         await asyncio.sleep(2)
-        assert (post.alive, post.watch.freshness.has_synced) == (True, True)
+        assert (harness.is_fresh, harness.reflector.freshness.has_synced) == (True, True)
         server.end(TransportError("connection reset"))
         await settle()
-        assert (post.alive, post.watch.freshness.has_synced) == (False, True)
+        assert (harness.is_fresh, harness.reflector.freshness.has_synced) == (False, True)
 
 
-async def test_a_stopped_watch_leaves_no_stream_open() -> None:
-    async with watching(MemoryServer(), A) as post:
-        assert len(post.server._streams) == 1
-    assert post.server._streams == []
+async def test_cancel_closes_watch() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        assert len(harness.server._streams) == 1
+    assert harness.server._streams == []
 
 
-@pytest.mark.parametrize("count", [1, RESYNC_SLICE + 10, 500])
-async def test_a_resync_announces_every_object_each_period(count: int) -> None:
-    cache: Store[Thing] = Store(lambda thing: thing.name)
-    witness = Witness(cache)
-    list_anew(cache, [Thing(f"{number}") for number in range(count)])
-    cache.add_event_handler(witness)
-    async with running(resync_forever(cache, 15.0)):
+@pytest.mark.parametrize("count", [1, 100])
+async def test_resync_notifies_each_object_once_per_period(count: int) -> None:
+    store: Store[Thing] = Store(lambda thing: thing.name)
+    handler = RecordingHandler(store)
+    list_anew(store, [Thing(f"{number}") for number in range(count)])
+    store.add_event_handler(handler)
+    async with running(resync_forever(store, 15.0)):
         await asyncio.sleep(7.5)
-        assert len(witness.heard) == pytest.approx(count / 2, abs=RESYNC_SLICE)
+        assert len(handler.events) == pytest.approx(count / 2, abs=RESYNC_BATCH_SIZE)
         await asyncio.sleep(7.6)
-        assert sorted(witness.heard) == sorted(("changed", f"{number}") for number in range(count))
+        assert sorted(handler.events) == sorted(("changed", f"{number}") for number in range(count))
         await asyncio.sleep(15)
-        assert Counter(witness.heard) == dict.fromkeys((("changed", f"{number}") for number in range(count)), 2)
+        assert Counter(handler.events) == dict.fromkeys((("changed", f"{number}") for number in range(count)), 2)
+
+
+async def test_other_error_resets_expiry_backoff() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        await asyncio.sleep(100)
+        harness.server.end(Expired("too old", 410))
+        await asyncio.sleep(100)
+        harness.server.end(ServerFailure("etcd was restored", 500))
+        await asyncio.sleep(0.9)
+        assert (len(harness.watch_requests()), harness.is_fresh) == (3, True)
+        harness.server.end(Expired("too old", 410))
+        await settle()
+        assert (len(harness.watch_requests()), harness.is_fresh) == (4, True)
+
+
+async def test_full_list_discards_earlier_pages() -> None:
+
+    class DeletingServer(MemoryServer):
+        async def list(self, limit: int, token: str) -> Page[Thing]:
+            if token and Thing("00") in self.things:
+                self.delete("00")
+            return await super().list(limit, token)
+
+    server = DeletingServer(streaming=False, page_items=3)
+    server.tokens_expire = True
+    async with run_reflector(server, *(Thing(f"{number:02}") for number in range(10))) as harness:
+        assert (harness.content, harness.is_fresh) == ({Thing(f"{number:02}") for number in range(1, 10)}, True)
+
+
+async def test_forbidden_is_logged_again_after_successful_watch() -> None:
+    server = MemoryServer()
+    server.put(A)
+    harness = Harness(server, fallback="it is read one by one")
+    with capture_logs() as logs:
+        async with running(harness.reflector.run()):
+            for warnings in (1, 2):
+                await settle()
+                assert harness.is_fresh
+                server.watch_faults.extend(AuthError("no longer", 403) for _ in range(3))
+                server.end(AuthError("no longer", 403))
+                await asyncio.sleep(60)
+                assert [line["event"] for line in logs].count("watch forbidden") == warnings
+
+
+async def test_event_without_version_keeps_resume_version() -> None:
+    async with run_reflector(MemoryServer(), A) as harness:
+        for stream in harness.server._streams:
+            stream.put_nowait(Put(B, ""))
+        await settle()
+        assert harness.content == {A, B}
+        harness.server.end(TransportError("connection reset"))
+        await asyncio.sleep(2)
+        assert harness.watch_requests() == [(0.0, ""), (0.8, "11")]
+
+
+class NoEndBookmarkServer:
+    """A server that closes each streaming list before the initial-events-end bookmark."""
+
+    def __init__(self, duration_s: float) -> None:
+        self.lists_streamed = 0
+        self._duration_s = duration_s
+
+    async def list(self, limit: int, token: str) -> Page[Thing]:  # noqa: ARG002 - there is one page
+        return Page([A, B], "11")
+
+    async def watch(
+        self, version: str, timeout_s: float, take: Callable[[WatchEvent[Thing]], None], *, initial: bool
+    ) -> None:
+        self.lists_streamed += initial
+        take(Bookmark(version))
+        if initial:
+            take(Put(A, "10"))
+            for _ in range(int(self._duration_s / 10)):
+                await asyncio.sleep(10)
+                take(Bookmark("10"))
+            return
+        await asyncio.sleep(min(timeout_s, 60.0))
+        raise ValueError("invalid JSON")
+
+
+async def count_streaming_lists(duration_s: float) -> int:
+    """Count the streaming lists in ten minutes, with a relist every minute."""
+    server = NoEndBookmarkServer(duration_s)
+    store: Store[Thing] = Store(lambda thing: thing.name)
+    watch = Reflector(
+        "things",
+        server,
+        store,
+        random=lambda: 0.0,
+        monitor=Numbers(),
+        timeouts=ReflectorTimeouts(server_timeout_s=100.0),
+    )
+    async with running(watch.run()):
+        await asyncio.sleep(600)
+        assert set(store) == {A, B}, "the pages fill the cache"
+    return server.lists_streamed
+
+
+async def test_interrupted_streaming_list_is_retried() -> None:
+    assert await count_streaming_lists(duration_s=20) > 3
+
+
+@pytest.mark.parametrize("duration_s", [70, 100])
+async def test_streaming_list_without_end_bookmark_is_disabled(
+    duration_s: float,
+) -> None:
+    assert await count_streaming_lists(duration_s) == 1

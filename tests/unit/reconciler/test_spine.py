@@ -103,9 +103,7 @@ class Spine:
         stage.autoscalers.add_event_handler(
             Arrivals(self.queue, stage.rivals, stage.numbers, LoopClock(), loop.time, stage.schedule)
         )
-        self.watch = Reflector(
-            "autoscalers", self.shelf, stage.autoscalers, random=lambda: 0.0, monitor=stage.numbers
-        )
+        self.watch = Reflector("autoscalers", self.shelf, stage.autoscalers, random=lambda: 0.0, monitor=stage.numbers)
         self.workers = Workers(
             self.queue,
             stage.reconciler.reconcile,

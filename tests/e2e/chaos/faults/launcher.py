@@ -20,11 +20,11 @@ from controller.api.objects import ScaleReading
 from controller.cli.main import Parser
 from controller.cli.output import BAD_INPUT, DONE, UNREACHED
 from controller.informer.freshness import Freshness
+from controller.informer.scales import CachedScaleClient
 from controller.kube.config import load
 from controller.kube.errors import ClusterUnreachable, ConfigurationError
 from controller.kube.leaderelection.elector import LeaderElector
 from controller.kube.retry import ExponentialBackoff
-from controller.kube.scale import KubeScales, group_of
 from controller.manager import flags as run_flags
 from controller.manager import options as settings
 from controller.manager.manager import Manager
@@ -81,7 +81,7 @@ def _write_without_lease() -> None:
 
 def _decide_on_dead_caches() -> None:
     """A cache counts as alive from its first list on."""
-    Freshness.is_fresh = property(lambda self: self.synced)  # type: ignore[assignment,method-assign]  # the same
+    Freshness.is_fresh = property(lambda self: self.has_synced)  # type: ignore[assignment,method-assign]  # the same
 
 
 def _shrink_on_failure() -> None:
@@ -93,18 +93,17 @@ def _shrink_on_failure() -> None:
 
 def _trust_the_scale_cache() -> None:
     """No scale is ever read live: a cache that has just begun is waited for."""
-    original = KubeScales.read
+    original = CachedScaleClient.read
 
-    async def read(self: KubeScales, namespace: str, target: Reference, *, live: bool) -> ScaleReading:
+    async def read(self: CachedScaleClient, namespace: str, target: Reference, *, live: bool) -> ScaleReading:
         for _ in range(_LOOKS):
-            assert self._caches is not None
-            scale = self._caches.get(group_of(target.api_version), target.kind, namespace, target.name)
+            scale = self._get_cached(namespace, target)
             if scale is not None:
                 return ScaleReading(scale, live=False)
             await asyncio.sleep(_LOOK_S)
         return await original(self, namespace, target, live=live)
 
-    KubeScales.read = read  # type: ignore[method-assign]  # the same
+    CachedScaleClient.read = read  # type: ignore[method-assign]  # the same
 
 
 def _wait_minutes_for_watches() -> None:
