@@ -62,8 +62,6 @@ def identity(item: WatchedPod) -> tuple[str, str]:
     return item.namespace, item.pod.name
 
 
-
-
 def apply_changes(
     script: list[tuple[str, list[WatchedPod]]], check: Callable[[PodStore, PodsByKey], None] = lambda *_: None
 ) -> tuple[PodStore, PodsByKey]:
@@ -87,9 +85,7 @@ def apply_changes(
 @settings(max_examples=40)
 @given(changes, st.sampled_from(SELECTORS), st.sampled_from(NAMESPACES))
 @example([("put", [watched_pod("pod-0", {"app": value})]) for value in "ab"], "app=a", "shop")
-def test_matching_equals_sorted_scan(
-    script: list[tuple[str, list[WatchedPod]]], selector: str, namespace: str
-) -> None:
+def test_matching_equals_sorted_scan(script: list[tuple[str, list[WatchedPod]]], selector: str, namespace: str) -> None:
     parsed = selectors.parse(selector)
 
     def check(store: PodStore, known: PodsByKey) -> None:
@@ -264,10 +260,6 @@ def test_empty_list_removes_namespace() -> None:
         store.put(watched_pod("old", namespace=namespace))
     list_anew(NamespaceStore(store, "shop"), [])
     assert (names_in(store), set(store._namespaces)) == ({"shop": [], "bank": ["old"]}, {"bank"})
-
-
-
-
 
 
 def all_labels() -> Iterator[dict[str, str]]:
