@@ -1,27 +1,18 @@
 """Lists and watches of one resource, decoded object by object (§20)."""
 
 from collections.abc import Callable
-from controller.api.codec.errors import DecodeError
-from controller.api.codec.errors import printable
-from controller.api.codec.objects import Identity
-from controller.api.codec.objects import decode_bookmark
-from controller.api.codec.objects import decode_identity
-from controller.api.codec.objects import decode_list
-from controller.api.codec.objects import decode_watch_line
+from typing import Final, Generic, TypeVar
+
+import structlog
+
+from controller.api.codec.errors import DecodeError, printable
+from controller.api.codec.objects import Identity, decode_bookmark, decode_identity, decode_list, decode_watch_line
 from controller.kube.errors import ServerFailure
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import error_from_watch_event
 from controller.kube.rest.urls import path_of
-from controller.kube.watch_events import Bookmark
-from controller.kube.watch_events import Page
-from controller.kube.watch_events import Put
-from controller.kube.watch_events import Removed
-from controller.kube.watch_events import WatchEvent
-from typing import Final
-from typing import Generic
-from typing import TypeVar
-import structlog
+from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 
 T = TypeVar("T")
 

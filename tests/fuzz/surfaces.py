@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 
 from controller.analysis.lint import render
 from controller.analysis.lint.lint import lint
@@ -21,6 +20,7 @@ from controller.api.codec.errors import DecodeError
 from controller.api.codec.objects import decode_bookmark, decode_list, decode_watch_line, git_version
 from controller.api.codec.samples import decode_external_values, decode_metric_values
 from controller.api.codec.scales import decode_scale, decode_workload
+from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import restrict_to_namespace
 from controller.api.spec import Gates
