@@ -9,7 +9,6 @@ from structlog.testing import capture_logs
 
 from controller.api.events import Event
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.informer.store import TOLD_PER_ITERATION
 from controller.kube.errors import AuthError, Conflict, NotLeading, ServerFailure, Terminating, TransportError
 from controller.kube.events.correlator import GONE_MAX, Subject
 from controller.kube.events.recorder import GIVES_WAY_UP_TO, QUEUED_MAX, RETRY_S, EventRecorder
@@ -321,7 +320,7 @@ async def test_a_conflict_that_says_of_no_event_that_it_is_there_is_a_refusal() 
 async def test_a_look_for_hpas_that_are_gone_has_nobody_told_of_more_of_them() -> None:
     """Of thousands that a list finds gone all would be told in one iteration of the loop, each from within the last."""
     parts = Components(settings(), access_to("http://127.0.0.1:9"))
-    hpas = [autoscaler(name=f"web-{number}", uid=f"{number}") for number in range(3 * TOLD_PER_ITERATION)]
+    hpas = [autoscaler(name=f"web-{number}", uid=f"{number}") for number in range(3 * 500)]
     list_anew(parts.autoscalers, hpas)
     while parts.instruments.registry.get_sample_value(KNOWN) != len(hpas):  # noqa: ASYNC110 - a few iterations
         await asyncio.sleep(0)
@@ -330,5 +329,5 @@ async def test_a_look_for_hpas_that_are_gone_has_nobody_told_of_more_of_them() -
         now = LoopClock().now()
         parts.sink._correlator.correlate(subject, Event("Warning", "First", "one"), now.wall_ns, now)
     list_anew(parts.autoscalers, [])
-    assert parts.instruments.registry.get_sample_value(KNOWN) == len(hpas) - TOLD_PER_ITERATION
+    assert parts.instruments.registry.get_sample_value(KNOWN) == len(hpas) - 500
     await parts.connection.close()
