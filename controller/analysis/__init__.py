@@ -1,1 +1,1 @@
-"""TODO."""
+"""Tools that inspect HPAs or run the algorithm without a cluster: explain, doctor, lint, replay and simulate."""

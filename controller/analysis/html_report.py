@@ -1,4 +1,4 @@
-"""Pages with charts that need no network: everything they show is in them."""
+"""Self-contained HTML reports with Plotly charts."""
 
 import html
 from collections.abc import Mapping, Sequence
@@ -10,7 +10,7 @@ import msgspec
 
 COLOURS: Final = ("#d62728", "#2ca02c", "#9467bd", "#ff7f0e", "#17becf", "#8c564b", "#e377c2", "#bcbd22")
 STEPS: Final = {"shape": "hv", "width": 2}
-"""The line of a count, which changes at once and stays."""
+"""The line style for step functions, such as replica counts."""
 
 _PAGE: Final = Template("""<!DOCTYPE html>
 <html lang="en">
@@ -45,13 +45,13 @@ for (const [id, figure] of Object.entries(charts)) {
 
 
 def page(title: str, body: str, charts: Mapping[str, Any]) -> str:
-    """A whole page; `body` is HTML, with an element of class `chart` for each of `charts`: figures of plotly by id."""
+    """Render a report. `charts` maps the ids of `.chart` elements in the HTML `body` to Plotly figures."""
     encoded = msgspec.json.encode(charts).decode()
     return _PAGE.substitute(
         title=html.escape(title),
         plotly=_plotly(),
         body=body,
-        # What names and labels hold must not end the script.
+        # Escape user-supplied names so that they cannot close the script element.
         charts=encoded.replace("<", "\\u003c").replace("\u2028", "\\u2028").replace("\u2029", "\\u2029"),
     )
 
@@ -59,12 +59,12 @@ def page(title: str, body: str, charts: Mapping[str, Any]) -> str:
 def trace(
     name: str, times_s: Sequence[float], values: Sequence[float | None], line: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """A line of a chart; None is a gap."""
+    """Build a line trace. A None value leaves a gap."""
     return {"type": "scatter", "mode": "lines", "name": name, "x": times_s, "y": values, "line": line}
 
 
 def layout(times: str, upper: str, lower: str) -> dict[str, Any]:
-    """Two charts over the same times, with what their axes are called; a trace of the lower one has `yaxis` y2."""
+    """Build two stacked plots from their axis titles. Traces select the lower plot with `yaxis: y2`."""
     return {
         "margin": {"t": 20, "r": 20},
         "legend": {"orientation": "h", "y": -0.2},
@@ -76,5 +76,5 @@ def layout(times: str, upper: str, lower: str) -> dict[str, Any]:
 
 
 def _plotly() -> str:
-    """Plotly's own script, from its wheel."""
+    """Read plotly.js from the installed package."""
     return resources.files("plotly").joinpath("package_data/plotly.min.js").read_text(encoding="utf-8")

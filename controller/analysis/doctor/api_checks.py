@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Sequence
 
 from controller.analysis.doctor.facts import CheckedHPA, Facts
-from controller.analysis.doctor.findings import Finding, counted, verb
+from controller.analysis.doctor.findings import Finding, counted
 from controller.api.metrics_apis import METRICS_APIS
 
 
 def metrics_apis(facts: Facts) -> Iterator[Finding]:
-    """One finding for each API that is needed and is not there, or does not work."""
+    """Report each metrics API that HPAs need but that is missing or unavailable."""
     if facts.served is None:
         return
     for api in METRICS_APIS:
@@ -25,17 +25,16 @@ def metrics_apis(facts: Facts) -> Iterator[Finding]:
             continue
         if broken:
             version, reason = next(iter(broken.items()))
-            need = verb("need", len(asking))
-            text = f"{version} is registered but does not work ({reason}), and {counted(asking)} {need} it"
-            mend = "look at the pods and the Service behind the APIService"
+            text = f"{version} is unavailable ({reason}); required by {counted(asking)}"
+            mend = "check the Service and pods behind the APIService"
             yield Finding("problem", "api-unavailable", api.group, text, mend, asking)
         else:
-            text = f"it is not served, and {counted(asking)} {verb('scale', len(asking))} on it"
+            text = f"this API is not installed; required by {counted(asking)}"
             yield Finding("problem", "api-missing", api.group, text, api.provider, asking)
 
 
 def needed(patients: Sequence[CheckedHPA]) -> tuple[str, ...]:
-    """The versions of metrics APIs that some of these HPAs may be read from."""
+    """Return the group/versions of the metrics APIs that these HPAs use."""
     return tuple(
         version
         for api in METRICS_APIS

@@ -1,19 +1,18 @@
-"""What will go wrong with HPAs, or does already: each finding with its remedy."""
+"""Check HPAs against their scale targets, the metrics APIs and the controller's feature gates."""
 
 from collections.abc import Callable, Iterator
 
 from controller.analysis.doctor.api_checks import metrics_apis
 from controller.analysis.doctor.facts import CheckedHPA, Facts, TargetKey, lacking
-from controller.analysis.doctor.findings import Finding, advice, counted, plural, problem, target_of, verb
+from controller.analysis.doctor.findings import Finding, advice, counted, plural, problem, target_of
 from controller.analysis.doctor.sync_checks import held_back, inactive, of_controller, pinned, twins
 from controller.analysis.explain.remedies import UNAVAILABLE
-from controller.analysis.explain.wording import metric_name
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import ContainerResourceMetric, ExternalMetric, ObjectMetric, ResourceMetric
 
 
 def checked(facts: Facts, wall_ns: int) -> tuple[Finding, ...]:
-    """All findings: problems first, each kind by what it is about."""
+    """Run all checks at time `wall_ns`. Findings are sorted by severity, then by subject."""
     rules: tuple[Callable[[Facts], Iterator[Finding]], ...] = (
         _incomprehensible,
         _shared_targets,
@@ -32,7 +31,7 @@ def checked(facts: Facts, wall_ns: int) -> tuple[Finding, ...]:
     found += pinned(facts, wall_ns)
     said = (*UNAVAILABLE, *facts.unavailable.values())
     told: dict[str, tuple[str, ...]] = {key: said for one in found if one.code == "api-unavailable" for key in one.hpas}
-    # Whatever it is that an HPA's own problem leads to.
+    # An HPA with a specific problem needs no generic one. The empty string matches every cause.
     told |= {one.about: ("",) for one in found if one.severity == "problem"}
     found += inactive(facts, told)
     return tuple(sorted(found, key=lambda one: (one.severity != "problem", one.about, one.code)))
@@ -41,7 +40,7 @@ def checked(facts: Facts, wall_ns: int) -> tuple[Finding, ...]:
 def _incomprehensible(facts: Facts) -> Iterator[Finding]:
     for one in facts.patients:
         if one.problem is not None:
-            yield problem(one, "not-understood", f"it cannot be understood: {one.problem}", "correct that field")
+            yield problem(one, "not-understood", f"the HPA cannot be decoded: {one.problem}", "correct that field")
 
 
 def _shared_targets(facts: Facts) -> Iterator[Finding]:
@@ -52,13 +51,12 @@ def _shared_targets(facts: Facts) -> Iterator[Finding]:
     for (_, kind, _, name), sharing in by_target.items():
         for one in sharing if len(sharing) > 1 else ():
             others = ", ".join(other.name for other in sharing if other is not one)
-            scale = verb("scale", len(sharing) - 1)
-            text = f"{others} {scale} the same {kind} {name}, so that all of them stop with AmbiguousSelector"
-            yield problem(one, "same-target", text, "put all metrics into one HPA and delete the others")
+            text = f"{kind} {name} is also scaled by {others}, so these HPAs fail with AmbiguousSelector"
+            yield problem(one, "same-target", text, "merge the metrics into one HPA and delete the others")
 
 
 def _overlapping(facts: Facts) -> Iterator[Finding]:
-    """§5.4: pods that two targets' selectors match are nobody's."""
+    """Report targets whose selectors match each other's pods, which `validateAndParseSelector` rejects."""
     rivals = SelectorIndex()
     by_key: dict[str, CheckedHPA] = {}
     for one in facts.patients:
@@ -78,15 +76,15 @@ def _overlapping(facts: Facts) -> Iterator[Finding]:
     for key, pairs in others.items():
         one, (wide, owner) = by_key[key], next(iter(pairs.values()))
         text = (
-            f"the selector of {target_of(wide)}, which {wide.name} scales, also matches the pods of "
-            f"{target_of(owner)}, which {owner.name} scales: both HPAs stop with AmbiguousSelector"
+            f"the selector of {target_of(wide)} (HPA {wide.name}) also matches the pods of "
+            f"{target_of(owner)} (HPA {owner.name}), so both HPAs fail with AmbiguousSelector"
         )
         if len(pairs) > 1:
             text = (
-                f"by labels and selectors {target_of(one)} shares pods with the targets of {counted(tuple(pairs))}: "
-                "all of these HPAs stop with AmbiguousSelector"
+                f"{target_of(one)} shares pods with the targets of {counted(tuple(pairs))}, "
+                "so these HPAs fail with AmbiguousSelector"
             )
-        yield problem(one, "selectors-overlap", text, "give each workload a label of its own")
+        yield problem(one, "selectors-overlap", text, "add a unique label to each workload's selector and pods")
 
 
 def _targets(facts: Facts) -> Iterator[Finding]:
@@ -95,11 +93,11 @@ def _targets(facts: Facts) -> Iterator[Finding]:
         if target is None or one.problem is not None:
             continue
         if target.scalable is False:
-            text = f"{one.spec.target.kind} of {one.spec.target.api_version or 'v1'} has no scale subresource"
-            remedy = "choose a target that has one, or correct apiVersion and kind"
-            yield problem(one, "target-not-scalable", f"{text}, so that every sync fails", remedy)
+            text = f"{one.spec.target.kind} ({one.spec.target.api_version or 'v1'}) has no scale subresource"
+            remedy = "correct apiVersion and kind in scaleTargetRef, or choose a scalable target"
+            yield problem(one, "target-not-scalable", f"{text}, so every sync fails", remedy)
         elif target.exists is False:
-            text = f"there is no {target_of(one)} in {one.namespace}, so that every sync fails"
+            text = f"{target_of(one)} does not exist in namespace {one.namespace}, so every sync fails"
             yield problem(one, "target-missing", text, "create it, correct scaleTargetRef, or delete the HPA")
 
 
@@ -115,19 +113,17 @@ def _requests(facts: Facts) -> Iterator[Finding]:
             sidecars = (every for every in target.requests.init_containers if every.restartable)
             names = {every.name for every in (*target.requests.containers, *sidecars)}
             if container and container not in names:
-                text = (
-                    f"the pods of {target_of(one)} have no container {container}, which {metric_name(metric)} measures"
-                )
-                yield problem(one, "container-missing", text, f"write one of {', '.join(sorted(names))}")
+                text = f"{target_of(one)} has no container {container}, so its {metric.name} metric fails"
+                yield problem(one, "container-missing", text, f"use one of: {', '.join(sorted(names))}")
             elif metric.target.average_utilization is not None and metric.target.average_value_milli is None:
                 without = lacking(target.requests, metric.name, container)
                 if without:
                     text = (
                         f"{plural('container', len(without))} {', '.join(without)} of {target_of(one)} "
-                        f"{'has' if len(without) == 1 else 'have'} no request of {metric.name}, of which a utilization "
-                        "would be a percentage: the metric fails"
+                        f"{'has' if len(without) == 1 else 'have'} no {metric.name} request, "
+                        "so utilization cannot be computed"
                     )
-                    remedy = f"set resources.requests.{metric.name}, or target an averageValue"
+                    remedy = f"set resources.requests.{metric.name}, or use an averageValue target"
                     yield problem(one, "request-missing", text, remedy)
 
 
@@ -135,26 +131,24 @@ def _replicas_set(facts: Facts) -> Iterator[Finding]:
     for one in facts.patients:
         target = facts.targets.get(one.target)
         if target is not None and target.replicas_from:
-            text = (
-                f"{target.replicas_from} sets replicas of {target_of(one)}: each time it is applied, scaling is undone"
-            )
-            yield advice(one, "replicas-set", text, "take spec.replicas out of the manifest")
+            text = f"{target.replicas_from} sets spec.replicas on {target_of(one)}; each apply overrides the HPA"
+            yield advice(one, "replicas-set", text, "remove spec.replicas from the manifest")
 
 
 def _gates(facts: Facts) -> Iterator[Finding]:
-    """What the API server stored only because its gate is or was on."""
+    """Report HPAs that use a feature whose gate is disabled in the controller."""
     if facts.gates is None:
         return
     zero = [one.key for one in facts.patients if one.spec.replicas_min == 0]
     if zero and not facts.gates.scale_to_zero:
-        yield _gate("HPAScaleToZero", f"{counted(zero)} with minReplicas 0", zero)
+        yield _gate("HPAScaleToZero", "minReplicas: 0", zero)
     tolerant = [one.key for one in facts.patients if _sets_tolerance(one)]
     if tolerant and not facts.gates.configurable_tolerance:
-        yield _gate("HPAConfigurableTolerance", f"{counted(tolerant)} with a tolerance of their own", tolerant)
+        yield _gate("HPAConfigurableTolerance", "a custom tolerance", tolerant)
 
 
 def _gate(name: str, seen: str, keys: list[str]) -> Finding:
-    text = f"it is or was on in the API server ({seen}), but is off in the controller"
+    text = f"{seen} is set on {counted(keys)}, but this feature gate is disabled in the controller"
     remedy = f"run the controller with --feature-gates={name}=true"
     return Finding("problem", "gate-differs", name, text, remedy, tuple(keys))
 
@@ -169,5 +163,5 @@ def _zero(facts: Facts) -> Iterator[Finding]:
     for one in facts.patients:
         measured = any(isinstance(metric, ObjectMetric | ExternalMetric) for metric in one.spec.metrics)
         if one.spec.replicas_min == 0 and one.problem is None and not measured:
-            text = "minReplicas is 0, but without pods there is no CPU or memory that could call the first one back"
-            yield problem(one, "zero-without-signal", text, "add an Object or External metric, or write minReplicas 1")
+            text = "minReplicas is 0, but all metrics come from pods, so the target cannot scale up from zero"
+            yield problem(one, "zero-without-signal", text, "add an Object or External metric, or set minReplicas: 1")

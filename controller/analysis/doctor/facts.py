@@ -1,4 +1,4 @@
-"""What a check-up looks at: HPAs, their targets, the metrics APIs, and what a controller knows."""
+"""The input of `doctor`: a snapshot of HPAs, their targets, the metrics APIs and the controller's state."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -17,14 +17,13 @@ TargetKey = tuple[str, str, str, str]
 
 
 class Target(msgspec.Struct, frozen=True):
-    """A scale target.
+    """A scale target. None means that a property could not be determined.
 
     Attributes:
-        exists: whether there is such an object; `scalable` whether its kind has a scale subresource. Both None when
-            that could not be found out.
-        selector: of its pods, None when unknown; `labels` those of its pod template.
-        requests: what its pods request, None when unknown.
-        replicas_from: what sets `spec.replicas` besides the scale subresource: a manifest that was applied; or empty.
+        scalable: Whether the kind has a scale subresource.
+        labels: The labels of the pod template.
+        requests: The resource requests of the target's pods.
+        replicas_from: The manifest or field manager that sets `spec.replicas` directly, or "".
     """
 
     exists: bool | None = None
@@ -36,7 +35,7 @@ class Target(msgspec.Struct, frozen=True):
 
 
 class CheckedHPA(msgspec.Struct, frozen=True):
-    """One HPA; `problem` says why it could not be understood, None if it could."""
+    """An HPA to check. `problem` holds its decoding error, if any."""
 
     namespace: str
     name: str
@@ -46,25 +45,25 @@ class CheckedHPA(msgspec.Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """`namespace/name`."""
+        """The HPA's `namespace/name`."""
         return f"{self.namespace}/{self.name}"
 
     @property
     def target(self) -> TargetKey:
-        """What it scales."""
+        """The key of the HPA's scale target."""
         return target_key(self.namespace, self.spec.target)
 
 
 class Facts(msgspec.Struct, frozen=True):
-    """A cluster and the HPAs in it.
+    """A snapshot of the cluster.
 
     Attributes:
-        targets: by key; one that is not in it was not looked for.
-        served: group/versions that the API server lists; None when it did not say.
-        unavailable: metrics APIs that are registered but do not work, by group/version, with the reason.
-        rows: what a controller knows of HPAs, by namespace/name; None when none was asked.
-        gates: those of that controller; `from_apis` as in Rows. None when none was asked.
-        missing: what could not be looked at, in words.
+        served: The group/versions from discovery, or None if discovery failed.
+        unavailable: The error of each registered but failing metrics API, by group/version.
+        rows: The controller's last sync of each HPA, by key. None if no controller was queried.
+        gates: The controller's feature gates, if known.
+        from_apis: The metric families that the controller reads from the metrics APIs, if known.
+        missing: One message for each thing that could not be checked.
     """
 
     patients: tuple[CheckedHPA, ...]
@@ -83,20 +82,20 @@ CORE_SCALABLE: Final = {
     ("apps", "ReplicaSet"): "replicasets",
     ("", "ReplicationController"): "replicationcontrollers",
 }
-"""Kinds that always have a scale subresource, and the names of their resources."""
+"""Built-in kinds with a scale subresource, mapped to their resource names."""
 
 _IN_LOWER_CASE: Final = {(group, kind.lower()): kind for group, kind in CORE_SCALABLE}
-"""A reference may write them so: client-go's discovery knows kinds under both names."""
+"""client-go's RESTMapper also accepts kinds in lower case."""
 
 
 def target_key(namespace: str, reference: Reference) -> TargetKey:
-    """The key of an HPA's target; the version does not tell targets apart, nor a kind of Kubernetes' in lower case."""
+    """Build a target key, dropping the API version and normalizing lowercase built-in kinds."""
     group = reference.api_version.rpartition("/")[0]
     return group, _IN_LOWER_CASE.get((group, reference.kind), reference.kind), namespace, reference.name
 
 
 def lacking(requests: PodRequests, resource: str, container: str) -> tuple[str, ...]:
-    """The containers without a request of the resource that a utilization of it needs (§9); empty when none lacks."""
+    """Return the containers that lack a request needed for utilization. An empty `container` checks the whole pod."""
     if not container and has_pod_level(requests) and effective_nano(requests, resource) is not None:
         return ()
     sidecars = tuple(one for one in requests.init_containers if one.restartable)

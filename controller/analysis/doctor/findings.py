@@ -1,4 +1,4 @@
-"""What a check-up says: findings, and the words that they are made of."""
+"""The findings that `doctor` reports, and helpers for their messages."""
 
 from collections.abc import Sequence
 from typing import Final, Literal
@@ -11,12 +11,13 @@ _SHOWN: Final = 3
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Something to see to.
+    """A problem or warning with its fix, as printed by `doctor -o json`.
 
     Attributes:
-        code: names the rule and never changes.
-        about: an HPA's key, or what it concerns.
-        hpas: the keys of all HPAs that it concerns, where `about` is none of them.
+        severity: `problem` if scaling is impaired, or `advice` for a warning.
+        code: The stable name of the check.
+        about: The subject, such as an HPA key, an API group or a feature gate.
+        hpas: The keys of the affected HPAs, if the subject is not a single HPA.
     """
 
     severity: Literal["problem", "advice"]
@@ -28,32 +29,27 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 def target_of(one: CheckedHPA) -> str:
-    """What it scales: `Deployment web`."""
+    """Format the HPA's scale target, such as `Deployment web`."""
     return f"{one.spec.target.kind} {one.spec.target.name}"
 
 
 def problem(one: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
-    """A finding about one HPA that keeps it, or will keep it, from being scaled as it should be."""
+    """Build a finding for a fault that impairs the scaling of one HPA."""
     return Finding("problem", code, one.key, text, remedy)
 
 
 def advice(one: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
-    """A finding about one HPA that does no harm yet."""
+    """Build a warning for one HPA."""
     return Finding("advice", code, one.key, text, remedy)
 
 
 def plural(noun: str, count: int) -> str:
-    """The noun, of so many."""
+    """Pluralize a noun unless `count` is 1."""
     return noun if count == 1 else f"{noun}s"
 
 
-def verb(stem: str, count: int) -> str:
-    """What so many do: `scales` for one, else `scale`."""
-    return f"{stem}s" if count == 1 else stem
-
-
 def counted(keys: Sequence[str]) -> str:
-    """How many HPAs, with the names of the first few: `2 HPAs (shop/api, shop/web)`."""
+    """Format a count with the first few keys, such as `2 HPAs (shop/api, shop/web)`."""
     shown = ", ".join(sorted(keys)[:_SHOWN])
     more = f" and {len(keys) - _SHOWN} more" if len(keys) > _SHOWN else ""
     return f"{len(keys)} HPA{'s' if len(keys) > 1 else ''} ({shown}{more})"

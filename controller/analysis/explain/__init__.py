@@ -1,5 +1,6 @@
-"""Decisions told to people: why, what would have to change, and the arithmetic. Pure, on the core only.
+"""Explain scaling decisions. These pure functions have no upstream counterpart.
 
-`report.explained` gives all of it for one sync; `search.alternatives` finds what would lead to another outcome by
-deciding again, `changes` are the changes it tries, and `alternatives` has what comes of them.
+`report.explain_sync` describes one sync. `search.find_alternatives` reruns the algorithm with modified inputs to
+find what would change the outcome. `response`, `top` and `shadow` define the JSON that the server and the CLI
+exchange.
 """

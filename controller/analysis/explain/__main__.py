@@ -1,4 +1,4 @@
-"""`python -m controller.analysis.explain`: the JSON schema of explanations, as `docs/explain-schema.json` has it."""
+"""Print the JSON schema of `/explain` responses, for `docs/explain-schema.json`."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Alternatives: what is changed and what is then decided, whether that is so, and how many may be tried."""
+"""What-if results, their verification, and the cost limit for finding them."""
 
 from typing import Final
 
@@ -7,24 +7,24 @@ import msgspec
 from controller.analysis.explain.changes import Change, Moment, changed
 
 PODS_MAX: Final = 60_000
-"""How many pods are looked at for one sync, over all decisions that are tried: about a second."""
+"""The number of pod evaluations allowed for one explanation: about one second of CPU."""
 
 DECISIONS_MAX: Final = 1500
 DECISIONS_MIN: Final = 40
 
 
 class Alternative(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Changes that were tried, and what was then decided.
+    """A change to a sync's inputs that leads to a different outcome.
 
     Attributes:
-        says: the sentence.
-        changes: what is changed, in this order.
-        desired: what is then decided; None when metrics would be looked at that were not read.
-        unless: slightly smaller changes that change nothing, where there is such a thing as smaller.
-        unchanged: what is decided with those.
+        description: The alternative as a sentence (`says` in JSON).
+        changes: The changes, in the order they are applied.
+        desired: The resulting replica count, or None if it depends on metrics that the sync did not read.
+        unless: For a threshold, the changes that fall just short of it.
+        unchanged: The replica count that results from `unless`.
     """
 
-    says: str
+    says: str = msgspec.field(name="says")
     changes: tuple[Change, ...]
     desired: int | None
     unless: tuple[Change, ...] = ()
@@ -32,14 +32,14 @@ class Alternative(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
 
 
 class Alternatives(msgspec.Struct, frozen=True):
-    """What was found; `complete` is False when so many pods made looking on too costly."""
+    """The result of a search. `complete` is False if the search reached its cost limit."""
 
     found: tuple[Alternative, ...]
     complete: bool
 
 
 def holds(moment: Moment, alternative: Alternative) -> bool:
-    """Whether deciding with the changes gives what the alternative promises."""
+    """Return whether rerunning the algorithm with the changes gives the stated result."""
     other = changed(moment, alternative.changes)
     if alternative.desired is None:
         return other.measures() and not moment.measures()
@@ -49,17 +49,17 @@ def holds(moment: Moment, alternative: Alternative) -> bool:
 
 
 class Spent(Exception):
-    """As many decisions have been tried as one explanation may cost."""
+    """The search has used all the decisions it is allowed."""
 
 
 class Trials:
-    """Decisions on changed moments, as many as one explanation may cost: the fewer, the more pods there are."""
+    """Limits the number of what-if decisions. An HPA with more pods gets fewer."""
 
     def __init__(self, pods: int) -> None:
         self._left = max(DECISIONS_MIN, min(DECISIONS_MAX, PODS_MAX // max(1, pods)))
 
     def desired(self, moment: Moment) -> int | None:
-        """The count that is decided on a moment; None if none is. Raises Spent when there may be no more."""
+        """Return the desired replicas for these inputs, or None if undecided. May raise `BudgetExhausted`."""
         self._left -= 1
         if self._left < 0:
             raise Spent

@@ -11,21 +11,22 @@ PATH: Final = "/explain/{namespace}/{name}"
 LAST_DEFAULT: Final = 1
 LAST_MAX: Final = 100
 WORDS: Final = "words"
-"""`?detail=words` leaves the inputs and reasons out."""
+"""The `detail` query value that omits the raw inputs and results from the response."""
 
 
 class SyncTold(msgspec.Struct, frozen=True, rename="camel"):
-    """One sync.
+    """One sync of an HPA.
 
     Attributes:
-        time: when it was decided, RFC 3339.
-        replicas: what the target had, None when that could not be read; `desired` what was decided, None when nothing.
-        scaled_to: what was written, None when the scale was left alone.
-        why: the reasons in short.
-        withheld: why nothing was written although something was to be.
-        explained: all of it in words; None from a controller that is older than that.
-        spec, observation, history, decision, conclusion: what went in, and all reasons, as the core has them; their
-            fields follow the core from version to version.
+        time: The time of the decision, in RFC 3339 format.
+        replicas: The current replicas, or None if the scale could not be read.
+        desired: The desired replicas, or None if they could not be computed.
+        scaled_to: The count written to the scale subresource, or None.
+        why: A short summary of the reasons.
+        withheld: The reason writes were blocked, or None.
+        explained: The full explanation, if available.
+        spec, observation, history, decision, conclusion: The algorithm's raw inputs and results. Their fields may
+            change between releases.
     """
 
     time: str
@@ -43,7 +44,7 @@ class SyncTold(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Answer(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The syncs of one HPA, oldest first. `partial` says what is missing from the answer, empty if nothing is."""
+    """Recent syncs of one HPA, oldest first. `partial` describes anything missing from the response."""
 
     hpa: str
     syncs: tuple[SyncTold, ...]
@@ -52,15 +53,15 @@ class Answer(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    """Why there is no answer."""
+    """The body of an error response."""
 
     error: str
 
 
 def schema() -> bytes:
-    """The JSON schema of `Answer`."""
+    """Return the JSON schema of `ExplainResponse`."""
     told = msgspec.json.schema(Answer)
     for described in told["$defs"].values():
-        if "description" in described:  # docstrings are indented as in the source, until Python 3.12
+        if "description" in described:  # Docstrings keep their source indentation before Python 3.13.
             described["description"] = cleandoc(described["description"])
     return msgspec.json.format(msgspec.json.encode(told), indent=2) + b"\n"

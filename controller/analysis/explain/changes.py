@@ -1,4 +1,4 @@
-"""What could be different about a sync, each as a value that can be applied to it and decided on again."""
+"""Hypothetical changes to the inputs of a sync, used for what-if decisions."""
 
 from collections.abc import Mapping, Sequence
 from typing import Literal, assert_never
@@ -17,7 +17,7 @@ from controller.util.timestamps import Now
 
 
 class Moment(msgspec.Struct, frozen=True):
-    """Everything that one sync decided on."""
+    """All inputs of the algorithm for one sync."""
 
     autoscaler: Autoscaler
     observation: Observation
@@ -25,64 +25,61 @@ class Moment(msgspec.Struct, frozen=True):
     now: Now
 
     def decided(self) -> Decision:
-        """What is decided on it."""
+        """Run the algorithm on these inputs."""
         return decide(self.autoscaler, self.observation, self.history, self.now)
 
     def measures(self) -> bool:
-        """Whether the metrics are looked at (§4.7)."""
+        """Return whether the sync gets as far as evaluating metrics."""
         seen = self.observation
         return isinstance(seen.scale, Scale) and path_before_metrics(self.autoscaler, seen.scale, seen.status) is None
 
 
 class MetricReads(msgspec.Struct, frozen=True, tag="metricReads", rename="camel"):
-    """The samples that count of the metric with that index in the spec add up to `total_milli`.
-
-    Those of pods keep their proportions; an External metric has one series.
-    """
+    """Set the total of the metric at index `metric`, in milli-units. Pod samples keep their proportions."""
 
     metric: int
     total_milli: int
 
 
 class TimePasses(msgspec.Struct, frozen=True, tag="timePasses", rename="camel"):
-    """The sync leaves its recommendation behind, and so many nanoseconds later the same is seen."""
+    """Store the sync's recommendation and advance the clock, keeping the same observation."""
 
     by_ns: int
 
 
 class TargetHas(msgspec.Struct, frozen=True, tag="targetHas", rename="camel"):
-    """The target has so many replicas, by a rescale of ours: asked for, and there."""
+    """Scale the target to `replicas` and record the scale event."""
 
     replicas: int
 
 
 class MaxReplicasIs(msgspec.Struct, frozen=True, tag="maxReplicasIs", rename="camel"):
-    """`spec.maxReplicas` is that."""
+    """Set `spec.maxReplicas`."""
 
     replicas: int
 
 
 class MinReplicasIs(msgspec.Struct, frozen=True, tag="minReplicasIs", rename="camel"):
-    """`spec.minReplicas` is that."""
+    """Set `spec.minReplicas`."""
 
     replicas: int
 
 
 class ToleranceIs(msgspec.Struct, frozen=True, tag="toleranceIs", rename="camel", omit_defaults=True):
-    """The tolerance is that, in the behavior of that direction; where none is named, that of the flag is."""
+    """Set the tolerance for one direction of `spec.behavior`, or the global tolerance if `direction` is empty."""
 
     tolerance: float
     direction: Literal["", "scaleUp", "scaleDown"] = ""
 
 
 class MetricsAre(msgspec.Struct, frozen=True, tag="metricsAre", rename="camel"):
-    """Only the metrics with these indices are in the spec."""
+    """Keep only the metrics at these indices."""
 
     metrics: tuple[int, ...]
 
 
 class PolicySelected(msgspec.Struct, frozen=True, tag="policySelected", rename="camel"):
-    """`selectPolicy` of that direction is Max, not Disabled."""
+    """Set `selectPolicy: Max` for a disabled direction."""
 
     direction: Literal["scaleUp", "scaleDown"]
 
@@ -93,7 +90,7 @@ Change = (
 
 
 def changed(moment: Moment, changes: Sequence[Change]) -> Moment:
-    """The moment with the changes made, in their order. What a change does not fit is left as it is."""
+    """Apply changes in order, skipping any that do not apply to this HPA."""
     for change in changes:
         moment = _changed(moment, change)
     return moment
@@ -127,12 +124,12 @@ def _changed(moment: Moment, change: Change) -> Moment:
 
 
 def remembered(moment: Moment) -> Moment:
-    """The moment with the history that its sync leaves behind: what it recommends binds the ones that follow."""
+    """Return the inputs with this sync's recommendation added to the history."""
     return replace(moment, history=moment.decided().history)
 
 
 def later(moment: Moment, by_ns: int) -> Moment:
-    """The moment so many nanoseconds later, with nothing more to remember."""
+    """Advance both clocks without changing the history."""
     return replace(moment, now=Now(moment.now.wall_ns + by_ns, moment.now.monotonic_ns + by_ns))
 
 
@@ -140,7 +137,7 @@ def later(moment: Moment, by_ns: int) -> Moment:
 
 
 def counted(moment: Moment, decision: Decision, index: int) -> dict[str, int]:
-    """The samples of a per-pod metric that entered the usage, in milli-units by pod; empty for other metrics."""
+    """Return the samples that contributed to a per-pod metric, in milli-units by pod. Empty for other metrics."""
     if decision.evaluation is None or index >= len(moment.observation.readings):
         return {}
     result, reading = decision.evaluation.results[index], moment.observation.readings[index]
@@ -149,14 +146,14 @@ def counted(moment: Moment, decision: Decision, index: int) -> dict[str, int]:
     grouping = result.details.grouping
     unusable = {*grouping.unready, *grouping.ignored}
     if result.details.usage.requested_milli is not None:
-        # A utilization is that of known pods only; averages take what is read of others, too.
+        # Utilization uses only known pods, while a raw average includes every sample.
         unusable |= pods_of(reading) - grouping.reasons.keys()
     metric = moment.autoscaler.metrics[index]
     return {pod: milli for pod, milli in values_milli(reading, metric).items() if pod not in unusable}
 
 
 def with_total(moment: Moment, index: int, total_milli: int, shares: Mapping[str, int]) -> Moment:
-    """The moment with that total of a metric, spread over pods in proportion to `shares`."""
+    """Set a metric's total, distributing it over pods in proportion to `shares`."""
     readings = moment.observation.readings
     if index >= len(readings):
         return moment
@@ -174,7 +171,7 @@ def _with_replicas(moment: Moment, replicas: int) -> Moment:
         return moment
     left = moment.decided().history
     history = store_scale_event(moment.autoscaler, left, replicas - scale.replicas, moment.now.monotonic_ns)
-    # By the next sync the target has followed: totals of External and Object metrics are shared by all (§7.4).
+    # Assume status.replicas catches up by the next sync: AverageValue targets divide by it.
     seen = replace(moment.observation, scale=replace(scale, replicas=replicas, status_replicas=replicas))
     return replace(moment, observation=seen, history=history)
 

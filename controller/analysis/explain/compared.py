@@ -1,4 +1,4 @@
-"""What `/shadow` answers: how the decisions of another controller compare with ours."""
+"""The response of `/shadow`, which compares another controller's decisions with hpa-controller's."""
 
 from typing import Final
 
@@ -10,14 +10,14 @@ PATH: Final = "/shadow"
 
 
 class Differences(msgspec.Struct, frozen=True):
-    """Decisions that differ, by class."""
+    """Counts of differing decisions, by cause: different input or different logic."""
 
     input: int = 0
     logic: int = 0
 
 
 class Compared(msgspec.Struct, frozen=True):
-    """How often the decisions about an HPA were compared, and what came of it."""
+    """Comparison counts for one HPA."""
 
     comparisons: int
     differences: Differences
@@ -25,12 +25,12 @@ class Compared(msgspec.Struct, frozen=True):
 
     @property
     def agreeing(self) -> int:
-        """Those that do not differ."""
+        """The number of comparisons without a difference."""
         return self.comparisons - self.differences.input - self.differences.logic
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """One decision of the other, the `writer`, that ours would not have made; `theirs` and `ours` are in words."""
+    """A decision by the field manager `writer` (`theirs`) that differs from hpa-controller's (`ours`)."""
 
     hpa: str
     writer: str
@@ -43,7 +43,12 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True, rename="camel"):
-    """The page: counts in all and per HPA, HPAs left to others and to whom, the last differences, oldest first."""
+    """Comparison results, in total and per HPA.
+
+    Attributes:
+        left_to_others: Maps each skipped HPA to the controller that is updating it.
+        latest: The most recent differences, oldest first.
+    """
 
     comparisons: int
     differences: Differences

@@ -1,4 +1,4 @@
-"""A metric's value as the number that people look at (percent, an average, a total), and that number made different."""
+"""Metric values in the unit of their target: a percentage, a per-pod average or a total."""
 
 import msgspec
 
@@ -12,14 +12,14 @@ _PERCENT = 100
 
 
 class Level(msgspec.Struct, frozen=True):
-    """The present value of one metric of a sync, and how to get another one.
+    """The current value of one metric, with the data needed to simulate other values.
 
     Attributes:
-        index: which metric of the spec.
-        unit: what a level counts: `percent` of the requests, milli-units of an `average` over pods, or of a `total`.
-        level: the present one; `target` what it should be.
-        shares: the samples that count, of per-pod metrics.
-        requested_milli: what the pods that count request, None unless the unit is percent.
+        index: The position in `spec.metrics`.
+        unit: `percent` of requests, or milli-units of a per-pod `average` or a `total`.
+        level, target: The current and target values, in `unit`.
+        shares: The samples of a per-pod metric, by pod.
+        requested_milli: The total requests of those pods. None unless the unit is `percent`.
     """
 
     index: int
@@ -30,22 +30,22 @@ class Level(msgspec.Struct, frozen=True):
     requested_milli: int | None = None
 
     def at(self, level: int) -> MetricReads:
-        """The change that makes it that level: the smallest total that does."""
+        """Return the change with the smallest total that reaches `level`."""
         if self.unit == "percent":
-            # Percentages are truncated, so this is where one begins.
+            # Round up, because the algorithm truncates percentages.
             return MetricReads(self.index, -(-level * (self.requested_milli or 0) // _PERCENT))
         if self.unit == "average":
             return MetricReads(self.index, level * len(self.shares))
         return MetricReads(self.index, level)
 
     def applied(self, moment: Moment, level: int) -> Moment:
-        """The moment at that level: what `changed` makes of `at`, without deciding first."""
+        """Apply `at(level)`, avoiding the extra decision that `apply_changes` would run."""
         change = self.at(level)
         return with_total(moment, self.index, change.total_milli, self.shares)
 
 
 def level_of(moment: Moment, decision: Decision, index: int) -> Level | None:
-    """The value of a metric; None where it gave no proposal."""
+    """Return the value of the metric at `index`, or None if it was not computed."""
     if decision.evaluation is None:
         return None
     result, target = decision.evaluation.results[index], _target(moment.autoscaler.metrics[index])
@@ -62,12 +62,12 @@ def level_of(moment: Moment, decision: Decision, index: int) -> Level | None:
 
 
 def told(level: Level, metric: MetricSpec, value: int) -> str:
-    """A value of that metric: `74 %`, `250m`, `33.001`."""
-    return f"{value} %" if level.unit == "percent" else amount(value, resource_of(metric))
+    """Format a value of this metric, such as `74%`, `250m` or `33.001`."""
+    return f"{value}%" if level.unit == "percent" else amount(value, resource_of(metric))
 
 
 def named(level: Level, metric: MetricSpec) -> str:
-    """What has that value: `average CPU`, `backlog (external)`."""
+    """Name the value, such as `average CPU` or `external backlog`."""
     name = metric_name(metric)
     return name if level.unit == "total" else f"average {name}"
 

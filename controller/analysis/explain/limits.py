@@ -1,4 +1,4 @@
-"""Stabilization windows, policies and bounds of a decision, with the entries that bind."""
+"""Describe how stabilization windows, scaling policies and replica bounds affected a decision."""
 
 from collections.abc import Callable, Iterator
 from typing import Literal
@@ -13,7 +13,7 @@ from controller.util.timestamps import NANOSECONDS
 
 
 def windows_told(moment: Moment, decision: Decision) -> tuple[str, ...]:
-    """Line by line in the order in which they took effect; empty where no count was proposed."""
+    """Return one line per step in the order applied, or nothing if there was no recommendation."""
     if decision.stabilization is None or decision.limit is None:
         return ()
     lines = (
@@ -22,12 +22,12 @@ def windows_told(moment: Moment, decision: Decision) -> tuple[str, ...]:
         _bounds(moment, decision.limit),
     )
     if decision.lifted_to_min:
-        return (*lines, f"lifted from zero to minReplicas {decision.desired}")
+        return (*lines, f"scaling from zero: raised to minReplicas {decision.desired}")
     return lines
 
 
 def held(moment: Moment, decision: Decision) -> str:
-    """Why stabilization holds the count, as a clause; empty when it does not."""
+    """Return a clause about the stabilization window that holds the count, or "" if none does."""
     stabilization = decision.stabilization
     if stabilization is None or stabilization.stabilized == stabilization.desired:
         return ""
@@ -35,38 +35,38 @@ def held(moment: Moment, decision: Decision) -> str:
     count, window_ns = stabilization.stabilized, stabilization.down_window_ns
     if up:
         window_ns = stabilization.up_window_ns or 0
-    text = f"held at {count} by the {duration(window_ns)} scale-{'up' if up else 'down'} window"
-    # Whichever lets go last: an HPA that was steady has many of the same.
+    text = f"held at {count} by the {duration(window_ns)} scale-{'up' if up else 'down'} stabilization window"
+    # Of several equal recommendations, the newest expires last.
     entry = _newest(decision, lambda past: past <= count if up else past >= count)
     if entry is None:
         return text
     until = clock(wall_of(entry.at_ns + window_ns, moment.now))
     if moment.history.recommendations is None:
-        # §4.5: the only recommendation there is then is the count itself.
-        return f"{text} until {until} because it was at {entry.replicas} when this controller first looked"
+        # On the first sync, the history is seeded with the current count (recordInitialRecommendation).
+        return f"{text} until {until} (initial replica count: {entry.replicas})"
     at = clock(wall_of(entry.at_ns, moment.now))
-    return f"{text} until {until} because of a recommendation of {entry.replicas} at {at}"
+    return f"{text} until {until} ({entry.replicas} recommended at {at})"
 
 
 def limited(moment: Moment, decision: Decision) -> str:
-    """What rate limits and bounds made of the stabilized count, as a clause; empty when nothing."""
+    """Return a clause about the rate limit or bound that changed the count, or "" if none did."""
     limit = decision.limit
     if limit is None or limit.reason == "DesiredWithinRange":
         return ""
     direction = disabled(moment, limit)
     if direction is not None:
-        return f"selectPolicy Disabled of {direction} keeps it at {limit.limited}"
+        return f"held at {limit.limited} because {direction}.selectPolicy is Disabled"
     what = {
-        "TooManyReplicas": f"maxReplicas stops it at {limit.limited}",
-        "TooFewReplicas": f"minReplicas keeps it at {limit.limited}",
-        "ScaleUpLimit": f"the scale-up rate limit allows {limit.limited} for now",
-        "ScaleDownLimit": f"the scale-down rate limit allows {limit.limited} for now",
+        "TooManyReplicas": f"limited to {limit.limited} by maxReplicas",
+        "TooFewReplicas": f"limited to {limit.limited} by minReplicas",
+        "ScaleUpLimit": f"limited to {limit.limited} by the scale-up rate limit",
+        "ScaleDownLimit": f"limited to {limit.limited} by the scale-down rate limit",
     }
     return what.get(limit.reason, f"{limit.reason} at {limit.limited}")
 
 
 def disabled(moment: Moment, limit: Limit) -> Literal["scaleUp", "scaleDown"] | None:
-    """The direction that is switched off and therefore limits; None if none does."""
+    """Return the direction whose `selectPolicy: Disabled` caused the limit, or None."""
     behavior = moment.autoscaler.spec.behavior
     if behavior is None:
         return None
@@ -78,22 +78,22 @@ def disabled(moment: Moment, limit: Limit) -> Literal["scaleUp", "scaleDown"] | 
 
 
 def _newest(decision: Decision, binds: Callable[[int], bool]) -> Recommendation | None:
-    """The last recommendation that binds; where one in the window does, this one is in it, too."""
+    """Return the newest recommendation whose replica count matches the predicate."""
     binding = (entry for entry in decision.history.recommendations or () if binds(entry.replicas))
     return max(binding, key=lambda entry: entry.at_ns, default=None)
 
 
 def _windows(moment: Moment, decision: Decision, stabilization: Stabilization) -> Iterator[str]:
-    """The windows of both directions: without behavior there is none for scaling up."""
+    """Describe both stabilization windows. The scale-up window exists only with `spec.behavior`."""
     proposed, highest, lowest = stabilization.desired, stabilization.highest, stabilization.lowest
     down_ns, up_ns = stabilization.down_window_ns, stabilization.up_window_ns
     down = f"scale-down window {duration(down_ns)}"
     entry = highest and _newest(decision, lambda past: past == highest.replicas)
     if entry is None:
-        yield f"{down}: no recommendation above {proposed} in it"
+        yield f"{down}: no recommendation above {proposed}"
     else:
         at, until = _times(moment, entry.at_ns, down_ns)
-        yield f"{down}: highest recommendation {entry.replicas} at {at}, counts until {until}"
+        yield f"{down}: highest recommendation {entry.replicas} at {at}, expires at {until}"
     if up_ns is None:
         return
     up = f"scale-up window {duration(up_ns)}"
@@ -101,16 +101,16 @@ def _windows(moment: Moment, decision: Decision, stabilization: Stabilization) -
     if up_ns == 0:
         yield "scale-up window: none"
     elif entry is None:
-        yield f"{up}: no recommendation below {proposed} in it"
+        yield f"{up}: no recommendation below {proposed}"
     else:
         at, until = _times(moment, entry.at_ns, up_ns)
-        yield f"{up}: lowest recommendation {entry.replicas} at {at}, counts until {until}"
+        yield f"{up}: lowest recommendation {entry.replicas} at {at}, expires at {until}"
 
 
 def _policies(moment: Moment, decision: Decision, limit: Limit) -> Iterator[str]:
     behavior = moment.autoscaler.spec.behavior
     if behavior is None:
-        yield f"without behavior at most twice the replicas or 4 at once: up to {limit.rate_limit}"
+        yield f"scale-up limit: {limit.rate_limit} replicas (spec.behavior is unset, so max(2 × current, 4))"
         return
     if not limit.policies:
         return
@@ -123,22 +123,22 @@ def _policies(moment: Moment, decision: Decision, limit: Limit) -> Iterator[str]
 
 def _policy(working: PolicyLimit) -> str:
     policy = working.policy
-    unit = "%" if policy.type == "Percent" else "pod" if policy.value == 1 else "pods"
+    unit = "%" if policy.type == "Percent" else " pod" if policy.value == 1 else " pods"
     return (
-        f"{policy.value} {unit} per {duration(policy.period_s * NANOSECONDS)}: from {working.period_start_replicas} "
-        f"at the period's start to {working.bound}"
+        f"{policy.value}{unit} per {duration(policy.period_s * NANOSECONDS)}: "
+        f"allows {working.bound}, from {working.period_start_replicas} at the start of the period"
     )
 
 
 def _spent(moment: Moment, policy: Policy, history: History) -> str:
-    """The rescales inside the policy's period."""
+    """List the scale events within the policy's period."""
     cutoff_ns = moment.now.monotonic_ns - policy.period_s * NANOSECONDS
 
     def inside(events: tuple[ScaleEvent, ...], sign: str) -> Iterator[str]:
         for event in events:
             if event.at_ns > cutoff_ns:
                 at, until = _times(moment, event.at_ns, policy.period_s * NANOSECONDS)
-                yield f"{sign}{event.change} at {at} counts until {until}"
+                yield f"{sign}{event.change} at {at} expires at {until}"
 
     told = [*inside(history.scale_ups, "+"), *inside(history.scale_downs, "-")]
     return f" ({'; '.join(told)})" if told else ""
@@ -148,9 +148,9 @@ def _bounds(moment: Moment, limit: Limit) -> str:
     minimum, maximum = moment.autoscaler.replicas_min, moment.autoscaler.spec.replicas_max
     bounds = f"minReplicas {minimum}, maxReplicas {maximum}"
     if limit.reason == "DesiredWithinRange":
-        if limit.limited < minimum:  # §11.4, from zero replicas
-            return f"{bounds}: {limit.limited} is below minReplicas, which holds on the way down only"
-        return f"{bounds}: {limit.limited} is within"
+        if limit.limited < minimum:  # Possible when scaling up from zero.
+            return f"{bounds}: {limit.limited} is below minReplicas, which only limits scale-downs"
+        return f"{bounds}: {limit.limited} is within range"
     return f"{bounds}: {limit.stabilized} becomes {limit.limited} ({limit.reason})"
 
 

@@ -1,4 +1,4 @@
-"""Each metric's arithmetic with the real numbers, and what became of each pod."""
+"""Describe each metric's calculation and how each pod was counted."""
 
 import math
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ _NOT_READ: Final = ReadFailure("")
 
 
 def metrics_told(moment: Moment, decision: Decision) -> tuple[MetricTold, ...]:
-    """All metrics in the order of the spec; none where they were not looked at."""
+    """Explain each metric in spec order. The result is empty if the sync did not evaluate metrics."""
     if decision.evaluation is None:
         return ()
     binding = binding_index(decision)
@@ -39,7 +39,7 @@ def metrics_told(moment: Moment, decision: Decision) -> tuple[MetricTold, ...]:
 
 
 def binding_index(decision: Decision) -> int | None:
-    """Which metric's count was gone on with; None where there is none."""
+    """Return the index of the metric that determined the recommendation, or None."""
     evaluation = decision.evaluation
     if evaluation is None:
         return None
@@ -50,16 +50,16 @@ def binding_index(decision: Decision) -> int | None:
 
 
 def ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:
-    """How old the youngest and the oldest sample are in seconds, of those that say so; None when none does."""
+    """Return the ages of the newest and oldest samples in seconds, or None if there are no timestamps."""
     stamps, _ = known_sample_times(reading)
     if not stamps:
         return None
-    return tuple(round((wall_ns - stamp) / NANOSECONDS, 1) for stamp in (max(stamps), min(stamps)))  # type: ignore[return-value]
+    return round((wall_ns - max(stamps)) / NANOSECONDS, 1), round((wall_ns - min(stamps)) / NANOSECONDS, 1)
 
 
 def _told(moment: Moment, decision: Decision, index: int, *, binds: bool) -> MetricTold:
     evaluation, metric = decision.evaluation, moment.autoscaler.metrics[index]
-    assert evaluation is not None  # noqa: S101 - the caller has looked
+    assert evaluation is not None  # noqa: S101  # Checked by the caller.
     result = evaluation.results[index]
     readings = moment.observation.readings
     reading = readings[index] if index < len(readings) else _NOT_READ
@@ -119,16 +119,18 @@ def _of_pods(
     ratio = working.usage.ratio
     if working.refilled is not None:
         ratio = working.refilled.ratio
-        lines.append(f"with assumptions {_usage(working.refilled, resource)}: ratio {_ratio(ratio)}")
+        lines.append(
+            f"adjusted for missing or unready pods: {_usage(working.refilled, resource)}: ratio {_ratio(ratio)}"
+        )
     match working.rule:
         case Rule.WITHIN_TOLERANCE | Rule.FILLED_WITHIN_TOLERANCE:
-            lines.append(f"{_within(ratio, tolerance)} → {replicas} as it is")
+            lines.append(f"{_within(ratio, tolerance)} → {replicas} (unchanged)")
         case Rule.RATIO_TIMES_READY:
             lines.append(_product(ratio, working.grouping.ready, "ready", replicas))
         case Rule.FILLED_RATIO_TIMES_SAMPLES:
             lines.append(_product(ratio, working.samples, "counted", replicas))
         case rule:
-            lines.append(f"{rule.value} → {replicas} as it is")
+            lines.append(f"{rule.value} → {replicas} (unchanged)")
     return tuple(lines)
 
 
@@ -138,12 +140,12 @@ def _of_total(working: SingleValueDetails, metric: MetricSpec, tolerance: Tolera
     if working.replicas is None:
         first = f"{usage}; target {target}: ratio {_ratio(working.ratio)}"
     else:
-        first = f"{usage}; target {target} for each of {working.replicas}"
-        if math.isfinite(working.ratio):  # of no replicas there is none
+        first = f"{usage}; target {target} per replica × {working.replicas}"
+        if math.isfinite(working.ratio):  # The ratio is undefined at zero replicas.
             first += f": ratio {_ratio(working.ratio)}"
     match working.rule:
         case Rule.WITHIN_TOLERANCE:
-            second = f"{_within(working.ratio, tolerance)} → {replicas} as it is"
+            second = f"{_within(working.ratio, tolerance)} → {replicas} (unchanged)"
         case Rule.RATIO_TIMES_READY:
             second = _product(working.ratio, working.pods_ready or 0, "ready", replicas)
         case Rule.USAGE_PER_REPLICA:
@@ -158,7 +160,7 @@ def _assumed(refilled: Usage | None, metric: MetricSpec) -> str:
     if refilled is None:
         return ""
     if refilled.utilization is not None:
-        return f"{refilled.utilization} %"
+        return f"{refilled.utilization}%"
     return amount(refilled.average_milli, resource_of(metric))
 
 
@@ -167,7 +169,7 @@ def _usage(usage: Usage, resource: str) -> str:
     pods = "1 pod" if one else f"{usage.counted} pods"
     if usage.requested_milli is not None:
         used, requested = amounts(usage.total_milli, usage.requested_milli, resource)
-        return f"{pods} {'uses' if one else 'use'} {used} of {requested} requested = {usage.utilization} %"
+        return f"{pods} {'uses' if one else 'use'} {used} of {requested} requested = {usage.utilization}%"
     total, average = amount(usage.total_milli, resource), amount(usage.average_milli, resource)
     return f"{pods} {'has' if one else 'have'} {total}, {average} on average"
 
@@ -176,20 +178,20 @@ def _product(ratio: float, count: int, which: str, replicas: int) -> str:
     noun, product = "pod" if count == 1 else "pods", ratio * count
     shown = f"{product:.5g}"
     if math.isfinite(product) and ("e" in shown or math.ceil(float(shown)) != replicas):
-        shown = f"{product:.17g}"  # what makes it one more may be as small as a double can tell
+        shown = f"{product:.17g}"  # Show the tiny excess that made the count round up.
     return f"ratio {_ratio(ratio)} × {count} {which} {noun} = {shown}, rounded up → {_capped(product, replicas)}"
 
 
 def _capped(count: float, replicas: int) -> str:
-    """What a count comes to, and where that is not the count rounded up, why (§7)."""
+    """Format a replica count, noting if it was clamped to the int32 range."""
     if abs(count) <= REPLICAS_MAX or math.isnan(count):
         return str(replicas)
-    return f"{replicas}, the {'most' if count > 0 else 'least'} there can be"
+    return f"{replicas} (the int32 {'maximum' if count > 0 else 'minimum'})"
 
 
 def _within(ratio: float, tolerance: Tolerance) -> str:
     allowed = tolerance.up if ratio > 1.0 else tolerance.down
-    return f"{abs(ratio - 1.0):.3g} away from 1, within the tolerance of {allowed:g}"
+    return f"ratio differs from 1 by {abs(ratio - 1.0):.3g}, within the tolerance of {allowed:g}"
 
 
 def _ratio(ratio: float) -> str:
@@ -202,7 +204,7 @@ def _ratio(ratio: float) -> str:
 def _pods(
     grouping: Grouping | None, metric: MetricSpec, working: PerPodDetails | None, left_out: Mapping[str, str]
 ) -> tuple[int | None, tuple[PodTold, ...]]:
-    """How many pods count as they are, and the others with the reason, by group."""
+    """Return the number of ready pods, and the other pods sorted by group."""
     if grouping is None:
         return None, ()
     filled = working.filled_milli if working is not None else {}

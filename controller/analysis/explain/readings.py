@@ -1,4 +1,4 @@
-"""What readings tell of pods, and readings as they might have been: with another total of the metric."""
+"""Extract and modify the per-pod values of metric readings."""
 
 from collections.abc import Mapping
 
@@ -17,7 +17,7 @@ from controller.api.spec import ContainerResourceMetric, MetricSpec, ResourceMet
 
 
 def with_reading_total(reading: Reading, metric: MetricSpec, total_milli: int, shares: Mapping[str, int]) -> Reading:
-    """The reading with that total, spread over pods in proportion to `shares`; as it was where it has no numbers."""
+    """Set a reading's total, distributed over pods in proportion to `shares`. A failed reading is unchanged."""
     match reading:
         case ObjectReading():
             return replace(reading, value_milli=total_milli)
@@ -45,7 +45,7 @@ def with_reading_total(reading: Reading, metric: MetricSpec, total_milli: int, s
 
 
 def pods_of(reading: Reading) -> set[str]:
-    """The names of the pods that it tells anything about."""
+    """Return the names of the pods in a reading."""
     match reading:
         case ResourceReading(items=items):
             return {item.pod for item in items}
@@ -56,7 +56,7 @@ def pods_of(reading: Reading) -> set[str]:
 
 
 def values_milli(reading: Reading, metric: MetricSpec) -> dict[str, int]:
-    """Milli-units by pod, of pods that have all that the metric adds up."""
+    """Return each pod's value in milli-units, skipping pods with incomplete samples."""
     match reading:
         case PodsReading(samples=samples):
             return {pod: sample.value_milli for pod, sample in samples.items()}
@@ -73,7 +73,7 @@ def values_milli(reading: Reading, metric: MetricSpec) -> dict[str, int]:
 
 
 def _spread(total_milli: int, shares: Mapping[str, int]) -> dict[str, int]:
-    """Whole numbers that add up to the total."""
+    """Split a total into integers proportional to `shares`, preserving the sum."""
     if not shares:
         return {}
     whole = sum(shares.values())
@@ -87,7 +87,7 @@ def _spread(total_milli: int, shares: Mapping[str, int]) -> dict[str, int]:
 
 
 def _using(item: PodUsage, resource: str, container: str, milli: int) -> PodUsage:
-    """The pod's item with that usage: all of it in the first container that counts; those that count all have one."""
+    """Set a pod's usage by assigning all of it to the first matching container."""
     containers: list[ContainerUsage] = []
     placed = False
     for used in item.containers:

@@ -1,13 +1,14 @@
-"""What to do about a metric that fails."""
+"""Suggest fixes for metric errors."""
 
 from collections.abc import Callable
 from typing import Final
 
+from controller.analysis.explain.wording import resource_of
 from controller.api.metrics_apis import METRICS_APIS, MetricsApi
-from controller.api.spec import ContainerResourceMetric, MetricSpec, ResourceMetric
+from controller.api.spec import MetricSpec
 
 UNAVAILABLE: Final = ("the server is currently unable to handle the request", "service unavailable")
-"""What syncs are told by the API server where nobody answers behind it."""
+"""Errors that the API server returns when an aggregated API's backend is down."""
 
 _Remedy = Callable[[MetricSpec, MetricsApi], str]
 _Remedies = tuple[tuple[tuple[str, ...], _Remedy], ...]
@@ -15,47 +16,44 @@ _Remedies = tuple[tuple[tuple[str, ...], _Remedy], ...]
 _OF_PODS: Final[_Remedies] = (
     (
         ("missing request for", "missing pod-level request for"),
-        lambda metric, _: f"set resources.requests.{_resource(metric)} in the pod template, or target an averageValue",
+        lambda metric, _: f"set resources.requests.{resource_of(metric)} in the pod template, or use averageValue",
     ),
-    (("not found in Pod",), lambda *_: "name a container in the metric that the pods have"),
+    (("not found in Pod",), lambda *_: "correct the container name in the metric"),
     (
         ("the selector of the target matches no pods",),
-        lambda *_: "its pods do not come about, or bear other labels: look at the target's events and its selector",
+        lambda *_: "check the target's events for pod creation errors, and check its selector",
     ),
 )
-"""What errors have in them, in the words of §6 and §9, and what helps; the first that is found goes."""
+"""Error substrings and their fixes, for any metrics source. The first match wins."""
 
 _OF_APIS: Final[_Remedies] = (
     (
         ("no metrics returned from resource metrics API", "no metrics returned matched known pods"),
-        lambda *_: "`kubectl top pods` shows which pods have been measured; new ones are after a minute or so",
+        lambda *_: "check `kubectl top pods`; new pods take about a minute to report metrics",
     ),
     (
         UNAVAILABLE,
-        lambda _, api: f"look at the pods and the Service behind {api.group}: `kubectl get apiservices` names it",
+        lambda _, api: f"find the Service for {api.group} with `kubectl get apiservices` and check its pods",
     ),
     (
         ("could not find the requested resource", "404 page not found"),
-        lambda _, api: f"nobody serves {api.group}: {api.provider}",
+        lambda _, api: f"{api.group} is not installed: {api.provider}",
     ),
     (
         ("could not find the metric",),
-        lambda _, api: f"`kubectl get --raw /apis/{api.versions[-1]}` lists the metrics that are served",
+        lambda _, api: f"list the available metrics with `kubectl get --raw /apis/{api.versions[-1]}`",
     ),
 )
-"""The same where a metrics API was asked, in the words of §6 and of API servers."""
+"""Additional fixes for metrics read from a Kubernetes metrics API."""
 
 _NOTHING: Final = "no metrics returned"
-"""What §6 says of an empty answer. It names a metrics API even where another source gave the answer."""
+"""Upstream's error for an empty result. It mentions a metrics API even if the source was different."""
 
 _NOTHING_OF_PODS: Final = "no metrics returned matched known pods"
 
 
 def remedy(metric: MetricSpec, error: str, origin: str = "") -> str:
-    """What to do about a metric that failed with this error; empty where the error says all that is known.
-
-    `origin` is the source that was asked if not a metrics API, as in MetricTold.
-    """
+    """Return a fix for a metric's error, or "" if none is known. `origin` is as in `MetricExplanation`."""
     api = next((api for api in METRICS_APIS if api.is_used_by((metric,))), None)
     if api is None:
         return ""
@@ -65,15 +63,11 @@ def remedy(metric: MetricSpec, error: str, origin: str = "") -> str:
 
 
 def _nothing_from(origin: str, error: str) -> str:
-    what = "nothing about pods that the target has" if _NOTHING_OF_PODS in error else "nothing"
+    what = "no samples for the target's pods" if _NOTHING_OF_PODS in error else "no samples"
     match origin:
         case "annotation":
-            return f"no metrics API was asked: the query in the HPA's annotation finds {what}; try it in Prometheus"
+            return f"the query in the HPA's annotation returned {what}; test it in Prometheus"
         case "prometheus":
-            return f"no metrics API was asked: the query of the metric's rule finds {what}; try it in Prometheus"
+            return f"the query in the metric's rule returned {what}; test it in Prometheus"
         case _:
-            return f"no metrics API was asked: the source {origin} has {what} for it"
-
-
-def _resource(metric: MetricSpec) -> str:
-    return metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
+            return f"check the metrics source {origin}, which returned {what}"

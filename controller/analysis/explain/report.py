@@ -1,4 +1,4 @@
-"""One sync explained: the sentence, the alternatives, the arithmetic, the limits and the cost."""
+"""Assemble the explanation of one sync."""
 
 from controller.algorithm.decision import conclude
 from controller.algorithm.result import Decision, Path, SyncResult, Write, WriteFailed, Written
@@ -12,19 +12,22 @@ from controller.analysis.explain.wording import replicas
 from controller.api.conditions import SCALED_TO_ZERO
 from controller.api.spec import ContainerResourceMetric, MetricSpec, ResourceMetric, UnknownMetric
 
-_COSTLY = "not everything that might change the outcome was tried: there are very many pods, metrics or rescales"
+_COSTLY = "the search for alternatives stopped early because the HPA has too many pods, metrics or scale events"
 
 
 def explained(moment: Moment, write: Write | None, not_written: str = "", *, search: bool = True) -> Explained:
-    """A sync in words.
+    """Explain a sync by rerunning the algorithm on its inputs.
 
-    `write` is what became of the scale write, `not_written` why there was none although one was to be. `search` False
-    leaves out what would have to change, which costs some dozens of decisions.
+    Args:
+        inputs: The inputs of the sync.
+        write: The result of the scale write, or None if there was none.
+        not_written: The reason writes were blocked, or "".
+        search: Whether to search for alternatives, which costs dozens of decisions.
     """
     decision = moment.decided()
     conclusion = conclude(moment.autoscaler, moment.observation.status, decision, write, moment.now)
     metrics = metrics_told(moment, decision)
-    # Where nothing was to be written, the syncs that follow are supposed to write what they decide.
+    # If this sync needed no write and was not blocked, assume that later writes succeed.
     written = isinstance(write, Written) or not (decision.rescales or not_written)
     found = alternatives(moment, decision, written=written) if search else Alternatives((), complete=False)
     return Explained(
@@ -48,47 +51,47 @@ def _summary(
     if decision.path is not Path.METRICS:
         reasons = [_of_path(moment, decision, metrics)]
     if decision.lifted_to_min:
-        reasons.append(f"lifted from zero to minReplicas {decision.desired}")
+        reasons.append(f"raised from zero to minReplicas {decision.desired}")
     return f"{_done(decision, write, not_written)}: {'; '.join(reasons)}."
 
 
 def _done(decision: Decision, write: Write | None, not_written: str) -> str:
-    """What was done, as the beginning of the sentence."""
+    """Return the opening of the summary, such as `Scaled from 2 to 4 replicas`."""
     before, after = decision.replicas, decision.desired
     if not decision.rescales:
-        return f"Left at {replicas(before)}" if before is not None else "Nothing was decided"
+        return f"Kept {replicas(before)}" if before is not None else "No decision"
     change = f"from {before} to {replicas(after)}"
     if isinstance(write, WriteFailed):
-        return f"Could not be scaled {change} ({write.message})"
+        return f"Failed to scale {change} ({write.message})"
     if write is None:
-        return f"Would be scaled {change}" if not_written else f"To be scaled {change}, but nothing was written"
+        return f"Would scale {change}" if not_written else f"Decided to scale {change}, but did not update the target"
     return f"Scaled {change}"
 
 
 def _asked(decision: Decision, metrics: tuple[MetricTold, ...]) -> tuple[str, ...]:
-    """What the binding metric asks for, and which ones failed."""
+    """Describe the deciding metric and any failed metrics."""
     index, evaluation = binding_index(decision), decision.evaluation
     failed = tuple(f"{metric.name} failed: {metric.error}" for metric in metrics if metric.error)
     if index is None or evaluation is None:
         return failed
     metric = metrics[index]
     average = "average " if metric.pods_used is not None else ""
-    asks = f"which asks for {evaluation.replicas}"
+    asks = f"so the recommendation is {evaluation.replicas}"
     if "within the tolerance" in metric.arithmetic[-1]:
-        # §7.4: what is read for each replica is then left at as many as the status has.
+        # Within tolerance, Object and External AverageValue targets recommend status.replicas, not spec.replicas.
         same = evaluation.replicas == decision.replicas
-        asks = "which is within tolerance" + ("" if same else f" for the {evaluation.replicas} of its status")
-    assumed = f" ({metric.assumed} with assumptions about the pods that do not count)" if metric.assumed else ""
-    return (f"{average}{metric.name} is {metric.current}{assumed}, target {metric.target}, {asks}", *failed)
+        asks = "which is within tolerance" + ("" if same else f" for status.replicas {evaluation.replicas}")
+    assumed = f"; {metric.assumed} adjusted for missing or unready pods" if metric.assumed else ""
+    return (f"{average}{metric.name} is {metric.current} (target {metric.target}{assumed}), {asks}", *failed)
 
 
 def _of_path(moment: Moment, decision: Decision, metrics: tuple[MetricTold, ...]) -> str:
     spec, count = moment.autoscaler.spec, decision.replicas
     match decision.path:
         case Path.ABOVE_MAX:
-            return f"{count} is more than maxReplicas {spec.replicas_max}; metrics are not looked at"
+            return f"{count} is above maxReplicas {spec.replicas_max}; metrics were not evaluated"
         case Path.BELOW_MIN:
-            return f"{count} is fewer than minReplicas {moment.autoscaler.replicas_min}; metrics are not looked at"
+            return f"{count} is below minReplicas {moment.autoscaler.replicas_min}; metrics were not evaluated"
         case Path.PAUSED:
             return _paused(moment)
         case Path.UNDECIDED if any(metric.replicas is not None for metric in metrics):
@@ -98,26 +101,26 @@ def _of_path(moment: Moment, decision: Decision, metrics: tuple[MetricTold, ...]
 
 
 def _paused(moment: Moment) -> str:
-    """§12.3: by whom zero replicas were set only the condition tells."""
+    """Explain why a target stays at zero. The ScaledToZero condition shows whether the HPA scaled it there."""
     marked = moment.observation.status.condition(SCALED_TO_ZERO)
-    zero, by_us = "the target has zero replicas", marked is not None and marked.status == "True"
+    zero, by_us = "autoscaling is paused at zero replicas", marked is not None and marked.status == "True"
     if (by_us or moment.autoscaler.replicas_min == 0) and not moment.autoscaler.settings.gates.scale_to_zero:
-        return f"{zero}, which pauses it: the gate HPAScaleToZero is off here"
+        return f"{zero} because the HPAScaleToZero feature gate is disabled in this controller"
     if by_us:
-        return f"{zero}, which pauses it: no metric of an object, and no external one, could tell when to begin again"
-    return f"{zero} without the condition ScaledToZero, which pauses it"
+        return f"{zero} because the HPA has no Object or External metric"
+    return f"{zero} because the HPA did not scale the target to zero (ScaledToZero is not True)"
 
 
 def _not_fewer(metrics: tuple[MetricTold, ...]) -> str:
-    """§6.1: while a metric fails the others may ask for more replicas, but not for fewer."""
-    asked = [f"{metric.name} asks for {metric.replicas}" for metric in metrics if metric.replicas is not None]
+    """Explain a scale-down that `computeReplicasForMetrics` blocks because another metric failed."""
+    asked = [f"{metric.name} recommends {metric.replicas}" for metric in metrics if metric.replicas is not None]
     failed = [f"{metric.name} failed: {metric.error}" for metric in metrics if metric.error]
-    return f"{', '.join(asked)}, but nothing is scaled down while a metric fails; {'; '.join(failed)}"
+    return f"{', '.join(asked)}, but scale-down is blocked while a metric fails; {'; '.join(failed)}"
 
 
 def _requests(moment: Moment, conclusion: SyncResult, write: Write | None, not_written: str) -> Requests:
     withheld = bool(not_written)
-    # What withholds may have come up right after the scale was written: then its event is sent, but no status.
+    # If writes were blocked just after the scale write, its event is sent but the status is not.
     events = () if withheld and write is None else conclusion.events
     return Requests(
         metrics=len({_question(metric) for metric in moment.autoscaler.metrics[: len(moment.observation.readings)]}),
@@ -128,7 +131,7 @@ def _requests(moment: Moment, conclusion: SyncResult, write: Write | None, not_w
 
 
 def _question(metric: MetricSpec) -> tuple[object, ...]:
-    """Metrics with the same one are answered by the same request."""
+    """Return a key that is equal for metrics that share one request."""
     match metric:
         case ResourceMetric() | ContainerResourceMetric():
             return ("resource",)

@@ -1,4 +1,4 @@
-"""One HPA in one row: what is kept of its last sync, and what of that is shown."""
+"""The response of `/top`: one row per HPA, built from a summary of its last sync."""
 
 import math
 from typing import Final, Literal
@@ -16,12 +16,12 @@ from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
 PATH: Final = "/top"
 TWIN_REMEDY: Final = (
     "find it with `kubectl get pods -A -l app.kubernetes.io/part-of=hpa-controller` and `kubectl get leases -A`; "
-    "uninstall one, or have one look on with --shadow"
+    "uninstall one installation, or run it with --shadow"
 )
-"""What to do about another hpa-controller that scales the same HPAs."""
+"""The fix for two installations that scale the same HPAs."""
 
 Limit = Literal["", "max", "min", "rate", "window", "paused", "failed", "error"]
-"""What the count was stopped by: a bound, a rate limit, a window; or why none was decided."""
+"""The constraint on the replica count, or the reason no count was computed. Empty if unconstrained."""
 
 _LIMITS: Final[dict[str, Limit]] = {
     "TooManyReplicas": "max",
@@ -40,10 +40,13 @@ _PATHS: Final[dict[Path, Limit]] = {
 
 
 class Summary(msgspec.Struct, frozen=True, gc=False):
-    """What is kept of a sync: numbers, and values that live anyway.
+    """A compact record of an HPA's last sync.
 
-    `current` and `target` of the binding metric are percent if `percent`, else milli-units; `metric` is None when none
-    binds. `gap_s` is the time since the sync before, 0 after the first one. `data_age_s` is that of the oldest sample.
+    Attributes:
+        gap_s: The time since the previous sync, or 0 for the first.
+        metric: The deciding metric, or None.
+        current, target: That metric's values: percentages if `percent` is set, otherwise milli-units.
+        data_age_s: The age of that metric's oldest sample.
     """
 
     at_ns: int
@@ -63,9 +66,9 @@ class Summary(msgspec.Struct, frozen=True, gc=False):
 
 
 class Row(msgspec.Struct, frozen=True, rename="camel"):
-    """One HPA. Fields are None or empty where nothing is known, as for one that was not synced yet.
+    """The state of one HPA. Unknown fields are None or empty, for example before the first sync.
 
-    `twin`: another hpa-controller scales it, too.
+    `twin` is True if a second hpa-controller installation also scales this HPA.
     """
 
     namespace: str
@@ -88,10 +91,12 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Rows(msgspec.Struct, frozen=True, rename="camel"):
-    """The answer of `/top`; `partial` says what is missing, empty if nothing is.
+    """The rows of all HPAs, with the controller's configuration.
 
-    `gates` are those decided under. `from_apis`: the families of metrics that are read from their APIs, be it among
-    other sources; None from a controller that is older than that.
+    Attributes:
+        partial: A description of anything missing from the response, or "".
+        gates: The controller's feature gates, if known.
+        from_apis: The metric families that the controller reads from the metrics APIs, if known.
     """
 
     rows: tuple[Row, ...]
@@ -111,12 +116,12 @@ def summarised(
     last_scale_ns: int | None,
     not_written: str,
 ) -> Summary:
-    """What is kept of a sync."""
+    """Reduce a sync to the values that `/top` needs."""
     index = binding_index(decision)
     metric, current, target, percent, ratio, age_s = None, 0, 0, False, 0.0, None
     if index is not None and decision.evaluation is not None:
         metric, result = metrics[index], decision.evaluation.results[index]
-        assert isinstance(result, Proposal)  # noqa: S101 - only a proposal binds
+        assert isinstance(result, Proposal)  # noqa: S101  # A failed metric is never the deciding metric.
         working = result.details
         if isinstance(working, PerPodDetails):
             usage = working.usage
@@ -126,7 +131,7 @@ def summarised(
             target = (asked.average_utilization if percent else asked.average_value_milli) or 0 if asked else 0
             ratio = (working.refilled or usage).ratio
         else:
-            # For each replica, as kubectl shows it; without any there is only the total.
+            # Show the value per replica, as kubectl does. At zero replicas, show the total.
             current = -(-working.usage_milli // (working.replicas or 1))
             target, ratio = working.target_milli, working.ratio
         ages = ages_s(observation.readings[index], now.wall_ns)
@@ -150,7 +155,7 @@ def summarised(
 
 
 def limited_by(decision: Decision) -> Limit:
-    """What stopped the count, the last one if several did."""
+    """Return the last constraint that changed the replica count."""
     if decision.path is not Path.METRICS:
         return _PATHS[decision.path]
     limit, stabilization = decision.limit, decision.stabilization
@@ -162,7 +167,7 @@ def limited_by(decision: Decision) -> Limit:
 
 
 def row(namespace: str, name: str, summary: Summary | None, wall_ns: int, period_s: float) -> Row:
-    """What is shown of it at that wall time; ages grow until the next sync."""
+    """Build an HPA's row, with ages relative to `wall_ns`. `summary` is None before the first sync."""
     if summary is None:
         return Row(namespace, name)
     metric, since_s = summary.metric, (wall_ns - summary.at_ns) / NANOSECONDS

@@ -1,4 +1,4 @@
-"""What would have to change for another outcome: found by deciding again, so that nothing is said that is not so."""
+"""Find what would change a sync's outcome by rerunning the algorithm with modified inputs."""
 
 import math
 from typing import Final
@@ -30,15 +30,15 @@ from controller.util.timestamps import NANOSECONDS
 INSTANTS_MAX: Final = 200
 STEPS_MAX: Final = 3
 _NEXT_NS: Final = 1
-"""The next sync is later than this one, however little."""
+"""The smallest time step that makes a decision count as the next sync."""
 
 _WITHIN: Final = (Rule.WITHIN_TOLERANCE, Rule.FILLED_WITHIN_TOLERANCE)
 
 
 def alternatives(moment: Moment, decision: Decision, *, written: bool = True) -> Alternatives:
-    """What would lead to another outcome, the nearest reasons first; each one has been decided.
+    """Return verified alternatives: waiting first, then metric thresholds, then spec changes.
 
-    `written`: whether a rescale that was decided was also made, so that the next sync starts from it.
+    `written` states whether rescales take effect, so that the next sync starts from the new count.
     """
     search = _Search(moment, decision, written=written)
     try:
@@ -50,7 +50,7 @@ def alternatives(moment: Moment, decision: Decision, *, written: bool = True) ->
 
 
 class _Search:
-    """Tries changes to one moment."""
+    """Collects the alternatives for one sync within a decision budget."""
 
     def __init__(self, moment: Moment, decision: Decision, *, written: bool) -> None:
         self._moment, self._decision = moment, decision
@@ -60,7 +60,7 @@ class _Search:
         self.cut = False
 
     def in_time(self) -> None:
-        """When windows, policies or the pods' start-up let go, step after step, all else being the same."""
+        """Predict the next rescales as windows, policy periods and pod initialization periods expire."""
         decision = self._decision
         if decision.path is not Path.METRICS or decision.desired is None or decision.stabilization is None:
             return
@@ -73,7 +73,7 @@ class _Search:
             if step is None:
                 return
             at_ns, nearly_ns, desired = step
-            when = f"from {clock_from(moment.now.wall_ns + at_ns)} on" if at_ns else "at the next sync"
+            when = f"at {clock_from(moment.now.wall_ns + at_ns)}" if at_ns else "at the next sync"
             says = f"{'then ' if number else ''}{_to(unchanged, desired)} {when}, if nothing else changes"
             unless = (*before, TimePasses(nearly_ns)) if at_ns else ()
             after = (*before, TimePasses(at_ns))
@@ -83,24 +83,24 @@ class _Search:
             before, unchanged = (*after, TargetHas(desired)), desired
 
     def _next_step(self, moment: Moment, unchanged: int, *, at_once: bool) -> tuple[int, int, int] | None:
-        """When the count changes next, an instant at which it has not yet, and the count; None if it stays."""
+        """Return (delay until the count changes, longest delay without a change, new count), or None."""
         moment, last_ns = remembered(moment), 0
         instants = self._instants(moment, at_once=at_once)
         for at_ns in instants[:INSTANTS_MAX]:
             desired = self._trials.desired(later(moment, at_ns))
             if desired is not None and desired != unchanged:
-                # Between two instants nothing can change; the nanosecond before this one belongs to the one before.
+                # The decision is constant between two expiry times.
                 return at_ns, max(at_ns - 1, last_ns), desired
             last_ns = at_ns
         self.cut = self.cut or len(instants) > INSTANTS_MAX
         return None
 
     def of_metrics(self) -> None:
-        """Where each metric's value would make it more or fewer replicas."""
+        """Find the value of each metric at which the count would go up or down."""
         decision = self._decision
         if decision.path is not Path.METRICS or decision.desired is None:
             return
-        # After a rescale it is told what this sync would have decided; else what the next one will, which knows of it.
+        # After a rescale, vary this sync. Otherwise predict the next sync, whose history includes this one.
         base: tuple[Change, ...] = () if decision.rescales else (TimePasses(_NEXT_NS),)
         for index in range(len(self._moment.autoscaler.metrics)):
             level = level_of(self._moment, decision, index)
@@ -109,29 +109,33 @@ class _Search:
                 self._beyond(level, decision.desired, base, up=False)
 
     def of_bounds(self) -> None:
-        """Other bounds, or a policy that is not switched off."""
+        """Try wider replica bounds, or enabling a disabled direction."""
         decision, moment = self._decision, self._moment
         minimum, maximum = moment.autoscaler.replicas_min, moment.autoscaler.spec.replicas_max
         count = decision.replicas or 0
         if decision.path is Path.ABOVE_MAX:
-            self._unmeasured(MaxReplicasIs(count), f"metrics decide with maxReplicas {count} (it is {maximum})")
+            self._unmeasured(
+                MaxReplicasIs(count), f"metrics would apply with maxReplicas {count} (currently {maximum})"
+            )
         elif decision.path is Path.BELOW_MIN:
-            self._unmeasured(MinReplicasIs(count), f"metrics decide with minReplicas {count} (it is {minimum})")
+            self._unmeasured(
+                MinReplicasIs(count), f"metrics would apply with minReplicas {count} (currently {minimum})"
+            )
         elif decision.path is Path.PAUSED:
             least = max(minimum, 1)
-            self._unmeasured(TargetHas(least), f"metrics decide once somebody scales the target to {replicas(least)}")
+            self._unmeasured(TargetHas(least), f"autoscaling resumes if you scale the target to {replicas(least)}")
         limit = decision.limit
         if limit is None:
             return
         if limit.reason == "TooManyReplicas":
-            self._try(MaxReplicasIs(limit.stabilized), f"with maxReplicas {limit.stabilized} (it is {maximum})")
+            self._try(MaxReplicasIs(limit.stabilized), f"with maxReplicas {limit.stabilized} (currently {maximum})")
         elif limit.reason == "TooFewReplicas" and limit.stabilized > 0:
-            self._try(MinReplicasIs(limit.stabilized), f"with minReplicas {limit.stabilized} (it is {minimum})")
+            self._try(MinReplicasIs(limit.stabilized), f"with minReplicas {limit.stabilized} (currently {minimum})")
         elif (direction := disabled(moment, limit)) is not None:
-            self._try(PolicySelected(direction), f"with selectPolicy Max for {direction} (it is Disabled)")
+            self._try(PolicySelected(direction), f"with selectPolicy Max for {direction} (currently Disabled)")
 
     def of_tolerance(self) -> None:
-        """A tolerance that would let a ratio through."""
+        """Find a smaller tolerance that would allow a rescale."""
         decision = self._decision
         if decision.evaluation is None or decision.desired is None:
             return
@@ -151,11 +155,11 @@ class _Search:
             if of_its_own:
                 change = ToleranceIs(smaller, "scaleUp" if ratio > 1.0 else "scaleDown")
             which = f" for {change.direction}" if change.direction else ""
-            if self._try(change, f"with a tolerance of {smaller:g}{which} (it is {now:g})"):
+            if self._try(change, f"with a tolerance of {smaller:g}{which} (currently {now:g})"):
                 return
 
     def of_failures(self) -> None:
-        """What the other metrics would decide without those that failed."""
+        """Try removing the failed metrics."""
         decision = self._decision
         if decision.path is not Path.UNDECIDED or decision.evaluation is None:
             return
@@ -168,9 +172,9 @@ class _Search:
         change = MetricsAre(good)
         desired = self._trials.desired(changed(self._moment, (change,)))
         if desired is not None:
-            self.found.append(Alternative(f"{replicas(desired)} if {names} were not asked for", (change,), desired))
-
-    # --- trying ---
+            self.found.append(
+                Alternative(f"{replicas(desired)} if {names} were removed from the HPA", (change,), desired)
+            )
 
     def _try(self, change: Change, condition: str) -> bool:
         desired = self._trials.desired(changed(self._moment, (change,)))
@@ -183,7 +187,7 @@ class _Search:
         self.found.append(Alternative(says, (change,), None))
 
     def _beyond(self, level: Level, desired: int, base: tuple[Change, ...], *, up: bool) -> None:
-        """The nearest level that makes it more (or fewer) replicas: at once, or once the window has passed at it."""
+        """Add the nearest threshold in one direction, either immediate or after the stabilization window."""
         metric, rescales = self._moment.autoscaler.metrics[level.index], self._decision.rescales
         window_ns = self._windows_ns()[0 if up else 1]
         for later_ns in (0,) if rescales else (0, window_ns + 1):
@@ -194,19 +198,19 @@ class _Search:
             threshold, count = reached
             less = threshold - 1 if up else threshold + 1
             edge, name, side = told(level, metric, less), named(level, metric), "above" if up else "below"
-            says = f"{_to(desired, count)} once {name} {'passes' if up else 'falls below'} {edge}"
+            says = f"{_to(desired, count)} if {name} {'rises above' if up else 'falls below'} {edge}"
             if rescales:
-                says = f"{count} instead of {desired} had {name} been {side} {edge}"
+                says = f"{count} instead of {desired} if {name} had been {side} {edge}"
             if later_ns:
                 if self._trials.desired(changed(self._moment, before)) != desired:
-                    return  # it will be so anyway: `in_time` tells when
-                says = f"{_to(desired, count)} once {name} has been {side} {edge} for {duration(window_ns)}"
+                    return  # The count changes anyway, which `try_waiting` reports.
+                says = f"{_to(desired, count)} if {name} stays {side} {edge} for {duration(window_ns)}"
             after, unless = (*before, level.at(threshold)), (*before, level.at(less))
             self.found.append(Alternative(says, after, count, unless, desired))
             return
 
     def _bisected(self, level: Level, desired: int, before: tuple[Change, ...], *, up: bool) -> tuple[int, int] | None:
-        """The nearest level that makes it more (or fewer) than desired, and the count; None: not even the furthest."""
+        """Find the nearest value that moves the count past `desired`. Return (value, count), or None."""
         most = max(self._moment.autoscaler.spec.replicas_max, desired)
         near, far = level.level, 2 * (max(level.level, level.target) + 1) * (most + 1) if up else 0
         moment = changed(self._moment, before)
@@ -228,15 +232,15 @@ class _Search:
         return best
 
     def _windows_ns(self) -> tuple[int, int]:
-        """The windows for scaling up and down."""
+        """Return the scale-up and scale-down stabilization windows."""
         settings, behavior = self._moment.autoscaler.settings, self._moment.autoscaler.spec.behavior
         return (0, settings.downscale_stabilization_ns) if behavior is None else windows_ns(behavior, settings)
 
     def _instants(self, moment: Moment, *, at_once: bool) -> list[int]:
-        """How much later something may be decided otherwise, in nanoseconds, in order: all windows, periods, starts."""
+        """Return the sorted delays, in nanoseconds, at which a window, policy period or initialization period ends."""
         settings, behavior = moment.autoscaler.settings, moment.autoscaler.spec.behavior
         now, history = moment.now, moment.history
-        # Of recommendations that are alike the last one lets go.
+        # Of several equal recommendations, only the newest matters.
         last = {
             past.replicas: past.at_ns for past in sorted(history.recommendations or (), key=lambda past: past.at_ns)
         }
@@ -253,7 +257,7 @@ class _Search:
 
 
 def _tighter(ratio: float) -> float | None:
-    """A readable tolerance that the ratio is not within (§1.3), 0 only where it is very close; None: there is none."""
+    """Return a round tolerance that `ratio` exceeds, or None if the ratio is 1 or not finite."""
     if not math.isfinite(ratio) or ratio == 1.0:
         return None
     for parts in (100, 1000, 10_000):
@@ -265,7 +269,7 @@ def _tighter(ratio: float) -> float | None:
 
 
 def _to(before: int | None, after: int) -> str:
-    """`2 more replicas (5 → 7)`."""
+    """Format a change such as `2 more replicas (5 → 7)`."""
     if before is None:
         return replicas(after)
     change = after - before

@@ -1,4 +1,4 @@
-"""What an explanation consists of; the shape of `docs/explain-schema.json`."""
+"""The response of `/explain/{namespace}/{name}`. `docs/explain-schema.json` is generated from these types."""
 
 import msgspec
 
@@ -6,7 +6,7 @@ from controller.analysis.explain.alternatives import Alternative
 
 
 class PodTold(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A pod whose sample does not count as it is: its group, why, and the usage that was assumed for it instead."""
+    """A missing, unready or ignored pod, with the reason and any usage assumed for it."""
 
     name: str
     group: str
@@ -15,22 +15,23 @@ class PodTold(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 class MetricTold(msgspec.Struct, frozen=True, rename="camel"):
-    """One metric of the spec.
+    """The calculation for one metric.
 
     Attributes:
-        name: in words; `type` as in the spec.
-        current, target: the value and what it should be; empty when there is none. `assumed` is the value with what
-            was assumed for pods that are missing or not ready, empty where that was not needed.
-        ratio: of usage to target, None for a metric that failed or has no finite one.
-        replicas: what it asks for, None for a metric that failed.
-        binds: whether its count is the one that was gone on with.
-        arithmetic: how the count comes about, line by line.
-        error: why it failed, or empty.
-        pods_used: how many pods count; None where the metric is not one of pods.
-        pods: those that do not, or not as they are.
-        ages_s: how old its data was, youngest and oldest in seconds; None where the answer did not tell.
-        origin: the source that was asked, `annotation` for a query of the HPA's own; empty for the metrics API.
-        remedy: what to do about one that failed; empty where nothing is known to help.
+        name: A display name.
+        type: The metric type from the spec.
+        current, target: Formatted values, or "" if the metric failed.
+        assumed: The value after adjusting for missing or unready pods, or "".
+        ratio: Usage divided by target, or None if the metric failed or the ratio is not finite.
+        replicas: The recommended count, or None if the metric failed.
+        binds: Whether this metric determined the HPA's recommendation.
+        arithmetic: The steps of the calculation.
+        error: The reason for a failure, or "".
+        pods_used: The number of ready pods with a sample. None for Object and External metrics.
+        pods: The missing, unready and ignored pods.
+        ages_s: The ages of the newest and oldest samples in seconds, or None without timestamps.
+        origin: The metrics source: its name, `annotation` for an annotation query, or "" for a metrics API.
+        remedy: A suggested fix for `error`, or "".
     """
 
     name: str
@@ -51,7 +52,7 @@ class MetricTold(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Requests(msgspec.Struct, frozen=True, rename="camel"):
-    """What a sync asked of API servers, at most: `metrics` questions may be shared with other HPAs."""
+    """Upper bounds on a sync's API requests. Metric queries may be shared with other HPAs."""
 
     metrics: int
     scale_writes: int
@@ -60,16 +61,17 @@ class Requests(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Explained(msgspec.Struct, frozen=True, rename="camel"):
-    """One sync in words.
+    """The human-readable explanation of one sync.
 
     Attributes:
-        summary: what was decided and why, in one sentence.
-        not_written: why nothing was written although something was to be; empty otherwise.
-        alternatives: what would have to change for another outcome; each has been decided on.
-        alternatives_complete: False when they were not looked for, or not all.
-        metrics: each one's arithmetic and pods.
-        windows: stabilization windows, policies and bounds, with the entries that bind.
-        requests: what it cost; `notes` say what is not known.
+        summary: The decision and its reason, in one sentence.
+        not_written: The reason writes were blocked, or "".
+        alternatives: Verified changes that would lead to a different outcome.
+        alternatives_complete: False if the search was skipped or stopped early.
+        metrics: The calculation for each metric.
+        windows: The effect of stabilization windows, scaling policies and replica bounds.
+        requests: The API requests that the sync needed.
+        notes: Limitations of this explanation.
     """
 
     summary: str

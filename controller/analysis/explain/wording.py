@@ -1,4 +1,4 @@
-"""Numbers, times and metrics as people read them."""
+"""Format quantities, times and metrics for display."""
 
 from collections.abc import Sequence
 
@@ -19,7 +19,7 @@ _KIBI = 1024
 
 
 def amount(milli: float, resource: str = "") -> str:
-    """A number given in milli-units: `250m` of CPU, `1.5Gi` of memory, `33.001` of anything else."""
+    """Format milli-units: `250m` for CPU, `1.5Gi` for memory, or a decimal such as `33.001`."""
     if resource == "cpu":
         return f"{milli:g}m" if abs(milli) < _MILLI and milli else f"{milli / _MILLI:.10g}"
     if resource == "memory" or resource.startswith("hugepages"):
@@ -35,14 +35,14 @@ def amount(milli: float, resource: str = "") -> str:
 
 
 def amounts(one_milli: int, other_milli: int, resource: str) -> tuple[str, str]:
-    """Two numbers to be compared, both in the smaller unit: `745m` and `1000m` of CPU."""
+    """Format two quantities for comparison, giving CPU values the same unit: `745m` and `1000m`."""
     if resource == "cpu" and any(0 < abs(milli) < _MILLI for milli in (one_milli, other_milli)):
         return f"{one_milli}m", f"{other_milli}m"
     return amount(one_milli, resource), amount(other_milli, resource)
 
 
 def duration(duration_ns: int) -> str:
-    """A duration: `0.4 s`, `45 s`, `5 min`, `2 min 30 s`, `1 h 5 min`."""
+    """Format a duration with up to two units, such as `0.4 s`, `2 min 30 s` or `1 h 5 min`."""
     if duration_ns < 0:
         return f"-{duration(-duration_ns)}"
     if duration_ns < 10 * NANOSECONDS and duration_ns % NANOSECONDS:
@@ -54,32 +54,32 @@ def duration(duration_ns: int) -> str:
 
 
 def clock(wall_ns: int) -> str:
-    """The time of day in UTC: `14:03:10Z`, the second that it falls into, as the time of a sync is told."""
+    """Format the UTC time of day, truncated to seconds, such as `14:03:10Z`."""
     try:
         return format_rfc3339(wall_ns)[11:]
     except ValueError:
-        return "at no time of this calendar"
+        return "<time out of range>"
 
 
 def clock_from(wall_ns: int) -> str:
-    """The same of what begins then, rounded up to a whole second so that it is never told too early."""
+    """Format the UTC time of day rounded up, so that a prediction is never early."""
     return clock(-(-wall_ns // NANOSECONDS) * NANOSECONDS)
 
 
 def wall_of(monotonic_ns: int, now: Now) -> int:
-    """The wall time of a moment on the monotonic clock."""
+    """Convert a monotonic timestamp to wall time."""
     return now.wall_ns - (now.monotonic_ns - monotonic_ns)
 
 
 def replicas(count: int | None) -> str:
-    """`1 replica`, `5 replicas`."""
+    """Format a count, such as `1 replica` or `5 replicas`."""
     if count is None:
         return "an unknown number of replicas"
     return f"{count} replica" if count == 1 else f"{count} replicas"
 
 
 def metric_name(metric: MetricSpec) -> str:
-    """A metric as a sentence names it."""
+    """Return a metric's display name, such as `CPU of container app`."""
     match metric:
         case ResourceMetric(name=name):
             return _resource(name)
@@ -96,7 +96,7 @@ def metric_name(metric: MetricSpec) -> str:
 
 
 def metrics_status(metrics: Sequence[MetricStatus]) -> str:
-    """What a status says of its metrics: `CPU 74 % (185m), external backlog 30`; quantities are as it has them."""
+    """Format `status.currentMetrics`, such as `CPU 74% (185m), external backlog 30`."""
     return ", ".join(map(_metric_status, metrics)) or "no metrics"
 
 
@@ -119,7 +119,7 @@ def _metric_status(metric: MetricStatus) -> str:
             return f"metric of unknown type {kind!r}"
     if metric.average_utilization is not None:
         average = "" if metric.average_value is None else f" ({metric.average_value})"
-        return f"{named} {metric.average_utilization} %{average}"
+        return f"{named} {metric.average_utilization}%{average}"
     if metric.average_value is not None:
         each = "" if metric.type == "Pods" else " on average"
         return f"{named} {metric.average_value}{each}"
@@ -131,5 +131,5 @@ def _resource(name: str) -> str:
 
 
 def resource_of(metric: MetricSpec) -> str:
-    """The resource that a metric is about; empty where it is about none."""
+    """Return the resource name of a Resource or ContainerResource metric, or ""."""
     return metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""

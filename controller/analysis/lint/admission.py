@@ -11,8 +11,9 @@ from controller.analysis.lint.decode import Mismatch, Overflow, UnknownField, de
 from controller.analysis.lint.defaults import drop_tolerances, set_defaults
 from controller.analysis.lint.findings import FieldError
 from controller.analysis.lint.load import Document
-from controller.analysis.lint.schema import AUTOSCALERS, GROUP, KIND, V1, V2
+from controller.analysis.lint.schema import AUTOSCALERS, AUTOSCALERS_1_36, GROUP, KIND, V1, V2
 from controller.analysis.lint.tree import Path, describe_missing_string, nearest_line
+from controller.api.gates import is_at_least
 from controller.api.spec import Gates
 
 _SERVED_UNTIL: Final = {"autoscaling/v2beta1": "1.24", "autoscaling/v2beta2": "1.25"}
@@ -67,7 +68,7 @@ def is_autoscaler(document: Document) -> bool:
 
 def admit(document: Document, gates: Gates) -> Admission | DecodeFailure:
     """Decode, default and validate an HPA manifest, like upstream's `rest.BeforeCreate`."""
-    record = AUTOSCALERS.get(document.api_version)
+    record = (AUTOSCALERS if is_at_least(gates, "1.37") else AUTOSCALERS_1_36).get(document.api_version)
     if record is None:
         return _reject(document, "apiVersion", _describe_unserved_version(document))
     if document.kind != KIND:
@@ -85,10 +86,14 @@ def admit(document: Document, gates: Gates) -> Admission | DecodeFailure:
         "annotations": drop_round_trip_annotations(annotations),
         "ownerReferences": _deduplicate_owners(original["metadata"].get("ownerReferences", [])),
     }
+    if gates.generation:
+        metadata["generation"] = 1
     errors = (
-        *metadata_rules.validate_metadata(metadata),
+        *metadata_rules.validate_metadata(metadata, gates),
         *validate.validate_spec(spec, scale_to_zero=gates.scale_to_zero),
     )
+    if is_at_least(gates, "1.37"):
+        errors = tuple({(error.path, error.kind, error.message): error for error in errors}.values())
     stored = {
         "apiVersion": V2,
         "kind": KIND,

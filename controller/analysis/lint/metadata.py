@@ -6,16 +6,19 @@ from typing import Any, Final
 from controller.analysis.lint import names
 from controller.analysis.lint.findings import INVALID, REQUIRED, TOO_LONG, FieldError
 from controller.analysis.lint.tree import Path
+from controller.api.gates import is_at_least, resolve_gates
+from controller.api.spec import Gates
 
 _ANNOTATIONS_BYTES_MAX: Final = 256 * 1024
 _GENERATED_BASE_MAX: Final = 58
 _GENERATED_SUFFIX: Final = "xxxxx"
+_LATEST: Final = resolve_gates()
 _ORPHAN: Final = "orphan"
 _FOREGROUND: Final = "foregroundDeletion"
 _STANDARD_FINALIZERS: Final = ("kubernetes", _ORPHAN, _FOREGROUND)
 
 
-def validate_metadata(metadata: dict[str, Any]) -> list[FieldError]:
+def validate_metadata(metadata: dict[str, Any], gates: Gates = _LATEST) -> list[FieldError]:
     """Validate decoded metadata whose duplicate owner references have been removed.
 
     The namespace is optional because the request can supply it.
@@ -26,7 +29,7 @@ def validate_metadata(metadata: dict[str, Any]) -> list[FieldError]:
         *_invalid("generation", ["must not be negative; remove it"] if metadata.get("generation", 0) < 0 else []),
         *_validate_labels(metadata.get("labels", {})),
         *_validate_annotations(metadata.get("annotations", {})),
-        *_validate_owners(metadata.get("ownerReferences", [])),
+        *_validate_owners(metadata.get("ownerReferences", []), gates),
         *_validate_finalizers(metadata.get("finalizers", [])),
     ]
 
@@ -78,27 +81,29 @@ def _validate_annotations(annotations: dict[str, str]) -> list[FieldError]:
     return found
 
 
-def _validate_owners(owners: list[dict[str, Any]]) -> list[FieldError]:
-    path: Path = ("metadata", "ownerReferences")
-    found = []
-    controllers = 0
-    for owner in owners:
-        group, _, version = owner["apiVersion"].rpartition("/")
-        # More than one slash leaves Go with neither group nor version.
-        if not version or "/" in group:
-            found.append(FieldError((*path, "apiVersion"), INVALID, "needs a version, as in apps/v1"))
-        found.extend(
-            FieldError((*path, field), INVALID, "must not be empty")
-            for field in ("kind", "name", "uid")
+def _validate_owners(owners: list[dict[str, Any]], gates: Gates) -> list[FieldError]:
+    # Since 1.37, errors include the list index and report an empty field as Required.
+    is_indexed = is_at_least(gates, "1.37")
+    base: Path = ("metadata", "ownerReferences")
+    errors: list[FieldError] = []
+    for index, owner in enumerate(owners):
+        path = (*base, index) if is_indexed else base
+        errors.extend(
+            FieldError((*path, field), REQUIRED if is_indexed else INVALID, "must not be empty")
+            for field in ("apiVersion", "kind", "name", "uid")
             if not owner[field]
         )
-        if (owner["apiVersion"], owner["kind"]) in (("v1", "Event"), ("/v1", "Event")):
-            found.append(FieldError(path, INVALID, "an Event must not own anything"))
-        if owner.get("controller"):
-            controllers += 1
-            if controllers > 1:
-                found.append(FieldError(path, INVALID, "only one owner can have controller: true"))
-    return found
+        group, _, version = owner["apiVersion"].rpartition("/")
+        if owner["apiVersion"] and (not version or "/" in group):
+            errors.append(FieldError((*path, "apiVersion"), INVALID, "must be group/version or version, as in apps/v1"))
+        if (group, version, owner["kind"]) == ("", "v1", "Event"):
+            errors.append(FieldError(path, INVALID, "an Event cannot be an owner"))
+    controllers = [f"{owner['kind']}/{owner['name']}" for owner in owners if owner.get("controller")]
+    errors.extend(
+        FieldError(base, INVALID, f"only one owner can have controller: true, found {controllers[0]} and {name}")
+        for name in controllers[1:]
+    )
+    return errors
 
 
 def _validate_finalizers(finalizers: list[str]) -> list[FieldError]:

@@ -174,7 +174,6 @@ _CONDITION: Final = Record(
         "lastTransitionTime": _TIME,
         "reason": _STRING,
         "message": _STRING,
-        "observedGeneration": _INT64,
     }
 )
 _SPEC: Final = Record(
@@ -192,13 +191,12 @@ _COUNTS: Final = {
     "currentReplicas": _INT32,
     "desiredReplicas": _INT32,
 }
-_STATUS: Final = Record(
-    _COUNTS
-    | {
-        "currentMetrics": _omit_empty(ListOf(_sources("current", _VALUE))),
-        "conditions": _omit_empty(ListOf(_CONDITION)),
-    }
-)
+
+
+def _status(condition: Record) -> Record:
+    metrics = ListOf(_sources("current", _VALUE))
+    return Record(_COUNTS | {"currentMetrics": _omit_empty(metrics), "conditions": _omit_empty(ListOf(condition))})
+
 
 # --- autoscaling/v1 ------------------------------------------------------------------------------
 
@@ -275,6 +273,9 @@ V1: Final = f"{GROUP}/v1"
 V2: Final = f"{GROUP}/v2"
 AUTOSCALERS: Final = {
     V1: _autoscaler(_SPEC_V1, Record(_COUNTS | {"currentCPUUtilizationPercentage": _INT32})),
-    V2: _autoscaler(_SPEC, _STATUS),
+    V2: _autoscaler(_SPEC, _status(Record(_CONDITION.fields | {"observedGeneration": _INT64}))),
 }
 """The HPA schema for each served apiVersion."""
+
+AUTOSCALERS_1_36: Final = AUTOSCALERS | {V2: _autoscaler(_SPEC, _status(_CONDITION))}
+"""The schemas before Kubernetes 1.37 added `observedGeneration` to conditions."""

@@ -1,1 +1,1 @@
-"""A closed loop in virtual time: a load, pods that take their time to start, and the real decision code."""
+"""Simulate an HPA in virtual time, using the real algorithm with modelled load and pods. No upstream counterpart."""

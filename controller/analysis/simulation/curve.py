@@ -1,4 +1,4 @@
-"""Loads over time, as a command line or a file writes them."""
+"""Load curves and their parsers. Load is measured in pods: a load of 4 keeps four pods exactly at the target."""
 
 import bisect
 import math
@@ -12,13 +12,13 @@ from controller.util.duration import parse_duration
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
 WAVES_SHOWN: Final = 2
-"""How many waves make a whole load."""
+"""The number of wave periods simulated by default."""
 
 REST_NS: Final = 15 * 60 * NANOSECONDS
-"""How long the last value of a line belongs to it: until what it leads to has settled."""
+"""The time simulated after the last point by default, so that the replica count can settle."""
 
 VALUE_MAX: Final = 10_000
-"""The largest load, in replicas' worth."""
+"""The maximum load, in pods."""
 
 FORMS: Final = "4, 2~10/30m or 4@0s,4@5m,12@5m"
 
@@ -27,40 +27,40 @@ _DATE: Final = re.compile(r"[0-9]{4}-")
 
 
 class Wave(msgspec.Struct, frozen=True, gc=False):
-    """A sine that goes from `low` to `high` and back in a period, over and over."""
+    """A sine wave between `low` and `high` that starts at `low`."""
 
     low: float
     high: float
     period_ns: int
 
     def at(self, t_ns: int) -> float:
-        """The value at a time."""
+        """Return the load at `t_ns`."""
         share = (1 - math.cos(2 * math.pi * t_ns / self.period_ns)) / 2
         return self.low + (self.high - self.low) * share
 
     def mean(self, begin_ns: int, end_ns: int) -> float:
-        """The mean over a span of time that is longer than 0."""
+        """Return the mean load over a non-empty interval."""
         turns = 2 * math.pi / self.period_ns
         waved = (math.sin(turns * end_ns) - math.sin(turns * begin_ns)) / turns / (end_ns - begin_ns)
         return self.low + (self.high - self.low) * (1 - waved) / 2
 
     @property
     def end_ns(self) -> int:
-        """When all of it has been seen."""
+        """The default simulation length for this curve."""
         return WAVES_SHOWN * self.period_ns
 
 
 class Line(msgspec.Struct, frozen=True, gc=False):
-    """Values at times, at least one, in their order, with straight lines between them.
+    """A piecewise linear curve, constant before its first point and after its last.
 
-    The first value is there from the beginning, the last one stays. Two values at one time are a jump.
+    Two points at the same time form a step.
     """
 
     points: tuple[tuple[int, float], ...]
-    """Time in nanoseconds, and value."""
+    """At least one (time in nanoseconds, load) pair, sorted by time."""
 
     def at(self, t_ns: int) -> float:
-        """The value at a time; at a jump that after it."""
+        """Return the load at `t_ns`. At a step, return the new value."""
         after = bisect.bisect_right(self.points, t_ns, key=_time_ns)
         begin_ns, low = self.points[max(after - 1, 0)]
         if after in (0, len(self.points)):
@@ -69,10 +69,10 @@ class Line(msgspec.Struct, frozen=True, gc=False):
         return low + (high - low) * (t_ns - begin_ns) / (end_ns - begin_ns)
 
     def mean(self, begin_ns: int, end_ns: int) -> float:
-        """The mean over a span of time that is longer than 0."""
+        """Return the mean load over a non-empty interval."""
         first = bisect.bisect_right(self.points, begin_ns, key=_time_ns)
         last = bisect.bisect_left(self.points, end_ns, key=_time_ns)
-        # The value at the end is that before a jump which is there.
+        # If the interval ends at a step, use the value before the step.
         before_end = (
             self.points[last][1] if last < len(self.points) and self.points[last][0] == end_ns else self.at(end_ns)
         )
@@ -82,7 +82,7 @@ class Line(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def end_ns(self) -> int:
-        """When all of it has been seen."""
+        """The default simulation length for this curve."""
         return self.points[-1][0] + REST_NS
 
 
@@ -94,11 +94,7 @@ def _time_ns(point: tuple[int, float]) -> int:
 
 
 def parse_curve(text: str) -> Curve:
-    """The curve that a text stands for: a number, `LOW~HIGH/PERIOD`, or `VALUE@TIME,…`.
-
-    Raises:
-        ValueError: it is none of these; the message says what is wrong with it.
-    """
+    """Parse `VALUE`, `LOW~HIGH/PERIOD` or `VALUE@TIME,...`, or raise `ValueError`."""
     if "~" in text:
         return _wave(text)
     if "@" in text:
@@ -107,12 +103,12 @@ def parse_curve(text: str) -> Curve:
 
 
 def parse_history(text: str) -> Line:
-    """A load as it was: lines of a time and a value, between them a comma or blanks; the first time is 0 s.
+    """Parse lines of `TIME,VALUE` or `TIME VALUE` into a curve that starts at time 0.
 
-    Times are seconds or RFC 3339. Empty lines, those that begin with `#`, and a first line of names are passed over.
+    Times are seconds or RFC 3339. Blank lines, `#` comments and a header line are skipped.
 
     Raises:
-        ValueError: a line is none of these, or there is none; the message names it.
+        ValueError: A line is malformed or out of order, or there is no data.
     """
     points: list[tuple[int, float]] = []
     named = False
@@ -128,9 +124,9 @@ def parse_history(text: str) -> Line:
         except ValueError as error:
             raise ValueError(f"line {number}: {error}") from error
         if len(points) > 1 and points[-1][0] < points[-2][0]:
-            raise ValueError(f"line {number}: {cells[0]} is before the time of the line above")
+            raise ValueError(f"line {number}: time {cells[0]} is out of order; sort the lines by time")
     if not points:
-        raise ValueError("there is no line of a time and a value in it")
+        raise ValueError("no data: expected lines of TIME,VALUE")
     return Line(tuple((time_ns - points[0][0], value) for time_ns, value in points))
 
 
@@ -146,14 +142,14 @@ def _point(cells: list[str]) -> tuple[int, float]:
     try:
         time, value = cells
     except ValueError:
-        raise ValueError("a time (seconds, or RFC 3339) and a value are expected") from None
+        raise ValueError("expected a time (seconds or RFC 3339) and a value") from None
     try:
         time_s = float(time)
     except ValueError:
         return parse_rfc3339(time), _value(value)
-    # From the earliest time to the latest it is twice as far.
+    # The difference between any two times must also be finite.
     if not math.isfinite(2 * time_s * NANOSECONDS):
-        raise ValueError(f"{time!r} is no time")
+        raise ValueError(f"invalid time {time!r}")
     return round(time_s * NANOSECONDS), _value(value)
 
 
@@ -161,7 +157,7 @@ def _wave(text: str) -> Wave:
     values, slash, period = text.partition("/")
     low, _, high = values.partition("~")
     if not slash:
-        raise ValueError("it has no period; a wave is written 2~10/30m")
+        raise ValueError("missing period: expected LOW~HIGH/PERIOD, such as 2~10/30m")
     period_ns = _duration_ns(period)
     if period_ns == 0:
         raise ValueError("the period of a wave must be longer than 0s")
@@ -173,11 +169,11 @@ def _line(text: str) -> Line:
     for part in text.split(","):
         value, at, time = part.strip().partition("@")
         if not at:
-            raise ValueError(f"{part.strip()!r} has no time; a point is written 12@5m")
+            raise ValueError(f"{part.strip()!r} has no time: expected VALUE@TIME, such as 12@5m")
         points.append((_duration_ns(time), _value(value)))
     times_ns = [time_ns for time_ns, _ in points]
     if times_ns != sorted(times_ns):
-        raise ValueError("its points must be in the order of their times")
+        raise ValueError("points must be sorted by time")
     return Line(tuple(points))
 
 
@@ -194,5 +190,5 @@ def _value(text: str) -> float:
     except ValueError:
         value = math.nan
     if not 0 <= value <= VALUE_MAX:
-        raise ValueError(f"{text.strip()!r} is no load from 0 to {VALUE_MAX} such as {FORMS}")
+        raise ValueError(f"invalid load {text.strip()!r}: expected 0 to {VALUE_MAX} pods, such as {FORMS}")
     return value

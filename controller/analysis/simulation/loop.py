@@ -1,4 +1,4 @@
-"""Syncs of one HPA one after the other, each on what the one before has made of its target."""
+"""The simulated control loop: each sync sees the effect of the previous one."""
 
 import math
 from collections.abc import Callable, Iterator
@@ -21,22 +21,21 @@ START_NS: Final = 946_684_800 * NANOSECONDS
 """The wall time at 0 s, 2000-01-01T00:00:00Z."""
 
 TICK_NS: Final = NANOSECONDS
-"""How closely is looked at what happens between syncs."""
+"""The interval at which load and capacity are sampled between syncs."""
 
 SHORT_FROM: Final = 1.0 + DEFAULT_TOLERANCE
-"""From which load of a ready pod on, in shares of the target, there are too few; the same for every way to decide."""
+"""The load per ready pod, relative to the target, that counts as overload. Fixed so that variants are comparable."""
 
 
 class Between(msgspec.Struct, gc=False):
-    """What the pods carried from one sync to the next, looked at once a second.
+    """Load and capacity between two syncs.
 
     Attributes:
-        length_s: how long that was.
-        replica_s: how many pods there were, summed over its seconds.
-        short_s: for how long a ready pod had more than SHORT_FROM.
-        load_s: the load, summed over its seconds.
-        lost_s: what of it pods could not carry.
-        worst: the largest load of a ready pod, in shares of the target; infinite where none was ready under load.
+        replica_s: Pod-seconds used.
+        overloaded_s: Time with a load per ready pod above `OVERLOAD_RATIO`.
+        load_s: Total demand, in pod-seconds.
+        lost_s: Demand that the pods could not serve, in pod-seconds.
+        peak: The highest load per ready pod relative to the target. Infinite if there was load but no ready pod.
     """
 
     length_s: float
@@ -48,14 +47,12 @@ class Between(msgspec.Struct, gc=False):
 
 
 class Step(msgspec.Struct, frozen=True):
-    """A sync, and the time until the next one.
+    """One sync and the interval that follows it.
 
     Attributes:
-        t_ns: since the beginning.
-        load: in replicas' worth; the largest where metrics have several.
-        ready: how many pods are ready.
-        decision, conclusion: what was decided, and what it left.
-        between: until the next sync, or the end.
+        t_ns: The time since the start of the simulation.
+        load: The demand in pods, taking the maximum over all metrics.
+        ready: The number of ready pods.
     """
 
     t_ns: int
@@ -67,10 +64,10 @@ class Step(msgspec.Struct, frozen=True):
 
 
 class Simulation:
-    """One HPA and its target under a plan."""
+    """Runs one HPA against a simulated workload."""
 
     def __init__(self, autoscaler: Autoscaler, plan: Plan, replicas: int, uniform: Callable[[str], float]) -> None:
-        """`replicas`: how many pods there are, and have been for an hour; `uniform` as for Meter."""
+        """Start with `replicas` pods that have been ready for an hour. `uniform` is passed to `Meter`."""
         self._autoscaler = autoscaler
         self._plan = plan
         self._meter = Meter(autoscaler.metrics, plan, START_NS, uniform)
@@ -81,7 +78,7 @@ class Simulation:
         self._history = History()
 
     def steps(self, duration_ns: int, sync_period_ns: int) -> Iterator[Step]:
-        """Every sync from 0 s on that is before the end; can be gone through once."""
+        """Run the simulation and yield each sync. Call this only once."""
         for t_ns in range(0, duration_ns, sync_period_ns):
             self._measure_until(t_ns)
             load, ready = self._plan.most(t_ns), self._workload.ready(t_ns)
@@ -90,7 +87,7 @@ class Simulation:
             yield Step(t_ns, load, ready, decision, conclusion, between)
 
     def _measure_until(self, t_ns: int) -> None:
-        """Metrics are measured in their own time, of the pods since the last sync; only the last one is read."""
+        """Take the latest measurement due by `t_ns`. Metrics have their own period, independent of syncs."""
         measured = t_ns // self._plan.resolution_ns + 1
         if measured == self._measured:
             return
@@ -126,7 +123,7 @@ class Simulation:
         return between
 
     def _look(self, at_ns: int, length_s: float, between: Between) -> None:
-        """Add a second or less, in which nothing is taken to change."""
+        """Add one tick to the statistics, treating load and capacity as constant."""
         load, ready, capacity = self._plan.most(at_ns), self._workload.ready(at_ns), self._plan.capacity
         if ready:
             share, carried = load / ready, load if capacity is None else min(load, ready * capacity)
@@ -140,7 +137,7 @@ class Simulation:
 
 
 def _of_pods(reading: Reading, alive: frozenset[str]) -> Reading:
-    """What an API says of the pods that there are: it does not answer for those that have gone."""
+    """Remove the samples of deleted pods, as the metrics APIs do."""
     match reading:
         case ResourceReading(items=items):
             return replace(reading, items=tuple(item for item in items if item.pod in alive))

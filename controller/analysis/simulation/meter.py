@@ -1,4 +1,4 @@
-"""What metrics say of a load: every metric's answer at a moment, in the units of its own target."""
+"""Convert a simulated load into metric readings."""
 
 import math
 from collections.abc import Callable, Iterable, Mapping
@@ -35,24 +35,22 @@ from controller.util.timestamps import NANOSECONDS
 CPU: Final = "cpu"
 CPU_REQUEST_MILLI: Final = 1_000
 OTHER_REQUEST_MILLI: Final = 2**30 * 1_000
-"""What each container requests of anything but CPU: a gibibyte, of memory."""
+"""Each container's request for any resource other than CPU: 1Gi."""
 
 _CONTAINER: Final = "app"
-_UNKNOWN: Final = ReadFailure("a metric of a type that is not known cannot be simulated")
+_UNKNOWN: Final = ReadFailure("cannot simulate a metric of unknown type")
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """How a simulated target and its metrics behave.
+    """The parameters of a simulated workload and its metrics.
 
     Attributes:
-        loads: a curve by the name of a metric, that of all others under the empty name. Each is in replicas' worth: 4
-            is what four ready pods carry at exactly the target.
-        start_up_ns: how long a new pod is not ready.
-        start_up_usage: what a pod that is not ready uses of resources, in shares of the target.
-        capacity: how many times the target a pod can carry, and use, at most; None: without an end.
-        resolution_ns: how often metrics are measured. CPU is the mean since the measurement before, all else is what
-            it is at that moment.
-        noise: by which share each measured value differs from the load at most, from 0 to below 1.
+        loads: Demand in pods, by metric name. The key "" is the default for all other metrics.
+        start_up_ns: The time until a new pod is ready.
+        start_up_usage: The resource usage of an unready pod, as a multiple of the target.
+        capacity: The most that one pod can serve, as a multiple of the target. None is unlimited.
+        resolution_ns: The measurement interval. CPU is averaged over it; other metrics are instantaneous.
+        noise: The maximum relative measurement error, in [0, 1).
     """
 
     loads: Mapping[str, Curve]
@@ -63,7 +61,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     noise: float = 0.0
 
     def load(self, metric: MetricSpec, t_ns: int) -> float:
-        """The load that a metric shows when it is measured at that time."""
+        """Return the load that a measurement of `metric` at `t_ns` reports, without noise."""
         name = name_of(metric)
         curve = self.loads[name if name in self.loads else ""]
         if name == CPU and isinstance(metric, ResourceMetric | ContainerResourceMetric):
@@ -71,22 +69,22 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         return curve.at(t_ns)
 
     def most(self, t_ns: int) -> float:
-        """The largest of all loads: so many pods are needed."""
+        """Return the number of pods needed at `t_ns`: the maximum over all curves."""
         return max(curve.at(t_ns) for curve in self.loads.values())
 
     @property
     def end_ns(self) -> int:
-        """When every curve has been seen."""
+        """The default simulation length, which covers every curve."""
         return max(curve.end_ns for curve in self.loads.values())
 
 
 class Meter:
-    """Measures a workload under a plan."""
+    """Produces the metric readings of a simulated workload."""
 
     def __init__(
         self, metrics: tuple[MetricSpec, ...], plan: Plan, start_ns: int, uniform: Callable[[str], float]
     ) -> None:
-        """`uniform` gives random numbers from 0 to 1, of which each metric has its own: by its type and its name."""
+        """Create a meter. `uniform(key)` returns a random number in [0, 1) from a separate stream for each metric."""
         self._metrics = metrics
         self._plan = plan
         self._start_ns = start_ns
@@ -95,23 +93,23 @@ class Meter:
         self._containers = tuple(dict.fromkeys(named)) or (_CONTAINER,)
 
     def requests(self) -> PodRequests:
-        """What pods have to request for these metrics."""
+        """Return pod requests that cover every resource metric."""
         resources = [
             metric.name for metric in self._metrics if isinstance(metric, ResourceMetric | ContainerResourceMetric)
         ]
         return requests_of(self._containers, {resource: _request_milli(resource) for resource in resources})
 
     def skip(self) -> None:
-        """Pass over a measurement that nobody will read; the noise of those after it is as if it had been made."""
+        """Skip a measurement but consume its random numbers, so that later noise does not depend on the sync period."""
         for metric in self._metrics:
             self._noise(metric)
 
     def measure(self, workload: Workload, t_ns: int) -> tuple[Reading, ...]:
-        """One answer for each metric, in their order."""
+        """Return one reading per metric, in spec order."""
         return tuple(self._measured(metric, workload, t_ns) for metric in self._metrics)
 
     def _noise(self, metric: MetricSpec) -> float:
-        """What a measurement is multiplied with."""
+        """Return a random factor close to 1."""
         return 1.0 + self._plan.noise * (2 * self._uniform(f"{metric_type(metric)}/{name_of(metric)}") - 1)
 
     def _measured(self, metric: MetricSpec, workload: Workload, t_ns: int) -> Reading:
@@ -145,7 +143,7 @@ class Meter:
 
 
 def name_of(metric: MetricSpec) -> str:
-    """The name under which a plan has its load; empty for a type that is not known."""
+    """Return the metric's key in `WorkloadModel.loads`, or "" for an unknown type."""
     match metric:
         case ResourceMetric(name=name) | ContainerResourceMetric(name=name):
             return name
@@ -156,7 +154,7 @@ def name_of(metric: MetricSpec) -> str:
 
 
 def _shares(workload: Workload, t_ns: int, carried: float, starting: float) -> Iterable[tuple[str, float]]:
-    """What each pod uses, in shares of the target."""
+    """Yield each pod's name and its usage as a multiple of the target."""
     for pod, is_ready in workload.alive(t_ns):
         yield pod, carried if is_ready else starting
 
@@ -167,7 +165,7 @@ def _used(containers: tuple[str, ...], resource: str, milli: float) -> tuple[Con
 
 
 def _resource_milli(resource: str, target: Target, containers: int) -> float:
-    """What a pod uses of a resource at exactly the target, in so many of its containers."""
+    """Return the total usage of `containers` containers that are exactly at the target."""
     if target.average_utilization is not None:
         return _request_milli(resource) * containers * target.average_utilization / 100
     return _average_milli(target)
@@ -178,14 +176,14 @@ def _average_milli(target: Target) -> float:
 
 
 def _total_milli(target: Target, load: float, share: float) -> int:
-    """One number for the whole target: an average one grows with the load, a value with each pod's share of it."""
+    """Return an Object or External value: proportional to total load for AverageValue, or to load per pod for Value."""
     if target.average_value_milli is not None:
         return _whole(target.average_value_milli * load)
     return _whole((target.value_milli or 0) * share)
 
 
 def _whole(milli: float) -> int:
-    """Rounded down, since counts are rounded up: at 167 of 250 three pods are 2.004 replicas' worth, which is three."""
+    """Round down. The algorithm rounds counts up, so rounding up here could add a replica."""
     return math.floor(milli)
 
 

@@ -1,4 +1,4 @@
-"""What a simulation comes to: how many pods it took, how often it scaled, and whether they were enough."""
+"""Summary statistics of a simulation."""
 
 import math
 from typing import Final
@@ -11,17 +11,14 @@ _HOUR_S: Final = 3_600.0
 
 
 class Summary(msgspec.Struct, frozen=True, rename="camel"):
-    """A whole simulation in numbers.
+    """The result of a simulation, as printed by `simulate -o json`.
 
     Attributes:
-        replicas_least, replicas_mean, replicas_most: of the target, those at first included.
-        pod_hours: how long all pods were there, together.
-        scale_ups, scale_downs: how often it was scaled.
-        reversals: how many of these went the other way than the one before.
-        short_s: for how long ready pods had more than a tenth above their target.
-        lost: the share of the load that pods could not carry.
-        worst: the largest load of a ready pod, in shares of the target; None where none was ready under load.
-        duration_s: of all.
+        replicas_least, replicas_mean, replicas_most: Replica counts, including the initial count.
+        reversals: The number of rescales in the opposite direction to the previous one.
+        short_s: The time during which the load per ready pod was more than 10% above the target.
+        lost: The fraction of the load that pods could not serve.
+        worst: The peak load per ready pod relative to the target. None if there was load but no ready pod.
     """
 
     replicas_least: int
@@ -38,7 +35,7 @@ class Summary(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Tally:
-    """Takes steps in their order; `summary` says what they come to."""
+    """Accumulates simulation steps into a `Summary`."""
 
     def __init__(self) -> None:
         self._least, self._most = math.inf, 0
@@ -47,7 +44,7 @@ class Tally:
         self._duration_s = self._replica_s = self._short_s = self._load_s = self._lost_s = self._worst = 0.0
 
     def take(self, step: Step) -> None:
-        """Count a step."""
+        """Add the next step."""
         before, scaled_to, between = step.decision.replicas or 0, step.conclusion.scaled_to, step.between
         after = before if scaled_to is None else scaled_to
         self._least, self._most = min(self._least, before, after), max(self._most, before, after)
@@ -61,7 +58,7 @@ class Tally:
         self._worst = max(self._worst, between.worst)
 
     def summary(self) -> Summary:
-        """All steps so far, at least one."""
+        """Summarize the steps so far. There must be at least one."""
         return Summary(
             replicas_least=int(self._least),
             replicas_mean=self._replica_s / self._duration_s,

@@ -1,4 +1,4 @@
-"""The pods of a simulated target: they come, get ready after a while, and go."""
+"""The pods of a simulated scale target."""
 
 import bisect
 from collections.abc import Iterator
@@ -12,11 +12,11 @@ from controller.util.timestamps import NANOSECONDS
 SELECTOR: Final = "app=simulated"
 _LABELS: Final = {"app": "simulated"}
 _BEFORE_NS: Final = 3_600 * NANOSECONDS
-"""For how long those that are there at the beginning have been ready."""
+"""The time for which the initial pods have already been ready."""
 
 
 class Alive(msgspec.Struct, frozen=True, gc=False):
-    """A pod; times in nanoseconds of the simulation."""
+    """A pod, with times relative to the start of the simulation."""
 
     name: str
     created_ns: int
@@ -24,10 +24,10 @@ class Alive(msgspec.Struct, frozen=True, gc=False):
 
 
 class Workload:
-    """A Deployment at rest but for its number of replicas.
+    """A Deployment without rollouts or failures.
 
-    A pod runs from the moment of the scale write, is ready after its start-up, and leaves at once. Those that are not
-    ready leave first, then the youngest, as a ReplicaSet has it.
+    Pods start immediately and become ready after a fixed delay. As in a ReplicaSet, scaling down removes unready
+    pods first, then the newest.
     """
 
     def __init__(self, requests: PodRequests, replicas: int, start_up_ns: int) -> None:
@@ -35,36 +35,35 @@ class Workload:
         self._start_up_ns = start_up_ns
         self._created = 0
         self._pods: list[Alive] = []
-        """The oldest first, which is the order of their names and of their readiness, too."""
+        """Sorted by age, oldest first, and therefore also by name and ready time."""
         self._add(replicas, -_BEFORE_NS - start_up_ns)
 
     @property
     def replicas(self) -> int:
-        """How many pods there are."""
+        """The number of pods."""
         return len(self._pods)
 
     def scale(self, replicas: int, t_ns: int) -> None:
-        """Have so many pods from that time on."""
-        # Younger pods are ready later, so the last ones are those that are not ready, then the youngest.
+        """Add or remove pods at time `t_ns`."""
         del self._pods[replicas:]
         self._add(replicas - len(self._pods), t_ns)
 
     def ready(self, t_ns: int) -> int:
-        """How many are ready at that time."""
+        """Return the number of pods that are ready at `t_ns`."""
         return bisect.bisect_right(self._pods, t_ns, key=_ready_ns)
 
     def alive(self, t_ns: int) -> Iterator[tuple[str, bool]]:
-        """Name of each pod, and whether it is ready at that time."""
+        """Yield each pod's name and whether it is ready at `t_ns`."""
         ready = self.ready(t_ns)
         for index, pod in enumerate(self._pods):
             yield pod.name, index < ready
 
     def names(self) -> frozenset[str]:
-        """Of all pods."""
+        """Return the names of all pods."""
         return frozenset(pod.name for pod in self._pods)
 
     def pods(self, t_ns: int, start_ns: int) -> tuple[Pod, ...]:
-        """All pods as the API shows them, in name order; `start_ns` is the wall time at 0 s."""
+        """Return the pods as the algorithm observes them. `start_ns` is the wall time at which the simulation starts."""
         return tuple(self._shown(pod, t_ns, start_ns) for pod in self._pods)
 
     def _shown(self, pod: Alive, t_ns: int, start_ns: int) -> Pod:
@@ -89,6 +88,6 @@ def _ready_ns(pod: Alive) -> int:
 
 
 def requests_of(containers: tuple[str, ...], amounts_milli: dict[str, int]) -> PodRequests:
-    """Pods of these containers, each of which requests all of that."""
+    """Build pod requests in which every container requests `amounts_milli`."""
     amounts_nano = {resource: amount * 1_000_000 for resource, amount in amounts_milli.items()}
     return PodRequests(tuple(Container(name, amounts_nano) for name in containers))

@@ -84,7 +84,7 @@ def _check_target(kind: str, target: dict[str, Any], path: Path) -> Iterator[Lin
         yield LintWarning(
             "object-target",
             (*path, "type"),
-            f"type {target['type']} does not match {set_field}, so this metric will fail; use type: {_TYPES[set_field]}",
+            f"type {target['type']} does not match {set_field}, so the metric fails; use type: {_TYPES[set_field]}",
         )
         return
     if target["type"] != _TYPES[field]:

@@ -28,7 +28,7 @@ class Container(msgspec.Struct, frozen=True):
 
 
 class PodTemplate(msgspec.Struct, frozen=True):
-    """The resources of a pod template. `running` holds regular containers and sidecars, but no other init containers."""
+    """The resources of a pod template. `running` holds regular containers and sidecars only."""
 
     running: tuple[Container, ...]
     all_containers: tuple[Container, ...]

@@ -51,8 +51,8 @@ def check_conflicts(admissions: Sequence[Admission]) -> list[list[LintWarning]]:
                 LintWarning(
                     "same-target",
                     ("spec", "scaleTargetRef"),
-                    f"HPA {other} ({_format_location(conflict)}) scales the same {reference['kind']}, so both will fail with "
-                    "AmbiguousSelector; merge their metrics into one HPA",
+                    f"HPA {other} ({_format_location(conflict)}) scales the same {reference['kind']}, "
+                    "so both will fail with AmbiguousSelector; merge their metrics into one HPA",
                 )
             )
         found.append(warnings)
@@ -178,8 +178,8 @@ def _check_reachable(context: _MetricContext, containers: list[Container]) -> It
         yield LintWarning(
             "requests-zero",
             target,
-            f"the pods of {_format_workload(context.workload)} request 0 {context.resource}, so utilization is undefined; "
-            "raise the request or use an averageValue target",
+            f"the pods of {_format_workload(context.workload)} request 0 {context.resource}, "
+            "so utilization is undefined; raise the request or use an averageValue target",
         )
         return
     if not all(context.resource in container.limits_nano for container in containers):
@@ -191,8 +191,9 @@ def _check_reachable(context: _MetricContext, containers: list[Container]) -> It
         yield LintWarning(
             "utilization-unreachable",
             target,
-            f"the limits of {_format_workload(context.workload)} cap {context.resource} utilization at {highest_percent}%, "
-            f"so a target of {percent}% plus tolerance never triggers a scale-up; lower the target or raise the limits",
+            f"the limits of {_format_workload(context.workload)} cap {context.resource} utilization at "
+            f"{highest_percent}%, so a target of {percent}% plus tolerance never triggers a scale-up; "
+            "lower the target or raise the limits",
         )
 
 

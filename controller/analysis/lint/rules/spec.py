@@ -61,7 +61,7 @@ def _check_scale_target(reference: dict[str, Any]) -> Iterator[LintWarning]:
     groups = [candidate for candidate, scalable in _SCALABLE.items() if names.matches_any_kind(kind, scalable)]
     similar = difflib.get_close_matches(kind.lower(), [known.lower() for known in kinds], n=1)
     if groups:
-        fix = f"use apiVersion: {f'{groups[0]}/v1' if homes[0] else 'v1'}"
+        fix = f"use apiVersion: {f'{groups[0]}/v1' if groups[0] else 'v1'}"
     elif similar:
         fix = f"use {next(known for known in kinds if known.lower() == similar[0])}"
     else:
