@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-COLOURS: Final = ("#d62728", "#2ca02c", "#9467bd", "#ff7f0e", "#17becf", "#8c564b", "#e377c2", "#bcbd22")
+COLORS: Final = ("#d62728", "#2ca02c", "#9467bd", "#ff7f0e", "#17becf", "#8c564b", "#e377c2", "#bcbd22")
 STEPS: Final = {"shape": "hv", "width": 2}
 """The line style for step functions, such as replica counts."""
 
@@ -44,7 +44,7 @@ for (const [id, figure] of Object.entries(charts)) {
 """)
 
 
-def page(title: str, body: str, charts: Mapping[str, Any]) -> str:
+def render_page(title: str, body: str, charts: Mapping[str, Any]) -> str:
     """Render a report. `charts` maps the ids of `.chart` elements in the HTML `body` to Plotly figures."""
     encoded = msgspec.json.encode(charts).decode()
     return _PAGE.substitute(

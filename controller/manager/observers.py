@@ -6,7 +6,7 @@ from aiohttp import web
 from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncObserver, SyncRecord
-from controller.analysis.explain import compared
+from controller.analysis.explain import shadow as compared
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.informer.store import Store
 from controller.kube.leaderelection.elector import LeaderElector

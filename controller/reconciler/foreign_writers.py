@@ -10,7 +10,7 @@ from typing import Final
 import structlog
 
 from controller.algorithm.record import BlockReason, ForeignWrite, Rescale
-from controller.analysis.explain.rows import TWIN_REMEDY
+from controller.analysis.explain.top import DUPLICATE_CONTROLLER_FIX
 from controller.api.events import Event
 from controller.api.objects import EventSink, HorizontalPodAutoscaler, StatusWrite
 from controller.api.status import Status
@@ -139,8 +139,10 @@ class ForeignWriterDetector:
         seen_ns, now_ns = self._twins.get(autoscaler.key), self._clock.now().monotonic_ns
         self._twins[autoscaler.key] = now_ns
         if seen_ns is None or now_ns - seen_ns >= self._silence_ns:
-            _log.warning("another hpa-controller scales this HPA, too", hpa=autoscaler.key, remedy=TWIN_REMEDY)
-            text = f"another hpa-controller scales this HPA, too, so that both undo each other's work: {TWIN_REMEDY}"
+            _log.warning(
+                "another hpa-controller scales this HPA, too", hpa=autoscaler.key, remedy=DUPLICATE_CONTROLLER_FIX
+            )
+            text = f"another hpa-controller scales this HPA, too, so that both undo each other's work: {DUPLICATE_CONTROLLER_FIX}"
             self._sink.emit(autoscaler, Event("Warning", "ForeignWriter", text))
 
     # --- see ports.WriteGate ---

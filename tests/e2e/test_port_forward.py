@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from controller.analysis.explain.answer import PATH
+from controller.analysis.explain.response import PATH
 from controller.cli.main import main
 from controller.kube.config import load
 from controller.kube.errors import ApiError

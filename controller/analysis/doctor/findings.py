@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from controller.analysis.doctor.facts import CheckedHPA
+from controller.analysis.doctor.snapshot import CheckedHPA
 
 _SHOWN: Final = 3
 
@@ -28,19 +28,19 @@ class Finding(msgspec.Struct, frozen=True):
     hpas: tuple[str, ...] = ()
 
 
-def target_of(one: CheckedHPA) -> str:
+def format_target(hpa: CheckedHPA) -> str:
     """Format the HPA's scale target, such as `Deployment web`."""
-    return f"{one.spec.target.kind} {one.spec.target.name}"
+    return f"{hpa.spec.target.kind} {hpa.spec.target.name}"
 
 
-def problem(one: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
+def problem(hpa: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
     """Build a finding for a fault that impairs the scaling of one HPA."""
-    return Finding("problem", code, one.key, text, remedy)
+    return Finding("problem", code, hpa.key, text, remedy)
 
 
-def advice(one: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
+def warning(hpa: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
     """Build a warning for one HPA."""
-    return Finding("advice", code, one.key, text, remedy)
+    return Finding("advice", code, hpa.key, text, remedy)
 
 
 def plural(noun: str, count: int) -> str:
@@ -48,7 +48,7 @@ def plural(noun: str, count: int) -> str:
     return noun if count == 1 else f"{noun}s"
 
 
-def counted(keys: Sequence[str]) -> str:
+def format_hpas(keys: Sequence[str]) -> str:
     """Format a count with the first few keys, such as `2 HPAs (shop/api, shop/web)`."""
     shown = ", ".join(sorted(keys)[:_SHOWN])
     more = f" and {len(keys) - _SHOWN} more" if len(keys) > _SHOWN else ""

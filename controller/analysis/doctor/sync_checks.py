@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from controller.analysis.doctor.facts import CheckedHPA, Facts
-from controller.analysis.doctor.findings import Finding, advice, counted, plural, problem
-from controller.analysis.explain.rows import TWIN_REMEDY, Row
-from controller.analysis.explain.wording import duration
+from controller.analysis.doctor.findings import Finding, format_hpas, plural, problem, warning
+from controller.analysis.doctor.snapshot import CheckedHPA, ClusterSnapshot
+from controller.analysis.explain.formatting import format_duration
+from controller.analysis.explain.top import DUPLICATE_CONTROLLER_FIX, Row
 from controller.api import conditions
 from controller.util.timestamps import NANOSECONDS
 
@@ -21,70 +21,70 @@ _NAMESPACES_SHOWN: Final = 5
 _PROMOTE: Final = "run `hpa-controller promote NAMESPACE` (or --all)"
 
 
-def of_controller(facts: Facts) -> Iterator[Finding]:
+def check_last_syncs(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     """Report HPAs that another controller updates, and HPAs with stale metrics."""
-    for one in facts.patients:
-        row = (facts.rows or {}).get(one.key)
+    for hpa in snapshot.hpas:
+        row = (snapshot.rows or {}).get(hpa.key)
         if row is None:
             continue
         if row.not_written == "foreign-writer":
             text = "another controller is updating this HPA, so hpa-controller skips it"
             remedy = "run kube-controller-manager with --controllers=*,-horizontal-pod-autoscaler-controller"
-            yield problem(one, "foreign-writer", text, remedy)
+            yield problem(hpa, "foreign-writer", text, remedy)
         # Use the age at the time of the sync, so that sync lag does not look like stale metrics.
         age_s = None if row.data_age_s is None else row.data_age_s - (row.synced_s or 0.0)
         if age_s is not None and age_s > STALE_S:
-            age = duration(round(age_s * NANOSECONDS))
+            age = format_duration(round(age_s * NANOSECONDS))
             text = f"the last sync used a sample of {row.metric} that was {age} old"
-            yield problem(one, "metrics-stale", text, "check the metrics source and its clock")
+            yield problem(hpa, "metrics-stale", text, "check the metrics source and its clock")
 
 
-def held_back(facts: Facts) -> Iterator[Finding]:
+def check_modes(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     """Report frozen HPAs and HPAs in shadow mode, with one finding per mode."""
-    frozen, shadowed = (_not_written(facts, reason) for reason in ("frozen", "shadow"))
+    frozen, shadowed = (_find_blocked(snapshot, reason) for reason in ("frozen", "shadow"))
     if frozen:
-        text = f"autoscaling is frozen for {_in_namespaces(frozen)}"
+        text = f"autoscaling is frozen for {_format_scope(frozen)}"
         remedy = f"to resume, {_PROMOTE}; `hpa-controller modes` shows the current modes"
         yield Finding("problem", "frozen", _CONTROLLER, text, remedy, _keys(frozen))
     if shadowed:
-        text = f"shadow mode (read-only) is on for {_in_namespaces(shadowed)}"
+        text = f"shadow mode (read-only) is on for {_format_scope(shadowed)}"
         remedy = f"to start scaling, {_PROMOTE} and remove the controller's --shadow flag if it is set"
         yield Finding("advice", "shadow", _CONTROLLER, text, remedy, _keys(shadowed))
 
 
-def twins(facts: Facts) -> Iterator[Finding]:
+def check_duplicate_controller(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     """Report a second hpa-controller installation that scales the same HPAs."""
-    rows = facts.rows or {}
-    shared = tuple(one.key for one in facts.patients if one.key in rows and rows[one.key].twin)
+    rows = snapshot.rows or {}
+    shared = tuple(hpa.key for hpa in snapshot.hpas if hpa.key in rows and rows[hpa.key].twin)
     if shared:
-        text = f"a second hpa-controller also scales {counted(shared)}; the two may override each other"
-        yield Finding("problem", "twin-writer", _CONTROLLER, text, TWIN_REMEDY, shared)
+        text = f"a second hpa-controller also scales {format_hpas(shared)}; the two may override each other"
+        yield Finding("problem", "twin-writer", _CONTROLLER, text, DUPLICATE_CONTROLLER_FIX, shared)
 
 
-def pinned(facts: Facts, wall_ns: int) -> Iterator[Finding]:
+def check_at_max(snapshot: ClusterSnapshot, wall_ns: int) -> Iterator[Finding]:
     """Report HPAs that have been limited by maxReplicas for at least `PINNED_NS`."""
-    for one in facts.patients:
-        limited = one.status.condition(conditions.SCALING_LIMITED)
+    for hpa in snapshot.hpas:
+        limited = hpa.status.condition(conditions.SCALING_LIMITED)
         if limited is None or limited.status != "True" or limited.reason != "TooManyReplicas" or not limited.changed_ns:
             continue
         # lastTransitionTime does not change with the reason, so also consider the last scale time.
-        since_ns = wall_ns - max(limited.changed_ns, one.status.last_scale_ns or 0)
-        if one.status.replicas_current >= one.spec.replicas_max and since_ns >= PINNED_NS:
-            text = f"limited by maxReplicas {one.spec.replicas_max} for {duration(since_ns)}"
-            remedy = f"raise maxReplicas; `hpa-controller explain {one.key}` shows the recommended count"
-            yield advice(one, "pinned-at-max", text, remedy)
+        since_ns = wall_ns - max(limited.changed_ns, hpa.status.last_scale_ns or 0)
+        if hpa.status.replicas_current >= hpa.spec.replicas_max and since_ns >= PINNED_NS:
+            text = f"limited by maxReplicas {hpa.spec.replicas_max} for {format_duration(since_ns)}"
+            remedy = f"raise maxReplicas; `hpa-controller explain {hpa.key}` shows the recommended count"
+            yield warning(hpa, "pinned-at-max", text, remedy)
 
 
-def inactive(facts: Facts, told: Mapping[str, tuple[str, ...]]) -> Iterator[Finding]:
+def check_inactive(snapshot: ClusterSnapshot, reported: Mapping[str, tuple[str, ...]]) -> Iterator[Finding]:
     """Report HPAs that cannot scale, or cannot scale down, grouped by cause.
 
     `reported` maps HPA keys to substrings of causes that other findings already cover. Those causes are skipped.
     """
     by_cause: dict[tuple[str, str], list[str]] = {}
-    for one in facts.patients:
-        found = _cause(one, (facts.rows or {}).get(one.key))
-        if found is not None and not any(text in found[1] for text in told.get(one.key, ())):
-            by_cause.setdefault(found, []).append(one.key)
+    for hpa in snapshot.hpas:
+        found = _find_cause(hpa, (snapshot.rows or {}).get(hpa.key))
+        if found is not None and not any(text in found[1] for text in reported.get(hpa.key, ())):
+            by_cause.setdefault(found, []).append(hpa.key)
     for (code, cause), keys in by_cause.items():
         if code == "metric-failing":
             text = f"scale-down is blocked by a failing metric: {cause}"
@@ -94,12 +94,12 @@ def inactive(facts: Facts, told: Mapping[str, tuple[str, ...]]) -> Iterator[Find
         if len(keys) == 1:
             yield Finding("problem", code, keys[0], text, remedy)
         else:
-            yield Finding("problem", code, counted(keys), text, remedy, tuple(keys))
+            yield Finding("problem", code, format_hpas(keys), text, remedy, tuple(keys))
 
 
-def _cause(one: CheckedHPA, row: Row | None) -> tuple[str, str] | None:
+def _find_cause(hpa: CheckedHPA, row: Row | None) -> tuple[str, str] | None:
     """Return the finding code and the cause if the HPA is failing, or None."""
-    able, active = map(one.status.condition, (conditions.ABLE_TO_SCALE, conditions.SCALING_ACTIVE))
+    able, active = map(hpa.status.condition, (conditions.ABLE_TO_SCALE, conditions.SCALING_ACTIVE))
     if able is not None and able.status == "False":
         return "scaling-inactive", f"{able.reason}: {able.message}"
     if active is not None and active.status == "False" and active.reason != "ScalingDisabled":
@@ -110,20 +110,20 @@ def _cause(one: CheckedHPA, row: Row | None) -> tuple[str, str] | None:
     return "scaling-inactive" if row.limited_by in ("error", "failed") else "metric-failing", row.error
 
 
-def _not_written(facts: Facts, reason: str) -> list[CheckedHPA]:
-    rows = facts.rows or {}
-    return [one for one in facts.patients if one.key in rows and rows[one.key].not_written == reason]
+def _find_blocked(snapshot: ClusterSnapshot, reason: str) -> list[CheckedHPA]:
+    rows = snapshot.rows or {}
+    return [hpa for hpa in snapshot.hpas if hpa.key in rows and rows[hpa.key].not_written == reason]
 
 
-def _keys(patients: list[CheckedHPA]) -> tuple[str, ...]:
-    return tuple(one.key for one in patients)
+def _keys(hpas: list[CheckedHPA]) -> tuple[str, ...]:
+    return tuple(hpa.key for hpa in hpas)
 
 
-def _in_namespaces(patients: list[CheckedHPA]) -> str:
+def _format_scope(hpas: list[CheckedHPA]) -> str:
     """Format a summary such as `3 HPAs in 2 namespaces (mail, shop)`."""
-    names = tuple(sorted({one.namespace for one in patients}))
+    names = tuple(sorted({hpa.namespace for hpa in hpas}))
     shown, more = ", ".join(names[:_NAMESPACES_SHOWN]), len(names) - _NAMESPACES_SHOWN
-    hpas = f"{len(patients)} {plural('HPA', len(patients))}"
+    hpas = f"{len(hpas)} {plural('HPA', len(hpas))}"
     return (
         f"{hpas} in {len(names)} {plural('namespace', len(names))} ({shown}{f' and {more} more' if more > 0 else ''})"
     )

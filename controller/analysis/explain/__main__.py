@@ -2,6 +2,6 @@
 
 import sys
 
-from controller.analysis.explain.answer import schema
+from controller.analysis.explain.response import schema
 
 sys.stdout.buffer.write(schema())

@@ -4,7 +4,7 @@ from typing import Final
 
 import msgspec
 
-from controller.analysis.explain.changes import Change, Moment, changed
+from controller.analysis.explain.changes import Change, SyncInputs, apply_changes
 
 PODS_MAX: Final = 60_000
 """The number of pod evaluations allowed for one explanation: about one second of CPU."""
@@ -24,7 +24,7 @@ class Alternative(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         unchanged: The replica count that results from `unless`.
     """
 
-    says: str = msgspec.field(name="says")
+    description: str = msgspec.field(name="says")
     changes: tuple[Change, ...]
     desired: int | None
     unless: tuple[Change, ...] = ()
@@ -38,29 +38,29 @@ class Alternatives(msgspec.Struct, frozen=True):
     complete: bool
 
 
-def holds(moment: Moment, alternative: Alternative) -> bool:
+def verify(inputs: SyncInputs, alternative: Alternative) -> bool:
     """Return whether rerunning the algorithm with the changes gives the stated result."""
-    other = changed(moment, alternative.changes)
+    other = apply_changes(inputs, alternative.changes)
     if alternative.desired is None:
-        return other.measures() and not moment.measures()
-    if alternative.unless and changed(moment, alternative.unless).decided().desired != alternative.unchanged:
+        return other.needs_metrics() and not inputs.needs_metrics()
+    if alternative.unless and apply_changes(inputs, alternative.unless).decide().desired != alternative.unchanged:
         return False
-    return other.decided().desired == alternative.desired
+    return other.decide().desired == alternative.desired
 
 
-class Spent(Exception):
+class BudgetExhausted(Exception):
     """The search has used all the decisions it is allowed."""
 
 
-class Trials:
+class DecisionBudget:
     """Limits the number of what-if decisions. An HPA with more pods gets fewer."""
 
     def __init__(self, pods: int) -> None:
         self._left = max(DECISIONS_MIN, min(DECISIONS_MAX, PODS_MAX // max(1, pods)))
 
-    def desired(self, moment: Moment) -> int | None:
+    def desired(self, inputs: SyncInputs) -> int | None:
         """Return the desired replicas for these inputs, or None if undecided. May raise `BudgetExhausted`."""
         self._left -= 1
         if self._left < 0:
-            raise Spent
-        return moment.decided().desired
+            raise BudgetExhausted
+        return inputs.decide().desired

@@ -4,14 +4,14 @@ import msgspec
 
 from controller.algorithm.details import PerPodDetails
 from controller.algorithm.result import Decision, Proposal
-from controller.analysis.explain.changes import MetricReads, Moment, counted, with_total
-from controller.analysis.explain.wording import amount, metric_name, resource_of
+from controller.analysis.explain.changes import SetMetricTotal, SyncInputs, get_used_samples, with_total
+from controller.analysis.explain.formatting import format_amount, metric_name, resource_name
 from controller.api.spec import MetricSpec, Target
 
 _PERCENT = 100
 
 
-class Level(msgspec.Struct, frozen=True):
+class MetricLevel(msgspec.Struct, frozen=True):
     """The current value of one metric, with the data needed to simulate other values.
 
     Attributes:
@@ -29,44 +29,44 @@ class Level(msgspec.Struct, frozen=True):
     shares: dict[str, int]
     requested_milli: int | None = None
 
-    def at(self, level: int) -> MetricReads:
+    def at(self, level: int) -> SetMetricTotal:
         """Return the change with the smallest total that reaches `level`."""
         if self.unit == "percent":
             # Round up, because the algorithm truncates percentages.
-            return MetricReads(self.index, -(-level * (self.requested_milli or 0) // _PERCENT))
+            return SetMetricTotal(self.index, -(-level * (self.requested_milli or 0) // _PERCENT))
         if self.unit == "average":
-            return MetricReads(self.index, level * len(self.shares))
-        return MetricReads(self.index, level)
+            return SetMetricTotal(self.index, level * len(self.shares))
+        return SetMetricTotal(self.index, level)
 
-    def applied(self, moment: Moment, level: int) -> Moment:
+    def apply(self, inputs: SyncInputs, level: int) -> SyncInputs:
         """Apply `at(level)`, avoiding the extra decision that `apply_changes` would run."""
         change = self.at(level)
-        return with_total(moment, self.index, change.total_milli, self.shares)
+        return with_total(inputs, self.index, change.total_milli, self.shares)
 
 
-def level_of(moment: Moment, decision: Decision, index: int) -> Level | None:
+def get_level(inputs: SyncInputs, decision: Decision, index: int) -> MetricLevel | None:
     """Return the value of the metric at `index`, or None if it was not computed."""
     if decision.evaluation is None:
         return None
-    result, target = decision.evaluation.results[index], _target(moment.autoscaler.metrics[index])
+    result, target = decision.evaluation.results[index], _target(inputs.autoscaler.metrics[index])
     if not isinstance(result, Proposal) or target is None:
         return None
-    working = result.details
-    if isinstance(working, PerPodDetails):
-        shares, usage = counted(moment, decision, index), working.usage
+    details = result.details
+    if isinstance(details, PerPodDetails):
+        shares, usage = get_used_samples(inputs, decision, index), details.usage
         if usage.utilization is not None and usage.requested_milli is not None:
             wanted = target.average_utilization or 0
-            return Level(index, "percent", usage.utilization, wanted, shares, usage.requested_milli)
-        return Level(index, "average", usage.average_milli, target.average_value_milli or 0, shares)
-    return Level(index, "total", working.usage_milli, working.target_milli * (working.replicas or 1), {})
+            return MetricLevel(index, "percent", usage.utilization, wanted, shares, usage.requested_milli)
+        return MetricLevel(index, "average", usage.average_milli, target.average_value_milli or 0, shares)
+    return MetricLevel(index, "total", details.usage_milli, details.target_milli * (details.replicas or 1), {})
 
 
-def told(level: Level, metric: MetricSpec, value: int) -> str:
+def format_level(level: MetricLevel, metric: MetricSpec, value: int) -> str:
     """Format a value of this metric, such as `74%`, `250m` or `33.001`."""
-    return f"{value}%" if level.unit == "percent" else amount(value, resource_of(metric))
+    return f"{value}%" if level.unit == "percent" else format_amount(value, resource_name(metric))
 
 
-def named(level: Level, metric: MetricSpec) -> str:
+def format_level_name(level: MetricLevel, metric: MetricSpec) -> str:
     """Name the value, such as `average CPU` or `external backlog`."""
     name = metric_name(metric)
     return name if level.unit == "total" else f"average {name}"

@@ -36,7 +36,7 @@ def with_reading_total(reading: Reading, metric: MetricSpec, total_milli: int, s
             container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
             return ResourceReading(
                 tuple(
-                    _using(item, metric.name, container, spread[item.pod]) if item.pod in spread else item
+                    _with_usage(item, metric.name, container, spread[item.pod]) if item.pod in spread else item
                     for item in items
                 )
             )
@@ -44,7 +44,7 @@ def with_reading_total(reading: Reading, metric: MetricSpec, total_milli: int, s
             return reading
 
 
-def pods_of(reading: Reading) -> set[str]:
+def pod_names(reading: Reading) -> set[str]:
     """Return the names of the pods in a reading."""
     match reading:
         case ResourceReading(items=items):
@@ -64,9 +64,9 @@ def values_milli(reading: Reading, metric: MetricSpec) -> dict[str, int]:
             container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
             values: dict[str, int] = {}
             for item in items:
-                used = [one for one in item.containers if not container or one.name == container]
-                if used and all(metric.name in one.usage_milli for one in used):
-                    values[item.pod] = sum(one.usage_milli[metric.name] for one in used)
+                used = [entry for entry in item.containers if not container or entry.name == container]
+                if used and all(metric.name in entry.usage_milli for entry in used):
+                    values[item.pod] = sum(entry.usage_milli[metric.name] for entry in used)
             return values
         case _:
             return {}
@@ -76,17 +76,17 @@ def _spread(total_milli: int, shares: Mapping[str, int]) -> dict[str, int]:
     """Split a total into integers proportional to `shares`, preserving the sum."""
     if not shares:
         return {}
-    whole = sum(shares.values())
-    if whole <= 0 or min(shares.values()) < 0:
-        shares, whole = dict.fromkeys(shares, 1), len(shares)
-    spread = {pod: total_milli * share // whole for pod, share in shares.items()}
+    total_shares = sum(shares.values())
+    if total_shares <= 0 or min(shares.values()) < 0:
+        shares, total_shares = dict.fromkeys(shares, 1), len(shares)
+    spread = {pod: total_milli * share // total_shares for pod, share in shares.items()}
     rest = total_milli - sum(spread.values())
     for pod in list(spread)[:rest]:
         spread[pod] += 1
     return spread
 
 
-def _using(item: PodUsage, resource: str, container: str, milli: int) -> PodUsage:
+def _with_usage(item: PodUsage, resource: str, container: str, milli: int) -> PodUsage:
     """Set a pod's usage by assigning all of it to the first matching container."""
     containers: list[ContainerUsage] = []
     placed = False

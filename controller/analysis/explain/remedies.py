@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from controller.analysis.explain.wording import resource_of
+from controller.analysis.explain.formatting import resource_name
 from controller.api.metrics_apis import METRICS_APIS, MetricsApi
 from controller.api.spec import MetricSpec
 
@@ -13,10 +13,10 @@ UNAVAILABLE: Final = ("the server is currently unable to handle the request", "s
 _Remedy = Callable[[MetricSpec, MetricsApi], str]
 _Remedies = tuple[tuple[tuple[str, ...], _Remedy], ...]
 
-_OF_PODS: Final[_Remedies] = (
+_POD_FIXES: Final[_Remedies] = (
     (
         ("missing request for", "missing pod-level request for"),
-        lambda metric, _: f"set resources.requests.{resource_of(metric)} in the pod template, or use averageValue",
+        lambda metric, _: f"set resources.requests.{resource_name(metric)} in the pod template, or use averageValue",
     ),
     (("not found in Pod",), lambda *_: "correct the container name in the metric"),
     (
@@ -26,7 +26,7 @@ _OF_PODS: Final[_Remedies] = (
 )
 """Error substrings and their fixes, for any metrics source. The first match wins."""
 
-_OF_APIS: Final[_Remedies] = (
+_API_FIXES: Final[_Remedies] = (
     (
         ("no metrics returned from resource metrics API", "no metrics returned matched known pods"),
         lambda *_: "check `kubectl top pods`; new pods take about a minute to report metrics",
@@ -46,28 +46,28 @@ _OF_APIS: Final[_Remedies] = (
 )
 """Additional fixes for metrics read from a Kubernetes metrics API."""
 
-_NOTHING: Final = "no metrics returned"
+_EMPTY_RESULT: Final = "no metrics returned"
 """Upstream's error for an empty result. It mentions a metrics API even if the source was different."""
 
-_NOTHING_OF_PODS: Final = "no metrics returned matched known pods"
+_NO_MATCHING_PODS: Final = "no metrics returned matched known pods"
 
 
-def remedy(metric: MetricSpec, error: str, origin: str = "") -> str:
+def suggest_fix(metric: MetricSpec, error: str, origin: str = "") -> str:
     """Return a fix for a metric's error, or "" if none is known. `origin` is as in `MetricExplanation`."""
     api = next((api for api in METRICS_APIS if api.is_used_by((metric,))), None)
     if api is None:
         return ""
-    remedies = _OF_PODS if origin else _OF_PODS + _OF_APIS
-    found = next((says(metric, api) for texts, says in remedies if any(text in error for text in texts)), "")
-    return _nothing_from(origin, error) if origin and not found and _NOTHING in error else found
+    remedies = _POD_FIXES if origin else _POD_FIXES + _API_FIXES
+    found = next((fix(metric, api) for substrings, fix in remedies if any(text in error for text in substrings)), "")
+    return _fix_empty_result(origin, error) if origin and not found and _EMPTY_RESULT in error else found
 
 
-def _nothing_from(origin: str, error: str) -> str:
-    what = "no samples for the target's pods" if _NOTHING_OF_PODS in error else "no samples"
+def _fix_empty_result(origin: str, error: str) -> str:
+    result = "no samples for the target's pods" if _NO_MATCHING_PODS in error else "no samples"
     match origin:
         case "annotation":
-            return f"the query in the HPA's annotation returned {what}; test it in Prometheus"
+            return f"the query in the HPA's annotation returned {result}; test it in Prometheus"
         case "prometheus":
-            return f"the query in the metric's rule returned {what}; test it in Prometheus"
+            return f"the query in the metric's rule returned {result}; test it in Prometheus"
         case _:
-            return f"check the metrics source {origin}, which returned {what}"
+            return f"check the metrics source {origin}, which returned {result}"

@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.algorithm.result import Decision
-from controller.analysis.html_report import COLOURS, STEPS, layout, page, trace
+from controller.analysis.html_report import COLORS, STEPS, layout, render_page, trace
 from controller.analysis.recording import timeline
 from controller.analysis.recording.source import Frame
 from controller.analysis.recording.variant_diff import CAVEAT, Row, VariantStats, compare_variants
@@ -84,7 +84,7 @@ class Report:
     def page(self, title: str) -> str:
         """The whole page."""
         charts = {f"chart-{number}": self._figure(story) for number, story in enumerate(self._stories.values())}
-        return page(title, "\n".join(self._body()), charts)
+        return render_page(title, "\n".join(self._body()), charts)
 
     def _body(self) -> Iterator[str]:
         if self._variants:
@@ -126,7 +126,7 @@ class Report:
             trace("desired, as recorded", story.times, story.recorded, {**STEPS, "color": "#1f77b4"}),
         ]
         for index, variant in enumerate(self._variants):
-            line = {**STEPS, "color": COLOURS[index % len(COLOURS)], "dash": "dash"}
+            line = {**STEPS, "color": COLORS[index % len(COLORS)], "dash": "dash"}
             lines.append(trace(f"desired, {variant.label}", story.times, story.wished[index], line))
         for index, (name, ratios) in enumerate(story.ratios.items()):
             filled = [*ratios, *[None] * (len(story.times) - len(ratios))]

@@ -11,10 +11,10 @@ import msgspec
 from controller.util.duration import parse_duration
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
-WAVES_SHOWN: Final = 2
+WAVE_PERIODS: Final = 2
 """The number of wave periods simulated by default."""
 
-REST_NS: Final = 15 * 60 * NANOSECONDS
+SETTLE_NS: Final = 15 * 60 * NANOSECONDS
 """The time simulated after the last point by default, so that the replica count can settle."""
 
 VALUE_MAX: Final = 10_000
@@ -47,7 +47,7 @@ class Wave(msgspec.Struct, frozen=True, gc=False):
     @property
     def end_ns(self) -> int:
         """The default simulation length for this curve."""
-        return WAVES_SHOWN * self.period_ns
+        return WAVE_PERIODS * self.period_ns
 
 
 class Line(msgspec.Struct, frozen=True, gc=False):
@@ -83,7 +83,7 @@ class Line(msgspec.Struct, frozen=True, gc=False):
     @property
     def end_ns(self) -> int:
         """The default simulation length for this curve."""
-        return self.points[-1][0] + REST_NS
+        return self.points[-1][0] + SETTLE_NS
 
 
 Curve = Wave | Line
@@ -96,10 +96,10 @@ def _time_ns(point: tuple[int, float]) -> int:
 def parse_curve(text: str) -> Curve:
     """Parse `VALUE`, `LOW~HIGH/PERIOD` or `VALUE@TIME,...`, or raise `ValueError`."""
     if "~" in text:
-        return _wave(text)
+        return _parse_wave(text)
     if "@" in text:
-        return _line(text)
-    return Line(((0, _value(text)),))
+        return _parse_line(text)
+    return Line(((0, _parse_value(text)),))
 
 
 def parse_history(text: str) -> Line:
@@ -111,16 +111,16 @@ def parse_history(text: str) -> Line:
         ValueError: A line is malformed or out of order, or there is no data.
     """
     points: list[tuple[int, float]] = []
-    named = False
+    has_header = False
     for number, line in enumerate(text.splitlines(), 1):
         cells = [cell.strip('"') for cell in _CELLS.split(line.strip())]
         if cells == [""] or line.startswith("#"):
             continue
-        if not points and not named and not _begins_like_a_time(cells[0]):
-            named = True
+        if not points and not has_header and not _looks_like_time(cells[0]):
+            has_header = True
             continue
         try:
-            points.append(_point(cells))
+            points.append(_parse_point(cells))
         except ValueError as error:
             raise ValueError(f"line {number}: {error}") from error
         if len(points) > 1 and points[-1][0] < points[-2][0]:
@@ -130,7 +130,7 @@ def parse_history(text: str) -> Line:
     return Line(tuple((time_ns - points[0][0], value) for time_ns, value in points))
 
 
-def _begins_like_a_time(cell: str) -> bool:
+def _looks_like_time(cell: str) -> bool:
     try:
         float(cell)
     except ValueError:
@@ -138,7 +138,7 @@ def _begins_like_a_time(cell: str) -> bool:
     return True
 
 
-def _point(cells: list[str]) -> tuple[int, float]:
+def _parse_point(cells: list[str]) -> tuple[int, float]:
     try:
         time, value = cells
     except ValueError:
@@ -146,14 +146,14 @@ def _point(cells: list[str]) -> tuple[int, float]:
     try:
         time_s = float(time)
     except ValueError:
-        return parse_rfc3339(time), _value(value)
+        return parse_rfc3339(time), _parse_value(value)
     # The difference between any two times must also be finite.
     if not math.isfinite(2 * time_s * NANOSECONDS):
         raise ValueError(f"invalid time {time!r}")
-    return round(time_s * NANOSECONDS), _value(value)
+    return round(time_s * NANOSECONDS), _parse_value(value)
 
 
-def _wave(text: str) -> Wave:
+def _parse_wave(text: str) -> Wave:
     values, slash, period = text.partition("/")
     low, _, high = values.partition("~")
     if not slash:
@@ -161,16 +161,16 @@ def _wave(text: str) -> Wave:
     period_ns = _duration_ns(period)
     if period_ns == 0:
         raise ValueError("the period of a wave must be longer than 0s")
-    return Wave(_value(low), _value(high), period_ns)
+    return Wave(_parse_value(low), _parse_value(high), period_ns)
 
 
-def _line(text: str) -> Line:
+def _parse_line(text: str) -> Line:
     points = []
     for part in text.split(","):
         value, at, time = part.strip().partition("@")
         if not at:
             raise ValueError(f"{part.strip()!r} has no time: expected VALUE@TIME, such as 12@5m")
-        points.append((_duration_ns(time), _value(value)))
+        points.append((_duration_ns(time), _parse_value(value)))
     times_ns = [time_ns for time_ns, _ in points]
     if times_ns != sorted(times_ns):
         raise ValueError("points must be sorted by time")
@@ -184,7 +184,7 @@ def _duration_ns(text: str) -> int:
     return time_ns
 
 
-def _value(text: str) -> float:
+def _parse_value(text: str) -> float:
     try:
         value = float(text)
     except ValueError:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, SyncResult, Written
-from controller.analysis.simulation.meter import Meter, Plan
+from controller.analysis.simulation.meter import Meter, WorkloadModel
 from controller.analysis.simulation.workload import SELECTOR, Workload
 from controller.api.observed import Observation, PodsReading, Reading, ResourceReading, Scale
 from controller.api.spec import DEFAULT_TOLERANCE, Autoscaler
@@ -23,11 +23,11 @@ START_NS: Final = 946_684_800 * NANOSECONDS
 TICK_NS: Final = NANOSECONDS
 """The interval at which load and capacity are sampled between syncs."""
 
-SHORT_FROM: Final = 1.0 + DEFAULT_TOLERANCE
+OVERLOAD_RATIO: Final = 1.0 + DEFAULT_TOLERANCE
 """The load per ready pod, relative to the target, that counts as overload. Fixed so that variants are comparable."""
 
 
-class Between(msgspec.Struct, gc=False):
+class IntervalStats(msgspec.Struct, gc=False):
     """Load and capacity between two syncs.
 
     Attributes:
@@ -40,10 +40,10 @@ class Between(msgspec.Struct, gc=False):
 
     length_s: float
     replica_s: float
-    short_s: float = 0.0
+    overloaded_s: float = 0.0
     load_s: float = 0.0
     lost_s: float = 0.0
-    worst: float = 0.0
+    peak: float = 0.0
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -60,18 +60,20 @@ class Step(msgspec.Struct, frozen=True):
     ready: int
     decision: Decision
     conclusion: SyncResult
-    between: Between
+    interval: IntervalStats
 
 
 class Simulation:
     """Runs one HPA against a simulated workload."""
 
-    def __init__(self, autoscaler: Autoscaler, plan: Plan, replicas: int, uniform: Callable[[str], float]) -> None:
+    def __init__(
+        self, autoscaler: Autoscaler, model: WorkloadModel, replicas: int, uniform: Callable[[str], float]
+    ) -> None:
         """Start with `replicas` pods that have been ready for an hour. `uniform` is passed to `Meter`."""
         self._autoscaler = autoscaler
-        self._plan = plan
-        self._meter = Meter(autoscaler.metrics, plan, START_NS, uniform)
-        self._workload = Workload(self._meter.requests(), replicas, plan.start_up_ns)
+        self._model = model
+        self._meter = Meter(autoscaler.metrics, model, START_NS, uniform)
+        self._workload = Workload(self._meter.requests(), replicas, model.start_up_ns)
         self._measured = 0
         self._readings: tuple[Reading, ...] = ()
         self._status = Status(replicas_current=replicas, replicas_desired=replicas)
@@ -81,19 +83,19 @@ class Simulation:
         """Run the simulation and yield each sync. Call this only once."""
         for t_ns in range(0, duration_ns, sync_period_ns):
             self._measure_until(t_ns)
-            load, ready = self._plan.most(t_ns), self._workload.ready(t_ns)
+            load, ready = self._model.demand(t_ns), self._workload.ready(t_ns)
             decision, conclusion = self._sync(t_ns)
-            between = self._between(t_ns, min(t_ns + sync_period_ns, duration_ns))
-            yield Step(t_ns, load, ready, decision, conclusion, between)
+            interval = self._measure_interval(t_ns, min(t_ns + sync_period_ns, duration_ns))
+            yield Step(t_ns, load, ready, decision, conclusion, interval)
 
     def _measure_until(self, t_ns: int) -> None:
         """Take the latest measurement due by `t_ns`. Metrics have their own period, independent of syncs."""
-        measured = t_ns // self._plan.resolution_ns + 1
+        measured = t_ns // self._model.resolution_ns + 1
         if measured == self._measured:
             return
         for _ in range(measured - self._measured - 1):
             self._meter.skip()
-        self._readings = self._meter.measure(self._workload, (measured - 1) * self._plan.resolution_ns)
+        self._readings = self._meter.measure(self._workload, (measured - 1) * self._model.resolution_ns)
         self._measured = measured
 
     def _sync(self, t_ns: int) -> tuple[Decision, SyncResult]:
@@ -106,7 +108,7 @@ class Simulation:
         if conclusion.scaled_to is not None:
             self._workload.scale(conclusion.scaled_to, t_ns)
             alive = self._workload.names()
-            self._readings = tuple(_of_pods(reading, alive) for reading in self._readings)
+            self._readings = tuple(_drop_deleted_pods(reading, alive) for reading in self._readings)
         return decision, conclusion
 
     def _observe(self, t_ns: int) -> Observation:
@@ -115,28 +117,28 @@ class Simulation:
         pods = self._workload.pods(t_ns, START_NS)
         return Observation(scale, self._status, pods, self._readings, (self._autoscaler.key,) if pods else ())
 
-    def _between(self, begin_ns: int, end_ns: int) -> Between:
+    def _measure_interval(self, begin_ns: int, end_ns: int) -> IntervalStats:
         length_s = (end_ns - begin_ns) / NANOSECONDS
-        between = Between(length_s, self._workload.replicas * length_s)
+        interval = IntervalStats(length_s, self._workload.replicas * length_s)
         for at_ns in range(begin_ns, end_ns, TICK_NS):
-            self._look(at_ns, min(TICK_NS, end_ns - at_ns) / NANOSECONDS, between)
-        return between
+            self._add_tick(at_ns, min(TICK_NS, end_ns - at_ns) / NANOSECONDS, interval)
+        return interval
 
-    def _look(self, at_ns: int, length_s: float, between: Between) -> None:
+    def _add_tick(self, at_ns: int, length_s: float, interval: IntervalStats) -> None:
         """Add one tick to the statistics, treating load and capacity as constant."""
-        load, ready, capacity = self._plan.most(at_ns), self._workload.ready(at_ns), self._plan.capacity
+        load, ready, capacity = self._model.demand(at_ns), self._workload.ready(at_ns), self._model.capacity
         if ready:
-            share, carried = load / ready, load if capacity is None else min(load, ready * capacity)
+            share, served = load / ready, load if capacity is None else min(load, ready * capacity)
         else:
-            share, carried = math.inf if load else 0.0, 0.0
-        if share > SHORT_FROM:
-            between.short_s += length_s
-        between.load_s += load * length_s
-        between.lost_s += (load - carried) * length_s
-        between.worst = max(between.worst, share)
+            share, served = math.inf if load else 0.0, 0.0
+        if share > OVERLOAD_RATIO:
+            interval.overloaded_s += length_s
+        interval.load_s += load * length_s
+        interval.lost_s += (load - served) * length_s
+        interval.peak = max(interval.peak, share)
 
 
-def _of_pods(reading: Reading, alive: frozenset[str]) -> Reading:
+def _drop_deleted_pods(reading: Reading, alive: frozenset[str]) -> Reading:
     """Remove the samples of deleted pods, as the metrics APIs do."""
     match reading:
         case ResourceReading(items=items):

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from controller.analysis.simulation.curve import Curve
-from controller.analysis.simulation.workload import Workload, requests_of
+from controller.analysis.simulation.workload import Workload, build_requests
 from controller.api.observed import (
     ContainerUsage,
     ExternalReading,
@@ -41,7 +41,7 @@ _CONTAINER: Final = "app"
 _UNKNOWN: Final = ReadFailure("cannot simulate a metric of unknown type")
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class WorkloadModel(msgspec.Struct, frozen=True, kw_only=True):
     """The parameters of a simulated workload and its metrics.
 
     Attributes:
@@ -62,13 +62,13 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     def load(self, metric: MetricSpec, t_ns: int) -> float:
         """Return the load that a measurement of `metric` at `t_ns` reports, without noise."""
-        name = name_of(metric)
+        name = load_key(metric)
         curve = self.loads[name if name in self.loads else ""]
         if name == CPU and isinstance(metric, ResourceMetric | ContainerResourceMetric):
             return curve.mean(t_ns - self.resolution_ns, t_ns)
         return curve.at(t_ns)
 
-    def most(self, t_ns: int) -> float:
+    def demand(self, t_ns: int) -> float:
         """Return the number of pods needed at `t_ns`: the maximum over all curves."""
         return max(curve.at(t_ns) for curve in self.loads.values())
 
@@ -82,11 +82,11 @@ class Meter:
     """Produces the metric readings of a simulated workload."""
 
     def __init__(
-        self, metrics: tuple[MetricSpec, ...], plan: Plan, start_ns: int, uniform: Callable[[str], float]
+        self, metrics: tuple[MetricSpec, ...], model: WorkloadModel, start_ns: int, uniform: Callable[[str], float]
     ) -> None:
         """Create a meter. `uniform(key)` returns a random number in [0, 1) from a separate stream for each metric."""
         self._metrics = metrics
-        self._plan = plan
+        self._model = model
         self._start_ns = start_ns
         self._uniform = uniform
         named = [metric.container for metric in metrics if isinstance(metric, ContainerResourceMetric)]
@@ -97,7 +97,7 @@ class Meter:
         resources = [
             metric.name for metric in self._metrics if isinstance(metric, ResourceMetric | ContainerResourceMetric)
         ]
-        return requests_of(self._containers, {resource: _request_milli(resource) for resource in resources})
+        return build_requests(self._containers, {resource: _request_milli(resource) for resource in resources})
 
     def skip(self) -> None:
         """Skip a measurement but consume its random numbers, so that later noise does not depend on the sync period."""
@@ -106,34 +106,34 @@ class Meter:
 
     def measure(self, workload: Workload, t_ns: int) -> tuple[Reading, ...]:
         """Return one reading per metric, in spec order."""
-        return tuple(self._measured(metric, workload, t_ns) for metric in self._metrics)
+        return tuple(self._measure_metric(metric, workload, t_ns) for metric in self._metrics)
 
     def _noise(self, metric: MetricSpec) -> float:
         """Return a random factor close to 1."""
-        return 1.0 + self._plan.noise * (2 * self._uniform(f"{metric_type(metric)}/{name_of(metric)}") - 1)
+        return 1.0 + self._model.noise * (2 * self._uniform(f"{metric_type(metric)}/{load_key(metric)}") - 1)
 
-    def _measured(self, metric: MetricSpec, workload: Workload, t_ns: int) -> Reading:
-        plan = self._plan
-        load = plan.load(metric, t_ns) * self._noise(metric)
-        at_ns, window_ns = self._start_ns + t_ns, plan.resolution_ns
+    def _measure_metric(self, metric: MetricSpec, workload: Workload, t_ns: int) -> Reading:
+        model = self._model
+        load = model.load(metric, t_ns) * self._noise(metric)
+        at_ns, window_ns = self._start_ns + t_ns, model.resolution_ns
         share = load / max(workload.ready(t_ns), 1)
-        capacity = math.inf if plan.capacity is None else plan.capacity
-        carried, starting = min(share, capacity), min(plan.start_up_usage, capacity)
+        capacity = math.inf if model.capacity is None else model.capacity
+        served, starting = min(share, capacity), min(model.start_up_usage, capacity)
         match metric:
             case ResourceMetric() | ContainerResourceMetric():
                 containers = self._containers if isinstance(metric, ResourceMetric) else (metric.container,)
                 whole = _resource_milli(metric.name, metric.target, len(containers))
-                shares = _shares(workload, t_ns, carried, starting)
+                shares = _shares(workload, t_ns, served, starting)
                 return ResourceReading(
                     tuple(
-                        PodUsage(pod, at_ns, window_ns, _used(containers, metric.name, whole * used))
+                        PodUsage(pod, at_ns, window_ns, _split_usage(containers, metric.name, whole * used))
                         for pod, used in shares
                     )
                 )
             case PodsMetric():
                 target = _average_milli(metric.target)
-                shares = _shares(workload, t_ns, carried, 0.0)
-                return PodsReading({pod: Sample(_whole(target * used), at_ns, window_ns) for pod, used in shares})
+                shares = _shares(workload, t_ns, served, 0.0)
+                return PodsReading({pod: Sample(_round_down(target * used), at_ns, window_ns) for pod, used in shares})
             case ObjectMetric():
                 return ObjectReading(_total_milli(metric.target, load, share), at_ns)
             case ExternalMetric():
@@ -142,7 +142,7 @@ class Meter:
                 return _UNKNOWN
 
 
-def name_of(metric: MetricSpec) -> str:
+def load_key(metric: MetricSpec) -> str:
     """Return the metric's key in `WorkloadModel.loads`, or "" for an unknown type."""
     match metric:
         case ResourceMetric(name=name) | ContainerResourceMetric(name=name):
@@ -153,14 +153,14 @@ def name_of(metric: MetricSpec) -> str:
             return ""
 
 
-def _shares(workload: Workload, t_ns: int, carried: float, starting: float) -> Iterable[tuple[str, float]]:
+def _shares(workload: Workload, t_ns: int, served: float, starting: float) -> Iterable[tuple[str, float]]:
     """Yield each pod's name and its usage as a multiple of the target."""
-    for pod, is_ready in workload.alive(t_ns):
-        yield pod, carried if is_ready else starting
+    for pod, is_ready in workload.readiness(t_ns):
+        yield pod, served if is_ready else starting
 
 
-def _used(containers: tuple[str, ...], resource: str, milli: float) -> tuple[ContainerUsage, ...]:
-    each = _whole(milli / len(containers))
+def _split_usage(containers: tuple[str, ...], resource: str, milli: float) -> tuple[ContainerUsage, ...]:
+    each = _round_down(milli / len(containers))
     return tuple(ContainerUsage(name, {resource: each}) for name in containers)
 
 
@@ -178,11 +178,11 @@ def _average_milli(target: Target) -> float:
 def _total_milli(target: Target, load: float, share: float) -> int:
     """Return an Object or External value: proportional to total load for AverageValue, or to load per pod for Value."""
     if target.average_value_milli is not None:
-        return _whole(target.average_value_milli * load)
-    return _whole((target.value_milli or 0) * share)
+        return _round_down(target.average_value_milli * load)
+    return _round_down((target.value_milli or 0) * share)
 
 
-def _whole(milli: float) -> int:
+def _round_down(milli: float) -> int:
     """Round down. The algorithm rounds counts up, so rounding up here could add a replica."""
     return math.floor(milli)
 

@@ -11,11 +11,11 @@ from controller.util.timestamps import NANOSECONDS
 
 SELECTOR: Final = "app=simulated"
 _LABELS: Final = {"app": "simulated"}
-_BEFORE_NS: Final = 3_600 * NANOSECONDS
+_INITIAL_AGE_NS: Final = 3_600 * NANOSECONDS
 """The time for which the initial pods have already been ready."""
 
 
-class Alive(msgspec.Struct, frozen=True, gc=False):
+class SimulatedPod(msgspec.Struct, frozen=True, gc=False):
     """A pod, with times relative to the start of the simulation."""
 
     name: str
@@ -34,9 +34,9 @@ class Workload:
         self._requests = requests
         self._start_up_ns = start_up_ns
         self._created = 0
-        self._pods: list[Alive] = []
+        self._pods: list[SimulatedPod] = []
         """Sorted by age, oldest first, and therefore also by name and ready time."""
-        self._add(replicas, -_BEFORE_NS - start_up_ns)
+        self._add(replicas, -_INITIAL_AGE_NS - start_up_ns)
 
     @property
     def replicas(self) -> int:
@@ -52,7 +52,7 @@ class Workload:
         """Return the number of pods that are ready at `t_ns`."""
         return bisect.bisect_right(self._pods, t_ns, key=_ready_ns)
 
-    def alive(self, t_ns: int) -> Iterator[tuple[str, bool]]:
+    def readiness(self, t_ns: int) -> Iterator[tuple[str, bool]]:
         """Yield each pod's name and whether it is ready at `t_ns`."""
         ready = self.ready(t_ns)
         for index, pod in enumerate(self._pods):
@@ -64,9 +64,9 @@ class Workload:
 
     def pods(self, t_ns: int, start_ns: int) -> tuple[Pod, ...]:
         """Return the pods as the algorithm observes them. `start_ns` is the wall time at which the simulation starts."""
-        return tuple(self._shown(pod, t_ns, start_ns) for pod in self._pods)
+        return tuple(self._observe(pod, t_ns, start_ns) for pod in self._pods)
 
-    def _shown(self, pod: Alive, t_ns: int, start_ns: int) -> Pod:
+    def _observe(self, pod: SimulatedPod, t_ns: int, start_ns: int) -> Pod:
         is_ready = pod.ready_ns <= t_ns
         return Pod(
             name=pod.name,
@@ -80,14 +80,14 @@ class Workload:
     def _add(self, count: int, created_ns: int) -> None:
         for _ in range(count):
             self._created += 1
-            self._pods.append(Alive(f"pod-{self._created:07}", created_ns, created_ns + self._start_up_ns))
+            self._pods.append(SimulatedPod(f"pod-{self._created:07}", created_ns, created_ns + self._start_up_ns))
 
 
-def _ready_ns(pod: Alive) -> int:
+def _ready_ns(pod: SimulatedPod) -> int:
     return pod.ready_ns
 
 
-def requests_of(containers: tuple[str, ...], amounts_milli: dict[str, int]) -> PodRequests:
+def build_requests(containers: tuple[str, ...], amounts_milli: dict[str, int]) -> PodRequests:
     """Build pod requests in which every container requests `amounts_milli`."""
     amounts_nano = {resource: amount * 1_000_000 for resource, amount in amounts_milli.items()}
     return PodRequests(tuple(Container(name, amounts_nano) for name in containers))

@@ -16,7 +16,7 @@ from urllib.parse import quote
 import msgspec
 
 from controller.analysis.doctor.findings import plural
-from controller.analysis.explain.answer import Refusal
+from controller.analysis.explain.response import ErrorResponse
 from controller.analysis.recording import timeline
 from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.live import replay_tick
@@ -251,7 +251,7 @@ def _refusal(where: str, status: int, body: bytes) -> Unrecordable:
 def _said(body: bytes) -> str:
     """What the controller says; empty if it is nothing that one would say."""
     try:
-        return printable(msgspec.json.decode(body, type=Refusal).error)
+        return printable(msgspec.json.decode(body, type=ErrorResponse).error)
     except UNDECODABLE:
         return ""
 

@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
-from controller.analysis.explain.compared import PATH, Comparison, Difference, Differences
-from controller.analysis.explain.wording import metrics_status
+from controller.analysis.explain.formatting import format_metric_statuses
+from controller.analysis.explain.shadow import PATH, Difference, Differences, ShadowResponse
 from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError, printable
 from controller.cli.output import BAD_INPUT, complain, say
@@ -48,7 +48,7 @@ async def _shadow(parsed: argparse.Namespace) -> None:
     from controller.cli.remote.client import reached  # noqa: PLC0415 - its libraries take half a second
 
     async with reached(whereabouts_of(parsed)) as controller:
-        body, comparison = await asked(controller, PATH, Comparison, "for `shadow`")
+        body, comparison = await asked(controller, PATH, ShadowResponse, "for `shadow`")
         own_namespace = controller.namespace
     hpa = "/".join(hpa_of(parsed, own_namespace)) if parsed.hpa else parsed.namespace and f"{parsed.namespace}/"
     if parsed.output == "json":
@@ -59,11 +59,11 @@ async def _shadow(parsed: argparse.Namespace) -> None:
         say(*lines(comparison, hpa, LAST_DEFAULT if parsed.last is None else parsed.last, width))
 
 
-def _about(page: Comparison, hpa: str, last: int | None) -> Comparison:
+def _about(page: ShadowResponse, hpa: str, last: int | None) -> ShadowResponse:
     """What the page has about some HPAs, see `lines`; the last differences, or all of them."""
     hpas = tuple(one for one in page.hpas if _chosen(hpa, one.hpa))
     latest = [one for one in page.latest if _chosen(hpa, one.hpa)]
-    return Comparison(
+    return ShadowResponse(
         comparisons=sum(one.comparisons for one in hpas),
         differences=Differences(sum(one.differences.input for one in hpas), sum(one.differences.logic for one in hpas)),
         hpas=hpas,
@@ -72,7 +72,7 @@ def _about(page: Comparison, hpa: str, last: int | None) -> Comparison:
     )
 
 
-def lines(page: Comparison, hpa: str, last: int, width: int) -> Iterator[str]:
+def lines(page: ShadowResponse, hpa: str, last: int, width: int) -> Iterator[str]:
     """The page for people: all in a line, an HPA per line with those that differ first, then the last differences.
 
     `hpa`: only this one; `namespace/` those of a namespace, and empty all.
@@ -125,7 +125,10 @@ def _difference(one: Difference, width: int) -> Iterator[str]:
 def _metrics_in_words(theirs: str, ours: str) -> tuple[str, str]:
     """Both `currentMetrics`; as they are where words do not tell them apart, or another version wrote them."""
     try:
-        words = [metrics_status(parse_status({METRICS: msgspec.json.decode(text)}).metrics) for text in (theirs, ours)]
+        words = [
+            format_metric_statuses(parse_status({METRICS: msgspec.json.decode(text)}).metrics)
+            for text in (theirs, ours)
+        ]
     except (msgspec.DecodeError, DecodeError):
         return theirs, ours
     return (theirs, ours) if words[0] == words[1] else (words[0], words[1])

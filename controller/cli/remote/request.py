@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import msgspec
 
-from controller.analysis.explain.answer import Refusal
+from controller.analysis.explain.response import ErrorResponse
 from controller.api.codec.errors import UNDECODABLE
 from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, complain
 
@@ -62,7 +62,7 @@ async def asked(controller: "Controller", path: str, answer: type[T], purpose: s
     status, body = await controller.get(path)
     if status != _OK:
         try:
-            said = msgspec.json.decode(body, type=Refusal).error
+            said = msgspec.json.decode(body, type=ErrorResponse).error
         except UNDECODABLE:
             said = f"HTTP status {status}"
             if status == _NOT_FOUND:

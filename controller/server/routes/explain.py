@@ -7,9 +7,17 @@ from typing import Final, Protocol, cast
 import msgspec
 from aiohttp import web
 
-from controller.analysis.explain.answer import LAST_DEFAULT, LAST_MAX, PATH, WORDS, Answer, Refusal, SyncTold
-from controller.analysis.explain.changes import Moment
-from controller.analysis.explain.report import explained
+from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.report import explain_sync
+from controller.analysis.explain.response import (
+    DETAIL_SUMMARY,
+    LAST_DEFAULT,
+    LAST_MAX,
+    PATH,
+    ErrorResponse,
+    ExplainResponse,
+    SyncReport,
+)
 from controller.analysis.recording.timeline import format_reasons
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.server.observers.sync_log import Packed, SyncLog, Traced
@@ -87,23 +95,23 @@ class Standing:
         return self.silence(key) or f"no sync of {key} is remembered: it has not been synced yet, or long ago"
 
 
-def told(traced: Traced, *, detailed: bool, search: bool) -> SyncTold:
+def told(traced: Traced, *, detailed: bool, search: bool) -> SyncReport:
     """One sync: when, why, in words, and if `detailed` everything that it was decided from.
 
     `search` looks for what would have to change, which costs up to a second for a thousand pods.
     """
     decision, conclusion = traced.decided()
     inputs = traced.inputs
-    moment = Moment(traced.autoscaler, inputs.observation, inputs.history, inputs.now)
+    moment = SyncInputs(traced.autoscaler, inputs.observation, inputs.history, inputs.now)
     not_written = inputs.withheld.message if inputs.withheld is not None else ""
-    sync = SyncTold(
+    sync = SyncReport(
         time=format_rfc3339_ms(inputs.now.wall_ns),
         replicas=decision.replicas,
         desired=decision.desired,
         scaled_to=conclusion.scaled_to,
         why=format_reasons(decision),
         withheld=inputs.withheld,
-        explained=explained(moment, inputs.write, not_written, search=search),
+        explained=explain_sync(moment, inputs.write, not_written, search=search),
     )
     if not detailed:
         return sync
@@ -138,8 +146,8 @@ def explain_route(
                 break
         if left_out := len(found) - len(syncs):
             partial.append(f"{left_out} older ones are left out: all of them would be too long with all inputs")
-        encoded = cast("tuple[SyncTold, ...]", tuple(reversed(syncs)))
-        return msgspec.json.encode(Answer(key, encoded, __version__, "; ".join(filter(None, partial))))
+        encoded = cast("tuple[SyncReport, ...]", tuple(reversed(syncs)))
+        return msgspec.json.encode(ExplainResponse(key, encoded, __version__, "; ".join(filter(None, partial))))
 
     async def explain(request: web.Request) -> web.StreamResponse:
         text = request.query.get("last", str(LAST_DEFAULT))
@@ -153,11 +161,13 @@ def explain_route(
                 return _refused(404, standing.unknown(key))
             # Caches are the loop's alone: whoever asks them may be the one who tells their observers.
             partial = [standing.partial_of(key)]
-            body = await asyncio.to_thread(answer, key, found, partial, detailed=request.query.get("detail") != WORDS)
+            body = await asyncio.to_thread(
+                answer, key, found, partial, detailed=request.query.get("detail") != DETAIL_SUMMARY
+            )
         return web.Response(body=body, content_type=_JSON)
 
     return explain
 
 
 def _refused(status: int, error: str) -> web.Response:
-    return web.Response(status=status, body=msgspec.json.encode(Refusal(error)), content_type=_JSON)
+    return web.Response(status=status, body=msgspec.json.encode(ErrorResponse(error)), content_type=_JSON)

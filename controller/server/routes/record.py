@@ -10,7 +10,7 @@ from aiohttp import web
 from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncRecord
-from controller.analysis.explain.answer import Refusal
+from controller.analysis.explain.response import ErrorResponse
 from controller.server.listener import UNREAD_MAX_S, taking
 from controller.server.observers.recorder import Recorder, Source
 from controller.telemetry.families import counter
@@ -121,7 +121,7 @@ class Broadcast:
                 ending = f"{PENDING_MAX} syncs were waiting to be read"
             elif line != BLANK or not (ending := silence()):
                 yield line
-        yield msgspec.json.encode(Refusal(ending)) + b"\n"
+        yield msgspec.json.encode(ErrorResponse(ending)) + b"\n"
 
     async def _next(self, queue: asyncio.Queue[bytes | None]) -> bytes | None:
         """The next line, None at the end; a blank one where there is none for long."""

@@ -9,7 +9,7 @@ from aiohttp import web
 from prometheus_client.core import Metric
 
 from controller.analysis.compare import Kind
-from controller.analysis.explain.compared import Compared, Comparison, Difference, Differences
+from controller.analysis.explain.shadow import ComparisonCounts, Difference, Differences, ShadowResponse
 from controller.server.observers.shadow import Difference as Found
 from controller.server.observers.shadow import Shadow
 from controller.telemetry.families import counter, gauge
@@ -60,9 +60,9 @@ def shadow_route(shadow: Shadow, company: ForeignWriters) -> Callable[[web.Reque
     """The page: counts in all and per HPA, HPAs left to others, and the last differences, oldest first."""
 
     async def page(_: web.Request) -> web.StreamResponse:
-        answer = Comparison(
+        answer = ShadowResponse(
             **_counts(shadow.counts),
-            hpas=tuple(Compared(hpa=key, **_counts(counts)) for key, counts in sorted(shadow.by_key.items())),
+            hpas=tuple(ComparisonCounts(hpa=key, **_counts(counts)) for key, counts in sorted(shadow.by_key.items())),
             left_to_others=dict(company.yielded),
             latest=tuple(map(_told, shadow.latest)),
         )

@@ -8,8 +8,8 @@ import msgspec
 from aiohttp import web
 
 from controller.algorithm.record import SyncRecord
-from controller.analysis.explain.answer import Refusal
-from controller.analysis.explain.rows import PATH, Row, Rows, Summary, row, summarised
+from controller.analysis.explain.response import ErrorResponse
+from controller.analysis.explain.top import PATH, Row, Summary, TopResponse, build_row, summarize
 from controller.api import selectors
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selectors import Selector
@@ -39,7 +39,7 @@ class Top:
         key, watched = sync.autoscaler.key, sync.autoscaler
         before = self._summaries.get(key)
         gap_s = 0.0 if before is None else (sync.now.wall_ns - before.at_ns) / NANOSECONDS
-        self._summaries[key] = summarised(
+        self._summaries[key] = summarize(
             sync.observation,
             watched.spec.metrics or DEFAULT_METRICS,
             sync.decision,
@@ -89,7 +89,7 @@ def top_route(
             if selector is None or selector.matches(_labels(watched))
         ]
         found.sort(key=lambda one: (one.namespace, one.name))
-        return msgspec.json.encode(Rows(tuple(found), __version__, standing.partial(), gates, from_apis))
+        return msgspec.json.encode(TopResponse(tuple(found), __version__, standing.partial(), gates, from_apis))
 
     async def page(request: web.Request) -> web.StreamResponse:
         namespace, text = request.query.get("namespace", ""), request.query.get("labelSelector", "")
@@ -97,7 +97,7 @@ def top_route(
             selector = selectors.parse(text) if text else None
         except selectors.SelectorError as error:
             return web.Response(
-                status=400, body=msgspec.json.encode(Refusal(f"labelSelector: {error}")), content_type=_JSON
+                status=400, body=msgspec.json.encode(ErrorResponse(f"labelSelector: {error}")), content_type=_JSON
             )
         chosen = [(one, top.of(one.key)) for one in autoscalers if not namespace or one.namespace == namespace]
         async with busy:
@@ -110,7 +110,7 @@ def top_route(
 def _row(
     watched: HorizontalPodAutoscaler, summary: Summary | None, wall_ns: int, period_s: float, *, twin: bool
 ) -> Row:
-    shown = row(watched.namespace, watched.name, summary, wall_ns, period_s)
+    shown = build_row(watched.namespace, watched.name, summary, wall_ns, period_s)
     if twin:
         shown = msgspec.structs.replace(shown, twin=True)
     if watched.problem is not None:

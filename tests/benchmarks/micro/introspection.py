@@ -11,7 +11,7 @@ from msgspec import json, structs
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.record import SyncRecord
-from controller.analysis.explain.rows import Rows
+from controller.analysis.explain.top import TopResponse
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.cli.commands.top.table import WIDE, order, table
 from controller.server.observers.sync_log import SyncLog
@@ -85,7 +85,7 @@ def _decide(sync: SyncRecord) -> None:
 def _show(body: object) -> None:
     """What the command makes of an answer, sorted by what has to be computed for each row."""
     assert isinstance(body, bytes)
-    lines = list(table(order(json.decode(body, type=Rows).rows, "ratio"), WIDE, namespaced=True))
+    lines = list(table(order(json.decode(body, type=TopResponse).rows, "ratio"), WIDE, namespaced=True))
     assert len(lines) == AUTOSCALERS + 1
 
 

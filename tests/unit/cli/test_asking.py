@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from controller.analysis.explain.rows import PATH, Rows
+from controller.analysis.explain.top import PATH, TopResponse
 from controller.cli.remote.client import Controller
 from controller.cli.remote.location import ControllerLocation
 from controller.cli.remote.request import Losses, answers, asked
@@ -19,8 +19,8 @@ SPEED = 5
 """So much faster time goes for who asks every two seconds."""
 
 
-async def ask(controller: Controller) -> tuple[bytes, Rows]:
-    return await asked(controller, PATH, Rows, "to be asked")
+async def ask(controller: Controller) -> tuple[bytes, TopResponse]:
+    return await asked(controller, PATH, TopResponse, "to be asked")
 
 
 def test_where_one_decides_no_longer_the_next_question_is_for_whoever_does(tmp_path: Path) -> None:

@@ -9,9 +9,9 @@ import msgspec
 import pytest
 from aiohttp import web
 
-from controller.analysis.doctor.facts import lacking
 from controller.analysis.doctor.findings import Finding
-from controller.analysis.explain.rows import PATH, Row, Rows
+from controller.analysis.doctor.snapshot import find_missing_requests
+from controller.analysis.explain.top import PATH, Row, TopResponse
 from controller.cli.commands.doctor.command import Report, _rows, lines
 from controller.cli.commands.doctor.facts import _replicas_from, _target
 from controller.cli.main import main
@@ -62,8 +62,8 @@ def test_a_target_is_read_with_selector_labels_and_requests() -> None:
     assert target.selector is not None
     assert target.selector.matches(target.labels)
     assert target.requests is not None
-    assert lacking(target.requests, "cpu", "") == ("proxy",)
-    assert lacking(target.requests, "cpu", "app") == ()
+    assert find_missing_requests(target.requests, "cpu", "") == ("proxy",)
+    assert find_missing_requests(target.requests, "cpu", "app") == ()
 
 
 def test_lines_end_with_a_count() -> None:
@@ -122,7 +122,7 @@ async def test_what_a_standby_remembers_is_not_looked_at(
         writer.write(answer(msgspec.json.encode({"metadata": {}, "items": [hpa] if found else []})))
 
     async def rows(_: web.Request) -> web.StreamResponse:
-        return web.Response(body=msgspec.json.encode(Rows((TWIN,), partial=partial, from_apis=("custom",))))
+        return web.Response(body=msgspec.json.encode(TopResponse((TWIN,), partial=partial, from_apis=("custom",))))
 
     listener = Listener("127.0.0.1:0", {PATH: rows})
     await listener.start()

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, urlsplit
 import msgspec
 import pytest
 
-from controller.analysis.doctor.facts import Facts
+from controller.analysis.doctor.snapshot import ClusterSnapshot
 from controller.cli.commands.doctor.facts import Reader
 from tests.support.kube_clients import connected_to
 from tests.support.raw_server import Received, answer, serving
@@ -40,7 +40,7 @@ def listed(*items: dict[str, Any]) -> dict[str, Any]:
     return {"metadata": {}, "items": items}
 
 
-async def facts_of(served: dict[str, Any]) -> Facts:
+async def facts_of(served: dict[str, Any]) -> ClusterSnapshot:
     """What is read of an API server that has these bodies by path; a number is a status without one."""
     groups = {"groups": [{"name": "argoproj.io", "versions": [{"groupVersion": "argoproj.io/v1alpha1"}]}]}
 
@@ -175,7 +175,7 @@ async def test_a_long_list_is_read_to_its_end_and_never_asked_for_in_one_piece()
 
     async with serving(say) as server, connected_to(server.url) as client:
         facts = await Reader(client, "").facts(None)
-    assert [one.name for one in facts.patients] == ["web-0", "web-1", "web-2"]
+    assert [one.name for one in facts.hpas] == ["web-0", "web-1", "web-2"]
 
 
 async def test_a_page_instead_of_a_list_is_said() -> None:

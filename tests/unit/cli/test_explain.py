@@ -12,7 +12,7 @@ import pytest
 import yaml
 from aiohttp import web
 
-from controller.analysis.explain.answer import Answer
+from controller.analysis.explain.response import ExplainResponse
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.cli.main import main
 from controller.server.listener import Listener
@@ -94,7 +94,7 @@ async def test_an_hpa_is_named_as_kubectl_names_it(
     cluster.namespace = "shop" if len(hpa) == 1 else ""
     told = await explain(cluster, tmp_path, capsys, "-o", "json", hpa=hpa)
     assert (told.code, told.err) == (0, "")
-    assert msgspec.json.decode(told.out, type=Answer).hpa == "shop/web"
+    assert msgspec.json.decode(told.out, type=ExplainResponse).hpa == "shop/web"
 
 
 @pytest.mark.parametrize("piece", [1, 7, 100_000])
@@ -103,7 +103,7 @@ async def test_answers_come_in_pieces_of_any_size(
 ) -> None:
     cluster.piece = piece
     told = await explain(cluster, tmp_path, capsys, "--output", "json", "--last", "2")
-    answer = msgspec.json.decode(told.out, type=Answer)
+    answer = msgspec.json.decode(told.out, type=ExplainResponse)
     assert [one.desired for one in answer.syncs] == [3, 6]
     assert answer.syncs[0].explained is not None
     assert not answer.syncs[0].explained.alternatives_complete, "only the newest is searched"
@@ -243,9 +243,9 @@ def test_of_an_hpa_that_cannot_be_understood_no_sync_will_come() -> None:
 
 async def test_what_would_be_too_long_with_all_inputs_begins_later_and_says_so() -> None:
     whole = await _bounded(2**20)
-    told = msgspec.json.decode(whole, type=Answer)
+    told = msgspec.json.decode(whole, type=ExplainResponse)
     assert (len(told.syncs), told.partial) == (3, "")
-    told = msgspec.json.decode(await _bounded(1), type=Answer)
+    told = msgspec.json.decode(await _bounded(1), type=ExplainResponse)
     assert [one.time for one in told.syncs] == [format_rfc3339_ms(builders.now(45).wall_ns)]
     assert told.partial.startswith("2 older ones are left out")
     assert len(await _bounded(len(whole) // 2)) < len(whole), "one more is not added where the bound is passed already"
@@ -287,7 +287,7 @@ async def test_the_page_says_why_it_has_no_answer(what: str, status: int, error:
 @pytest.mark.parametrize(("detail", "whole"), [("", True), ("&detail=words", False)])
 async def test_who_wants_words_gets_no_inputs(detail: str, *, whole: bool) -> None:
     _, body = await _asked(f"shop/web?last=2{detail}", page())
-    syncs = msgspec.json.decode(body, type=Answer).syncs
+    syncs = msgspec.json.decode(body, type=ExplainResponse).syncs
     assert [one.explained is not None for one in syncs] == [True, True]
     assert [one.observation is not None for one in syncs] == [whole, whole]
 

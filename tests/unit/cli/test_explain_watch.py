@@ -6,7 +6,7 @@ import sys
 
 import yaml
 
-from controller.analysis.explain.answer import PATH
+from controller.analysis.explain.response import PATH
 from controller.server.listener import Listener
 from controller.server.routes.explain import Standing, explain_route
 from tests.support.builders import now

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from controller.algorithm.record import ForeignWrite
 from controller.analysis.compare import Field, Kind, StatusComparison, diff_statuses
-from controller.analysis.explain.compared import PATH, Compared, Comparison, Difference, Differences
+from controller.analysis.explain.shadow import PATH, ComparisonCounts, Difference, Differences
 from controller.api.quantity import parse
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier, Reference, Settings
@@ -37,7 +37,7 @@ def difference(hpa: str, kind: Kind = "logic") -> Difference:
 
 def page(**hpas: tuple[int, int, int]) -> StatusComparison:
     compared = [
-        Compared(sum(counts), Differences(counts[1], counts[2]), name.replace("_", "/"))
+        ComparisonCounts(sum(counts), Differences(counts[1], counts[2]), name.replace("_", "/"))
         for name, counts in hpas.items()
     ]
     total = Differences(sum(one.differences.input for one in compared), sum(one.differences.logic for one in compared))

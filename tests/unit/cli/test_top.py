@@ -11,7 +11,7 @@ from aiohttp import ClientSession
 from msgspec import structs
 from rich.text import Text
 
-from controller.analysis.explain.rows import Limit, Row
+from controller.analysis.explain.top import Limit, Row
 from controller.cli.commands.top.command import SORTS as CHOICES
 from controller.cli.commands.top.table import SORTS, age, order, table
 from controller.cli.main import main

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
-from controller.analysis.explain.rows import Rows
+from controller.analysis.explain.top import TopResponse
 from controller.cli.commands.top.command import _CLEARED
 from controller.server.listener import Listener
 from tests.unit.cli.explain_cluster import WAIT_S
@@ -40,7 +40,7 @@ async def test_a_later_sync_is_shown_by_a_later_table() -> None:
 async def test_json_comes_as_a_line_for_each_look(listener: Listener) -> None:
     async with going_on(listener.port, "top", "-n", "shop", "--watch", "--output", "json") as command:
         for _ in range(2):
-            answer = msgspec.json.decode(await command.line(lambda _: True), type=Rows)
+            answer = msgspec.json.decode(await command.line(lambda _: True), type=TopResponse)
             assert sorted(row.name for row in answer.rows) == ["api", "web"]
 
 

@@ -12,7 +12,7 @@ from controller.api.observed import Pod
 from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
 from controller.informer.pods import SELECTORS_PER_GROUP, PodStore
-from controller.informer.store import NamespaceStore, Store
+from controller.informer.store import NamespaceStore
 from tests.support.control_loop.objects import list_anew, watched_pod
 
 NAMESPACES = ("shop", "bank")

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from controller.analysis.doctor.checks import checked
+from controller.analysis.doctor.checks import run_checks
 from controller.analysis.doctor.findings import Finding, plural
-from controller.analysis.explain.rows import PATH, Rows
+from controller.analysis.explain.top import PATH, TopResponse
 from controller.api.codec.errors import UNDECODABLE, printable
 from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, complain, say
 from controller.cli.remote.flags import add_whereabouts, whereabouts_of
 
 if TYPE_CHECKING:
-    from controller.analysis.doctor.facts import Facts
+    from controller.analysis.doctor.snapshot import ClusterSnapshot
     from controller.cli.remote.client import Controller
     from controller.cli.remote.location import ControllerLocation
 
@@ -57,8 +57,8 @@ def run(parsed: argparse.Namespace) -> int:
         return complain(f"{error}{too if parsed.introspection_address else ''}", BAD_INPUT)
     except NotReached as error:
         return complain(str(error), UNREACHED)
-    findings = checked(facts, SystemClock().now().wall_ns)
-    report = Report(len(facts.patients), findings, facts.missing)
+    findings = run_checks(facts, SystemClock().now().wall_ns)
+    report = Report(len(facts.hpas), findings, facts.missing)
     if parsed.output == "json":
         sys.stdout.write(msgspec.json.format(msgspec.json.encode(report), indent=2).decode() + "\n")
     else:
@@ -82,7 +82,7 @@ def lines(report: Report) -> list[str]:
     return [*shown, f"{checked_hpas}: {counts}"]
 
 
-async def _facts(namespace: str, whereabouts: "ControllerLocation") -> "Facts":
+async def _facts(namespace: str, whereabouts: "ControllerLocation") -> "ClusterSnapshot":
     from controller.cli.commands.doctor.facts import Reader  # noqa: PLC0415
     from controller.cli.remote.client import (
         connected,
@@ -109,14 +109,14 @@ async def _facts(namespace: str, whereabouts: "ControllerLocation") -> "Facts":
         return await Reader(client, namespace).facts(rows, missing)
 
 
-async def _rows(controller: "Controller") -> Rows:
+async def _rows(controller: "Controller") -> TopResponse:
     """What the controller knows. Raises NotReached."""
     from controller.cli.remote.location import NotReached  # noqa: PLC0415
 
     status, body = await controller.get(PATH)
     try:
         if status == _OK:
-            return msgspec.json.decode(body, type=Rows)
+            return msgspec.json.decode(body, type=TopResponse)
     except UNDECODABLE as error:
         raise NotReached(f"{controller.where} answers in a form that this version does not know: {error}") from error
     raise NotReached(f"{controller.where} answers with HTTP status {status}: it is too old, or no hpa-controller")

@@ -6,9 +6,16 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.analysis.doctor.api_checks import needed
-from controller.analysis.doctor.facts import CORE_SCALABLE, CheckedHPA, Facts, Target, TargetKey, lacking
-from controller.analysis.explain.rows import Rows
+from controller.analysis.doctor.checks import required_api_versions
+from controller.analysis.doctor.snapshot import (
+    CORE_SCALABLE,
+    CheckedHPA,
+    ClusterSnapshot,
+    Target,
+    TargetKey,
+    find_missing_requests,
+)
+from controller.analysis.explain.top import TopResponse
 from controller.analysis.lint import names
 from controller.api import selectors
 from controller.api.codec.errors import UNDECODABLE, DecodeError
@@ -55,7 +62,7 @@ class Reader:
         self._namespace = namespace
         self.missing: list[str] = []
 
-    async def facts(self, rows: Rows | None, missing: Iterable[str] = ()) -> Facts:
+    async def facts(self, rows: TopResponse | None, missing: Iterable[str] = ()) -> ClusterSnapshot:
         """Everything there is to look at; `rows` are a controller's.
 
         Raises:
@@ -67,7 +74,7 @@ class Reader:
         except DecodeError as error:
             raise ServerFailure(f"its list of HPAs cannot be understood: {error}", HTTPStatus.OK) from error
         served, unavailable = await self._served(), {}
-        for version in needed(patients) if served is not None else ():
+        for version in required_api_versions(patients) if served is not None else ():
             reason = await self._unavailable(version)
             if not reason and version in (served or ()):
                 reason = await self._failing(version)
@@ -80,7 +87,7 @@ class Reader:
                 targets[one.target] = await self._other(one, served or frozenset())
         for one in understood:
             targets[one.target] = await self._as_admitted(one, targets[one.target])
-        return Facts(
+        return ClusterSnapshot(
             tuple(patients),
             targets,
             served,
@@ -165,7 +172,7 @@ class Reader:
             metric for metric in one.spec.metrics if isinstance(metric, ResourceMetric | ContainerResourceMetric)
         ]
         if not any(
-            lacking(requests, metric.name, "")
+            find_missing_requests(requests, metric.name, "")
             or (isinstance(metric, ContainerResourceMetric) and metric.container not in known)
             for metric in measured
         ):

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from controller.analysis.explain.answer import LAST_DEFAULT, LAST_MAX, WORDS, Answer
+from controller.analysis.explain.response import DETAIL_SUMMARY, LAST_DEFAULT, LAST_MAX, ExplainResponse
 from controller.cli.output import BAD_INPUT, complain
 from controller.cli.remote.flags import add_hpa, add_whereabouts, count_between, hpa_of, misnamed, whereabouts_of
 from controller.cli.remote.request import Losses, Unanswered, answers, asked, finished
@@ -51,11 +51,11 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 async def _explain(parsed: argparse.Namespace) -> None:
-    detail = f"&detail={WORDS}" if parsed.output == "text" else ""
+    detail = f"&detail={DETAIL_SUMMARY}" if parsed.output == "text" else ""
     shown: tuple[str, str] | None = None
     losses = Losses()
 
-    async def ask(controller: "Controller") -> tuple[bytes, Answer]:
+    async def ask(controller: "Controller") -> tuple[bytes, ExplainResponse]:
         namespace, name = hpa_of(parsed, controller.namespace)
         path = f"/explain/{quote(namespace, safe='')}/{quote(name, safe='')}"
         last = parsed.last if shown is None else 1
@@ -71,15 +71,15 @@ async def _explain(parsed: argparse.Namespace) -> None:
             shown = latest
 
 
-async def _remembered(controller: "Controller", path: str, hpa: str) -> tuple[bytes, Answer]:
+async def _remembered(controller: "Controller", path: str, hpa: str) -> tuple[bytes, ExplainResponse]:
     """The answer as it came and decoded, with a sync at least. Raises NotReached or Unanswered."""
-    body, answer = await asked(controller, path, Answer, "to explain")
+    body, answer = await asked(controller, path, ExplainResponse, "to explain")
     if not answer.syncs:
         raise Unanswered(f"{controller.where}: no sync of {hpa} is remembered")
     return body, answer
 
 
-def _show(body: bytes, answer: Answer, output: str, *, watch: bool) -> None:
+def _show(body: bytes, answer: ExplainResponse, output: str, *, watch: bool) -> None:
     if output == "json":
         sys.stdout.write(msgspec.json.format(body, indent=2).decode() + "\n")
     elif output == "yaml":

@@ -7,8 +7,14 @@ from typing import Final
 from rich.text import Text
 
 from controller.analysis.doctor.findings import plural
-from controller.analysis.explain.answer import Answer, SyncTold
-from controller.analysis.explain.sections import Explained, MetricTold, PodTold, Requests
+from controller.analysis.explain.response import (
+    ExplainResponse,
+    Explanation,
+    MetricExplanation,
+    PodExplanation,
+    RequestCounts,
+    SyncReport,
+)
 from controller.api.codec.errors import printable
 
 PODS_SHOWN: Final = 12
@@ -18,7 +24,7 @@ _TEXT_MAX: Final = 4000
 _OLD: Final = "the controller is older than this program and gives no explanation in words: only its reasons are shown"
 
 
-def page(answer: Answer, width: int) -> Iterator[Text]:
+def page(answer: ExplainResponse, width: int) -> Iterator[Text]:
     """All lines: earlier syncs in one each, the newest in full."""
     width = max(WIDTH_MIN, min(width, WIDTH_MAX))
     if answer.partial:
@@ -30,12 +36,12 @@ def page(answer: Answer, width: int) -> Iterator[Text]:
     yield from _newest(answer, answer.syncs[-1], width)
 
 
-def line(sync: SyncTold, width: int) -> Iterator[Text]:
+def line(sync: SyncReport, width: int) -> Iterator[Text]:
     """One sync in short."""
     yield from _wrapped(f"{_time(sync)}  {_summary(sync)}", width, indent=len(_time(sync)) + 2)
 
 
-def _newest(answer: Answer, sync: SyncTold, width: int) -> Iterator[Text]:
+def _newest(answer: ExplainResponse, sync: SyncReport, width: int) -> Iterator[Text]:
     yield Text.assemble((answer.hpa, "bold"), f"  {sync.time}")
     explained = sync.explained
     yield from _wrapped(_summary(sync), width, style=_colour(sync))
@@ -55,8 +61,8 @@ def _newest(answer: Answer, sync: SyncTold, width: int) -> Iterator[Text]:
         yield from _wrapped(f"note: {note}", width, style="yellow")
 
 
-def _alternatives(explained: Explained) -> tuple[str, ...]:
-    said = tuple(f"{one.says}" for one in explained.alternatives)
+def _alternatives(explained: Explanation) -> tuple[str, ...]:
+    said = tuple(f"{one.description}" for one in explained.alternatives)
     if said:
         return said
     if not explained.alternatives_complete:
@@ -66,7 +72,7 @@ def _alternatives(explained: Explained) -> tuple[str, ...]:
     return ("no change of a single metric, of time or of the bounds",) if explained.metrics else ()
 
 
-def _metric(metric: MetricTold) -> Iterator[str]:
+def _metric(metric: MetricExplanation) -> Iterator[str]:
     if metric.error:
         yield f"failed: {metric.error}"
     if metric.remedy:
@@ -74,7 +80,7 @@ def _metric(metric: MetricTold) -> Iterator[str]:
     yield from metric.arithmetic
     if metric.pods_used is None or (metric.error and not metric.pods):
         return
-    groups: dict[str, list[PodTold]] = {}
+    groups: dict[str, list[PodExplanation]] = {}
     for pod in metric.pods:
         groups.setdefault(pod.group, []).append(pod)
     counts = ", ".join(f"{len(pods)} {group}" for group, pods in groups.items())
@@ -86,7 +92,7 @@ def _metric(metric: MetricTold) -> Iterator[str]:
             yield f"  … and {len(pods) - PODS_SHOWN} more {group}"
 
 
-def _cost(requests: Requests) -> Iterator[str]:
+def _cost(requests: RequestCounts) -> Iterator[str]:
     shared = " (shared with HPAs that ask the same)" if requests.metrics else ""
     parts = [f"{requests.metrics} metrics {plural('question', requests.metrics)}{shared}"]
     if requests.scale_writes:
@@ -98,7 +104,7 @@ def _cost(requests: Requests) -> Iterator[str]:
     yield ", ".join(parts)
 
 
-def _ages(metrics: tuple[MetricTold, ...]) -> Iterator[str]:
+def _ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
     for metric in metrics:
         if metric.ages_s is None:
             if not metric.error:
@@ -109,7 +115,7 @@ def _ages(metrics: tuple[MetricTold, ...]) -> Iterator[str]:
         yield f"{metric.name}: {age} old when decided on{_given(metric)}"
 
 
-def _given(metric: MetricTold) -> str:
+def _given(metric: MetricExplanation) -> str:
     match metric.origin:
         case "":
             return ""
@@ -146,18 +152,18 @@ def _wrapped(text: str, width: int, *, indent: int = 2, style: str = "") -> Iter
         yield Text(part, style=style)
 
 
-def _summary(sync: SyncTold) -> str:
+def _summary(sync: SyncReport) -> str:
     if sync.explained is not None:
         return sync.explained.summary
     change = f"{sync.replicas}" if sync.scaled_to is None else f"{sync.replicas} → {sync.scaled_to}"
     return f"{change}: {sync.why}"
 
 
-def _colour(sync: SyncTold) -> str:
+def _colour(sync: SyncReport) -> str:
     if sync.desired is None:
         return "red"
     return "green" if sync.scaled_to is not None else ""
 
 
-def _time(sync: SyncTold) -> str:
+def _time(sync: SyncReport) -> str:
     return sync.time[11:19] + "Z"

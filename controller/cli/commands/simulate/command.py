@@ -9,8 +9,8 @@ from controller.analysis.lint.load import LoadError
 from controller.analysis.recording.variants import NAMES, VariantError
 from controller.analysis.simulation.curve import VALUE_MAX
 from controller.analysis.simulation.loop import Simulation, Step
-from controller.analysis.simulation.meter import Plan
-from controller.analysis.simulation.tally import Tally
+from controller.analysis.simulation.meter import WorkloadModel
+from controller.analysis.simulation.summary import SummaryBuilder
 from controller.api.codec.errors import escape_controls
 from controller.cli.commands.replay.manifests import ManifestError
 from controller.cli.commands.simulate.options import (
@@ -195,7 +195,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _lines(
-    output: str, about: str, labels: Sequence[str], moments: Moments, tallies: Sequence[Tally], key: str
+    output: str, about: str, labels: Sequence[str], moments: Moments, tallies: Sequence[SummaryBuilder], key: str
 ) -> Iterator[str]:
     """What is shown; `tallies` are full when `moments` have been gone through."""
     if output == "json":
@@ -209,7 +209,7 @@ def _lines(
 class _Course:
     """All ways, sync by sync, counted and drawn as they are gone through."""
 
-    def __init__(self, parsed: argparse.Namespace, ways: Sequence[Way], plan: Plan) -> None:
+    def __init__(self, parsed: argparse.Namespace, ways: Sequence[Way], plan: WorkloadModel) -> None:
         self._simulations = [
             Simulation(
                 way.autoscaler,
@@ -219,14 +219,14 @@ class _Course:
             )
             for way in ways
         ]
-        self.tallies = [Tally() for _ in ways]
+        self.tallies = [SummaryBuilder() for _ in ways]
         self.report = None if parsed.report is None else Report([way.label for way in ways])
 
     def moments(self, duration_ns: int, sync_period_ns: int) -> Iterator[tuple[Step, ...]]:
         """Every sync, with what each way does at it."""
         for moment in zip(*(one.steps(duration_ns, sync_period_ns) for one in self._simulations), strict=True):
             for tally, step in zip(self.tallies, moment, strict=True):
-                tally.take(step)
+                tally.add(step)
             if self.report is not None:
                 self.report.take(moment)
             yield moment

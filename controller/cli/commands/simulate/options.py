@@ -13,7 +13,7 @@ from controller.analysis.lint.load import FILE_BYTES_MAX
 from controller.analysis.recording.variants import VariantError, override_settings
 from controller.analysis.simulation.curve import Curve, parse_curve, parse_history
 from controller.analysis.simulation.loop import TICK_NS
-from controller.analysis.simulation.meter import Plan, name_of
+from controller.analysis.simulation.meter import WorkloadModel, load_key
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.codec.errors import DecodeError
 from controller.api.spec import Autoscaler, Settings
@@ -77,13 +77,13 @@ def ways_of(file: str, name: str, assignments: Sequence[str], variants: Sequence
     return ways
 
 
-def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[Plan, str]:
+def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[WorkloadModel, str]:
     """How the target behaves, and its loads as they are written.
 
     Raises:
         AskedError: a load cannot be understood, or is of a metric that there is not.
     """
-    names = {name_of(metric) for way in ways for metric in way.autoscaler.metrics}
+    names = {load_key(metric) for way in ways for metric in way.autoscaler.metrics}
     texts: dict[str, str] = {}
     for text in parsed.loads:
         name, named, curve = text.partition("=")
@@ -101,7 +101,7 @@ def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[Plan, str]
             raise AskedError(f"--load {texts['']}: the HPA has no other metric than {', '.join(sorted(names))}")
     elif "" not in texts:
         texts[""] = _usual(ways[0].autoscaler)
-    plan = Plan(
+    plan = WorkloadModel(
         loads={name: _curve(name, text) for name, text in texts.items()},
         start_up_ns=parsed.start_up,
         start_up_usage=parsed.start_up_usage,
@@ -112,7 +112,7 @@ def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[Plan, str]
     return plan, " and ".join(f"{name}={text}" if name else text for name, text in texts.items())
 
 
-def duration_ns(parsed: argparse.Namespace, plan: Plan) -> int:
+def duration_ns(parsed: argparse.Namespace, plan: WorkloadModel) -> int:
     """How long is simulated.
 
     Raises:
@@ -128,12 +128,12 @@ def duration_ns(parsed: argparse.Namespace, plan: Plan) -> int:
     return length_ns
 
 
-def replicas_at_first(asked: int | None, autoscaler: Autoscaler, plan: Plan) -> int:
+def replicas_at_first(asked: int | None, autoscaler: Autoscaler, plan: WorkloadModel) -> int:
     """What was asked for, else what the load needs at first within the HPA's bounds, at least one."""
     if asked is not None:
         return asked
     # None at all, which no HPA has brought about, is a pause (§12.3).
-    return min(max(math.ceil(plan.most(0)), autoscaler.replicas_min, 1), autoscaler.spec.replicas_max)
+    return min(max(math.ceil(plan.demand(0)), autoscaler.replicas_min, 1), autoscaler.spec.replicas_max)
 
 
 def _label(parts: Sequence[str]) -> str:

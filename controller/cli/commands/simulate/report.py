@@ -6,10 +6,10 @@ from typing import Any
 
 import msgspec
 
-from controller.analysis.html_report import COLOURS, STEPS, layout, page, trace
+from controller.analysis.html_report import COLORS, STEPS, layout, render_page, trace
 from controller.analysis.recording import timeline
 from controller.analysis.simulation.loop import Step
-from controller.analysis.simulation.tally import Tally
+from controller.analysis.simulation.summary import SummaryBuilder
 from controller.cli.commands.replay.views import LETTERS
 from controller.cli.commands.simulate.views import HEADS, cells
 from controller.util.timestamps import NANOSECONDS
@@ -43,16 +43,16 @@ class Report:
             story.ready.append(step.ready)
             story.ratios.append(timeline.highest_ratio(decision))
 
-    def page(self, title: str, about: str, tallies: Sequence[Tally]) -> str:
+    def page(self, title: str, about: str, tallies: Sequence[SummaryBuilder]) -> str:
         """The whole page; `about` says what is simulated, `tallies` are the ways', in their order."""
         body = (
             f"<p>{html.escape(about)}</p>",
             '<div class="chart" id="simulation"></div>',
             *self._table(tallies),
         )
-        return page(title, "\n".join(body), {"simulation": self._figure()})
+        return render_page(title, "\n".join(body), {"simulation": self._figure()})
 
-    def _table(self, tallies: Sequence[Tally]) -> Iterator[str]:
+    def _table(self, tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
         yield (
             "<table><tr><th></th>" + "".join(f'<th class="n">{head.lower()}</th>' for head in HEADS) + "<th></th></tr>"
         )
@@ -64,7 +64,7 @@ class Report:
     def _figure(self) -> dict[str, Any]:
         lines = [trace("load, in replicas' worth", self._times_s, self._loads, {"color": "#aaaaaa", "width": 4})]
         for index, (letter, story) in enumerate(zip(LETTERS, self._stories, strict=False)):
-            lines.extend(self._lines(letter, story, COLOURS[index % len(COLOURS)]))
+            lines.extend(self._lines(letter, story, COLORS[index % len(COLORS)]))
         return {"data": lines, "layout": layout("seconds since the start", "replicas", "usage / target")}
 
     def _lines(self, letter: str, story: _Story, colour: str) -> Iterator[dict[str, Any]]:

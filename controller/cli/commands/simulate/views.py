@@ -10,8 +10,8 @@ from controller.analysis.doctor.findings import plural
 from controller.analysis.recording import timeline
 from controller.analysis.recording.format_v2 import build_outcome
 from controller.analysis.simulation.loop import Step
-from controller.analysis.simulation.meter import Plan
-from controller.analysis.simulation.tally import Summary, Tally
+from controller.analysis.simulation.meter import WorkloadModel
+from controller.analysis.simulation.summary import Summary, SummaryBuilder
 from controller.cli.commands.replay.views import LETTERS
 from controller.util.duration import format_duration
 from controller.util.timestamps import NANOSECONDS
@@ -19,7 +19,7 @@ from controller.util.timestamps import NANOSECONDS
 Moments = Iterable[tuple[Step, ...]]
 
 
-def heading(key: str, loads: str, plan: Plan, duration_ns: int, sync_period_ns: int) -> str:
+def heading(key: str, loads: str, plan: WorkloadModel, duration_ns: int, sync_period_ns: int) -> str:
     """What is simulated."""
     length, period = format_duration(duration_ns), format_duration(sync_period_ns)
     start_up, resolution = format_duration(plan.start_up_ns), format_duration(plan.resolution_ns)
@@ -29,7 +29,7 @@ def heading(key: str, loads: str, plan: Plan, duration_ns: int, sync_period_ns: 
     )
 
 
-def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Sequence[Tally]) -> Iterator[str]:
+def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
     """A line per sync and way, then a summary of each way; with `variant` if there are several."""
     for moment in moments:
         for label, step in zip(labels, moment, strict=True):
@@ -88,7 +88,7 @@ def comparison_lines(labels: Sequence[str], moments: Moments) -> Iterator[str]:
         yield _alike(alike)
 
 
-def summary_lines(tallies: Sequence[Tally]) -> Iterator[str]:
+def summary_lines(tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
     """What each way comes to: one in a sentence, several as a table."""
     summaries = [tally.summary() for tally in tallies]
     if len(summaries) == 1:

@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
 
-from controller.analysis.explain.rows import PATH, Rows
+from controller.analysis.explain.top import PATH, TopResponse
 from controller.api import selectors
 from controller.cli.remote.flags import add_whereabouts, whereabouts_of
 from controller.cli.remote.request import Losses, answers, asked, finished
@@ -62,15 +62,15 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 async def _top(parsed: argparse.Namespace) -> None:
-    namespace, latest, losses = "", Rows(()), Losses()
+    namespace, latest, losses = "", TopResponse(()), Losses()
     screen = parsed.watch and parsed.output == "text" and sys.stdout.isatty()
 
-    async def ask(controller: "Controller") -> tuple[bytes, Rows]:
+    async def ask(controller: "Controller") -> tuple[bytes, TopResponse]:
         nonlocal namespace
         namespace = "" if parsed.all_namespaces else parsed.namespace or controller.namespace
         query = {"namespace": namespace, "labelSelector": parsed.selector}
         given = urlencode({name: value for name, value in query.items() if value})
-        return await asked(controller, f"{PATH}?{given}" if given else PATH, Rows, "for `top`")
+        return await asked(controller, f"{PATH}?{given}" if given else PATH, TopResponse, "for `top`")
 
     def lost(why: str) -> None:
         if screen:
@@ -88,7 +88,7 @@ async def _top(parsed: argparse.Namespace) -> None:
             _show(parsed, answer, namespace)
 
 
-def _show(parsed: argparse.Namespace, answer: Rows, namespace: str, *, warning: str = "") -> None:
+def _show(parsed: argparse.Namespace, answer: TopResponse, namespace: str, *, warning: str = "") -> None:
     from rich.text import Text  # noqa: PLC0415
 
     from controller.cli.commands.top.table import (

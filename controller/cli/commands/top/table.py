@@ -5,7 +5,7 @@ from typing import Final
 
 from rich.text import Text
 
-from controller.analysis.explain.rows import Row
+from controller.analysis.explain.top import Row
 from controller.api.codec.errors import printable
 
 WIDE: Final = 120

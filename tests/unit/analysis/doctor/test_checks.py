@@ -3,10 +3,17 @@
 import pytest
 from msgspec.structs import replace
 
-from controller.analysis.doctor.checks import checked
-from controller.analysis.doctor.facts import CheckedHPA, Facts, Target, TargetKey, lacking, target_key
-from controller.analysis.doctor.findings import Finding, counted
-from controller.analysis.explain.rows import Row
+from controller.analysis.doctor.checks import run_checks
+from controller.analysis.doctor.findings import Finding, format_hpas
+from controller.analysis.doctor.snapshot import (
+    CheckedHPA,
+    ClusterSnapshot,
+    Target,
+    TargetKey,
+    find_missing_requests,
+    target_key,
+)
+from controller.analysis.explain.top import Row
 from controller.api import selectors
 from controller.api.spec import ContainerResourceMetric, Gates, MetricSpec, Reference, ResourceMetric, Rules, Spec
 from controller.api.spec import Target as MetricTarget
@@ -44,24 +51,24 @@ def target(app: str, *, of: str = "") -> Target:
     return Target(exists=True, scalable=True, selector=selector, labels={"app": app}, requests=requests())
 
 
-def cluster(*patients: CheckedHPA, targets: dict[TargetKey, Target] | None = None) -> Facts:
+def cluster(*patients: CheckedHPA, targets: dict[TargetKey, Target] | None = None) -> ClusterSnapshot:
     """All that these HPAs need, unless something else is said."""
     found = {one.target: target(one.name) for one in patients} | (targets or {})
     rows = {
         one.key: Row("shop", one.name, 3, 3, "CPU", "60%", "60%", 1.0, synced_s=3, data_age_s=20) for one in patients
     }
-    return Facts(patients, found, SERVED, {}, rows, Gates())
+    return ClusterSnapshot(patients, found, SERVED, {}, rows, Gates())
 
 
 WEB, API = patient("web"), patient("api")
 HEALTHY = cluster(WEB, API, patient("queue", external_metric(average_milli=1000)))
 
 
-def with_target(target: Target) -> Facts:
+def with_target(target: Target) -> ClusterSnapshot:
     return cluster(WEB, targets={WEB.target: target})
 
 
-def with_row(**fields: object) -> Facts:
+def with_row(**fields: object) -> ClusterSnapshot:
     [(key, row)] = (cluster(WEB).rows or {}).items()
     return replace(cluster(WEB), rows={key: replace(row, **fields)})
 
@@ -111,8 +118,8 @@ _UNKNOWN_LABELS = {
 _WITHOUT_EXTERNAL = SERVED - {"external.metrics.k8s.io/v1beta1"}
 
 
-def found(facts: Facts) -> tuple[Finding, ...]:
-    return checked(facts, now().wall_ns)
+def found(facts: ClusterSnapshot) -> tuple[Finding, ...]:
+    return run_checks(facts, now().wall_ns)
 
 
 @pytest.mark.parametrize("code", BROKEN)
@@ -126,9 +133,9 @@ def test_each_ailment_is_found_with_its_remedy(code: str) -> None:
     "facts",
     [
         HEALTHY,
-        Facts(()),
+        ClusterSnapshot(()),
         replace(HEALTHY, rows=None, gates=None, served=None),
-        Facts((WEB,)),
+        ClusterSnapshot((WEB,)),
         cluster(
             patient("web", resource_metric("cpu", average_milli=500)),
             targets={WEB.target: replace(target("web"), requests=_UNREQUESTED)},
@@ -157,7 +164,7 @@ def test_each_ailment_is_found_with_its_remedy(code: str) -> None:
         ),
     ],
 )
-def test_healthy_clusters_have_no_finding(facts: Facts) -> None:
+def test_healthy_clusters_have_no_finding(facts: ClusterSnapshot) -> None:
     assert found(facts) == ()
 
 
@@ -168,7 +175,7 @@ def test_healthy_clusters_have_no_finding(facts: Facts) -> None:
         (with_row(error="no pods", limited_by="error"), "no pods"),
     ],
 )
-def test_whatever_keeps_one_from_scaling_is_found(facts: Facts, said: str) -> None:
+def test_whatever_keeps_one_from_scaling_is_found(facts: ClusterSnapshot, said: str) -> None:
     [finding] = found(facts)
     assert (finding.code, finding.text) == ("scaling-inactive", f"it does not scale: {said}")
 
@@ -201,7 +208,7 @@ def test_an_api_that_the_controller_never_asks_is_missed_by_nobody() -> None:
 
 def test_those_that_are_not_understood_share_no_target() -> None:
     lost = [replace(WEB, name=name, spec=Spec(Reference("", "", ""), 1), problem="broken") for name in ("a", "b")]
-    assert {finding.code for finding in found(Facts(tuple(lost)))} == {"not-understood"}
+    assert {finding.code for finding in found(ClusterSnapshot(tuple(lost)))} == {"not-understood"}
 
 
 def test_one_that_is_not_understood_is_not_told_what_it_lacks_at_zero() -> None:
@@ -225,24 +232,26 @@ def test_an_init_container_that_ends_is_none_that_is_measured() -> None:
 def test_a_request_of_the_pod_makes_up_for_those_that_containers_lack() -> None:
     """Also one of another resource (§9.2)."""
     some = (container("app", {"cpu": 100}), container("proxy", {}))
-    assert lacking(requests(*some, pod_level_milli={"memory": 1000}), "cpu", "") == ()
-    assert lacking(requests(container("app", {}), pod_level_milli={"memory": 1000}), "cpu", "") == ("app",)
-    assert lacking(requests(*some), "cpu", "") == ("proxy",)
+    assert find_missing_requests(requests(*some, pod_level_milli={"memory": 1000}), "cpu", "") == ()
+    assert find_missing_requests(requests(container("app", {}), pod_level_milli={"memory": 1000}), "cpu", "") == (
+        "app",
+    )
+    assert find_missing_requests(requests(*some), "cpu", "") == ("proxy",)
 
 
 def test_sidecars_need_a_request_and_containers_that_end_do_not() -> None:
     others = (container("setup", {}), container("mesh", {}, restartable=True))
-    assert lacking(requests(container("app", {"cpu": 100}), init=others), "cpu", "") == ("mesh",)
+    assert find_missing_requests(requests(container("app", {"cpu": 100}), init=others), "cpu", "") == ("mesh",)
 
 
 def test_a_request_of_the_pod_is_none_of_a_container() -> None:
-    assert lacking(requests(container("app", {}), pod_level_milli={"cpu": 500}), "cpu", "app") == ("app",)
+    assert find_missing_requests(requests(container("app", {}), pod_level_milli={"cpu": 500}), "cpu", "app") == ("app",)
 
 
 def test_of_a_container_that_is_named_only_its_own_request_is_needed() -> None:
     """§9.3"""
     pair = requests(container("app", {"cpu": 100}), container("proxy", {}))
-    assert [lacking(pair, "cpu", name) for name in ("app", "proxy")] == [(), ("proxy",)]
+    assert [find_missing_requests(pair, "cpu", name) for name in ("app", "proxy")] == [(), ("proxy",)]
 
 
 def test_of_the_core_group_only_the_name_is_missing() -> None:
@@ -316,8 +325,8 @@ def test_only_what_explains_that_one_does_not_scale_takes_the_place_of_saying_so
 
 
 def test_the_first_three_of_many_are_named_by_their_names() -> None:
-    assert counted(("shop/web", "shop/mail", "shop/api")) == "3 HPAs (shop/api, shop/mail, shop/web)"
-    assert counted(("d", "c", "b", "a")) == "4 HPAs (a, b, c and 1 more)"
+    assert format_hpas(("shop/web", "shop/mail", "shop/api")) == "3 HPAs (shop/api, shop/mail, shop/web)"
+    assert format_hpas(("d", "c", "b", "a")) == "4 HPAs (a, b, c and 1 more)"
 
 
 def test_a_late_sync_makes_no_old_data() -> None:

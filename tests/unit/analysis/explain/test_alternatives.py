@@ -10,18 +10,18 @@ from msgspec.structs import replace
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Path, Written
-from controller.analysis.explain.alternatives import Alternative, holds
+from controller.analysis.explain.alternatives import Alternative, verify
 from controller.analysis.explain.changes import (
+    AdvanceTime,
     Change,
-    MetricReads,
-    Moment,
-    PolicySelected,
-    TargetHas,
-    TimePasses,
-    ToleranceIs,
-    changed,
+    EnableDirection,
+    ScaleTarget,
+    SetMetricTotal,
+    SetTolerance,
+    SyncInputs,
+    apply_changes,
 )
-from controller.analysis.explain.search import alternatives
+from controller.analysis.explain.search import find_alternatives
 from controller.api.observed import Observation, Pod, Reading, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, MetricSpec, ObjectMetric
 from controller.util.timestamps import NANOSECONDS, Now
@@ -56,16 +56,16 @@ REMEMBERED = history((3, -15))
 
 
 def found(autoscaler: Autoscaler, seen: Observation, past: History = REMEMBERED) -> list[str]:
-    moment = Moment(autoscaler, seen, past, now())
-    return [one.says for one in alternatives(moment, moment.decided()).found]
+    moment = SyncInputs(autoscaler, seen, past, now())
+    return [one.description for one in find_alternatives(moment, moment.decide()).found]
 
 
-def check(moment: Moment) -> list[Alternative]:
+def check(moment: SyncInputs) -> list[Alternative]:
     """Every alternative of a moment, held against `decide` itself."""
-    decision = moment.decided()
-    result = alternatives(moment, decision).found
+    decision = moment.decide()
+    result = find_alternatives(moment, decision).found
     for one in result:
-        other = changed(moment, one.changes)
+        other = apply_changes(moment, one.changes)
         decided = decide(other.autoscaler, other.observation, other.history, other.now)
         if one.desired is None:
             unmeasured = (Path.PAUSED, Path.ABOVE_MAX, Path.BELOW_MIN)
@@ -75,10 +75,12 @@ def check(moment: Moment) -> list[Alternative]:
         assert decided.desired == one.desired, one
         assert one.desired != decision.desired, one
         last = one.changes[-1]
-        assert bool(one.unless) == (isinstance(last, MetricReads) or (isinstance(last, TimePasses) and last.by_ns > 0))
+        assert bool(one.unless) == (
+            isinstance(last, SetMetricTotal) or (isinstance(last, AdvanceTime) and last.by_ns > 0)
+        )
         assert (one.unchanged is None) == (not one.unless), one
         if one.unless:
-            nearly = changed(moment, one.unless)
+            nearly = apply_changes(moment, one.unless)
             short = decide(nearly.autoscaler, nearly.observation, nearly.history, nearly.now)
             assert short.desired == one.unchanged != one.desired, one
     return list(result)
@@ -252,9 +254,9 @@ def test_after_a_rescale_nothing_is_said_of_what_would_come_later() -> None:
 
 def test_a_rescale_that_was_not_written_is_not_gone_on_from() -> None:
     busy = observation(scale(3), usage(1600, 1600, 1600))
-    moment = Moment(hpa(cpu(60)), busy, REMEMBERED, now())
-    found = alternatives(moment, moment.decided(), written=False).found
-    assert not any("next sync" in one.says for one in found), found
+    moment = SyncInputs(hpa(cpu(60)), busy, REMEMBERED, now())
+    found = find_alternatives(moment, moment.decide(), written=False).found
+    assert not any("next sync" in one.description for one in found), found
 
 
 def test_bounds_say_what_they_hold_back() -> None:
@@ -380,41 +382,41 @@ def test_a_policy_that_is_disabled() -> None:
 @pytest.mark.parametrize(
     "change",
     [
-        MetricReads(1, 1000),
-        TargetHas(3),
-        ToleranceIs(0.5, "scaleUp"),
-        ToleranceIs(0.5, "scaleDown"),
-        PolicySelected("scaleUp"),
-        PolicySelected("scaleDown"),
+        SetMetricTotal(1, 1000),
+        ScaleTarget(3),
+        SetTolerance(0.5, "scaleUp"),
+        SetTolerance(0.5, "scaleDown"),
+        EnableDirection("scaleUp"),
+        EnableDirection("scaleDown"),
     ],
 )
 def test_what_a_change_does_not_fit_is_left_as_it_is(change: Change) -> None:
-    moment = Moment(hpa(cpu(60), cpu(70)), observation(scale(3), usage(600, 600, 600)), REMEMBERED, now())
-    assert changed(moment, (change,)) == moment
+    moment = SyncInputs(hpa(cpu(60), cpu(70)), observation(scale(3), usage(600, 600, 600)), REMEMBERED, now())
+    assert apply_changes(moment, (change,)) == moment
     unread = replace(moment, observation=observation(ScaleFailure("no such target")))
-    assert changed(unread, (TargetHas(5), MetricReads(0, 1000))) == unread
+    assert apply_changes(unread, (ScaleTarget(5), SetMetricTotal(0, 1000))) == unread
 
 
 def test_a_long_memory_cuts_nothing_short_before_something_is_found() -> None:
     asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), by_pods(1, 1800)), down=rules(by_pods(1, 900))))
     spent = history((3, -15), ups=tuple(event(1, -7 * number - 0.5) for number in range(120)))
-    moment = Moment(asked, observation(scale(3), usage(1600, 1600, 1600)), spent, now())
-    assert alternatives(moment, moment.decided()).complete
+    moment = SyncInputs(asked, observation(scale(3), usage(1600, 1600, 1600)), spent, now())
+    assert find_alternatives(moment, moment.decide()).complete
 
 
 def test_many_pods_cost_a_bounded_number_of_decisions_and_it_is_said() -> None:
     autoscaler = hpa(*(pods_metric(10**9, name=f"m{number}") for number in range(8)), replicas_max=9000)
     reading = samples(*[10**9] * 2000)
-    moment = Moment(autoscaler, observation(scale(2000), *[reading] * 8, pods=pods(2000)), History(), now())
-    assert not alternatives(moment, moment.decided()).complete
+    moment = SyncInputs(autoscaler, observation(scale(2000), *[reading] * 8, pods=pods(2000)), History(), now())
+    assert not find_alternatives(moment, moment.decide()).complete
 
 
 # --- life goes on ---------------------------------------------------------------------------------
 
 
-def goes_on(moment: Moment, *, after_s: float) -> Moment:
+def goes_on(moment: SyncInputs, *, after_s: float) -> SyncInputs:
     """The next sync, as the controller makes it: after the write, with what was concluded."""
-    decision = moment.decided()
+    decision = moment.decide()
     write = Written() if decision.rescales else None
     concluded = conclude(moment.autoscaler, moment.observation.status, decision, write, moment.now)
     seen = replace(moment.observation, status=concluded.status)
@@ -422,26 +424,26 @@ def goes_on(moment: Moment, *, after_s: float) -> Moment:
         has = concluded.scaled_to
         seen = replace(seen, scale=replace(seen.scale, replicas=has, status_replicas=has))
     at = Now(*(clock_ns + round(after_s * NANOSECONDS) for clock_ns in (moment.now.wall_ns, moment.now.monotonic_ns)))
-    return Moment(moment.autoscaler, seen, concluded.history, at)
+    return SyncInputs(moment.autoscaler, seen, concluded.history, at)
 
 
-def check_as_life_goes_on(moment: Moment) -> None:
+def check_as_life_goes_on(moment: SyncInputs) -> None:
     """What is to happen later, held against syncs that follow on each other."""
-    decision = moment.decided()
+    decision = moment.decide()
     soon = goes_on(moment, after_s=1e-9)
-    steady = soon.decided().desired == decision.desired
+    steady = soon.decide().desired == decision.desired
     when_ns: int | None = None
-    for one in alternatives(moment, decision).found:
+    for one in find_alternatives(moment, decision).found:
         kinds, first, last = [type(change) for change in one.changes], one.changes[0], one.changes[-1]
-        if not decision.rescales and isinstance(first, TimePasses) and kinds == [TimePasses, MetricReads]:
+        if not decision.rescales and isinstance(first, AdvanceTime) and kinds == [AdvanceTime, SetMetricTotal]:
             # What is told of a while begins at the next sync, and is held up to its end.
-            moved = changed(soon, (last,))
+            moved = apply_changes(soon, (last,))
             if first.by_ns > 1:
-                assert moved.decided().desired == decision.desired, one
+                assert moved.decide().desired == decision.desired, one
                 moved = goes_on(moved, after_s=first.by_ns / NANOSECONDS)
-            assert moved.decided().desired == one.desired, one
-            assert changed(soon, one.unless[1:]).decided().desired == decision.desired, one
-        elif when_ns is None and isinstance(last, TimePasses) and kinds in ([TimePasses], [TargetHas, TimePasses]):
+            assert moved.decide().desired == one.desired, one
+            assert apply_changes(soon, one.unless[1:]).decide().desired == decision.desired, one
+        elif when_ns is None and isinstance(last, AdvanceTime) and kinds in ([AdvanceTime], [ScaleTarget, AdvanceTime]):
             when_ns = last.by_ns
     if decision.path is not Path.METRICS or not steady:
         return
@@ -449,7 +451,7 @@ def check_as_life_goes_on(moment: Moment) -> None:
     for _ in range(80):
         if when_ns is not None and soon.now.wall_ns - moment.now.wall_ns >= when_ns:
             break
-        assert soon.decided().desired == decision.desired, (when_ns, soon.now.wall_ns - moment.now.wall_ns)
+        assert soon.decide().desired == decision.desired, (when_ns, soon.now.wall_ns - moment.now.wall_ns)
         soon = goes_on(soon, after_s=15)
 
 
@@ -508,33 +510,33 @@ _SAID: set[str] = set()
 @profile(250)
 @given(busy_worlds())
 def test_the_promised_outcome_follows_for_ordinary_targets(world: World) -> None:
-    for one in check(Moment(world.autoscaler, world.observation, world.history, now())):
+    for one in check(SyncInputs(world.autoscaler, world.observation, world.history, now())):
         _SAID.update(type(change).__name__ for change in one.changes)
 
 
 @profile(250)
 @given(orderly_worlds())
 def test_the_promised_outcome_follows_whatever_metrics_ask_for(world: World) -> None:
-    for one in check(Moment(world.autoscaler, world.observation, world.history, now())):
+    for one in check(SyncInputs(world.autoscaler, world.observation, world.history, now())):
         _SAID.update(type(change).__name__ for change in one.changes)
 
 
 @profile(250)
 @given(busy_worlds())
 def test_nothing_happens_sooner_than_it_is_told_to_ordinary_targets(world: World) -> None:
-    check_as_life_goes_on(Moment(world.autoscaler, world.observation, world.history, now()))
+    check_as_life_goes_on(SyncInputs(world.autoscaler, world.observation, world.history, now()))
 
 
 @profile(250)
 @given(orderly_worlds())
 def test_nothing_happens_sooner_than_it_is_told_whatever_metrics_ask_for(world: World) -> None:
-    check_as_life_goes_on(Moment(world.autoscaler, world.observation, world.history, now()))
+    check_as_life_goes_on(SyncInputs(world.autoscaler, world.observation, world.history, now()))
 
 
 @profile(100)
 @given(wild_worlds())
 def test_the_promised_outcome_follows_in_wild_worlds_too(world: World) -> None:
-    check(Moment(world.autoscaler, world.observation, world.history, now()))
+    check(SyncInputs(world.autoscaler, world.observation, world.history, now()))
 
 
 @pytest.mark.parametrize(
@@ -551,10 +553,10 @@ def test_the_worlds_reach_every_kind_of_change(kind: str) -> None:
 @profile(100)
 @given(busy_worlds())
 def test_a_promise_that_is_wrong_is_never_told(world: World) -> None:
-    moment = Moment(world.autoscaler, world.observation, world.history, now())
-    for one in alternatives(moment, moment.decided()).found:
-        assert holds(moment, one)
+    moment = SyncInputs(world.autoscaler, world.observation, world.history, now())
+    for one in find_alternatives(moment, moment.decide()).found:
+        assert verify(moment, one)
         if one.desired is not None:
-            assert not holds(moment, replace(one, desired=one.desired + 1))
+            assert not verify(moment, replace(one, desired=one.desired + 1))
         if one.unless:
-            assert not holds(moment, replace(one, unless=one.changes)), "less of it must change nothing"
+            assert not verify(moment, replace(one, unless=one.changes)), "less of it must change nothing"

@@ -5,9 +5,9 @@ from typing import Final
 import pytest
 from msgspec.structs import replace
 
-from controller.analysis.explain.changes import Moment
-from controller.analysis.explain.report import explained
-from controller.analysis.explain.sections import MetricTold
+from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.report import explain_sync
+from controller.analysis.explain.response import MetricExplanation
 from controller.api.observed import Pod, Reading
 from controller.api.spec import MetricSpec, ObjectMetric
 from tests.support.builders import (
@@ -107,9 +107,9 @@ CASES: Final[dict[str, tuple[MetricSpec, Reading, str, tuple[str, ...]]]] = {
 }
 
 
-def told(metric: MetricSpec, reading: Reading, listed: tuple[Pod, ...]) -> tuple[MetricTold, str]:
-    moment = Moment(hpa(metric), observation(scale(3), reading, pods=listed), REMEMBERED, now())
-    report = explained(moment, None, search=False)
+def told(metric: MetricSpec, reading: Reading, listed: tuple[Pod, ...]) -> tuple[MetricExplanation, str]:
+    moment = SyncInputs(hpa(metric), observation(scale(3), reading, pods=listed), REMEMBERED, now())
+    report = explain_sync(moment, None, search=False)
     return report.metrics[0], report.summary
 
 
@@ -130,8 +130,8 @@ def test_a_count_comes_about(metric: MetricSpec, reading: Reading, said: str, ar
 def test_the_tolerance_is_that_of_the_side_on_which_the_ratio_is(used_milli: int, ratio: float, said: str) -> None:
     """§1.3"""
     asked = hpa(cpu(60), behavior=behavior(up=rules(tolerance=0.1), down=rules(tolerance=0.2)))
-    moment = Moment(asked, observation(scale(3), usage(*[used_milli] * 3)), REMEMBERED, now())
-    [found] = explained(moment, None, search=False).metrics
+    moment = SyncInputs(asked, observation(scale(3), usage(*[used_milli] * 3)), REMEMBERED, now())
+    [found] = explain_sync(moment, None, search=False).metrics
     assert (found.ratio, found.arithmetic[1]) == (ratio, said)
 
 
@@ -181,15 +181,15 @@ def test_where_an_int32_ends_is_said(metric: MetricSpec, used_milli: int, replic
     reading = value(used_milli) if isinstance(metric, ObjectMetric) else series(used_milli)
     asked = hpa(metric, replicas_min=0, settings=settings(scale_to_zero=True))
     seen = observation(scale(replicas), reading, status=status(condition("ScaledToZero")))
-    [found] = explained(Moment(asked, seen, REMEMBERED, now()), None, search=False).metrics
+    [found] = explain_sync(SyncInputs(asked, seen, REMEMBERED, now()), None, search=False).metrics
     assert found.arithmetic[1] == said
 
 
 def test_of_metrics_with_the_same_name_the_one_that_asked_for_the_count_binds() -> None:
     """§6.1 goes on with a name in which no object is named."""
     asked = hpa(object_metric(value_milli=1000), object_metric(value_milli=1000, described=("Service", "back")))
-    moment = Moment(asked, observation(scale(3), value(1000), value(2000)), REMEMBERED, now())
-    report = explained(moment, None, search=False)
+    moment = SyncInputs(asked, observation(scale(3), value(1000), value(2000)), REMEMBERED, now())
+    report = explain_sync(moment, None, search=False)
     assert [one.binds for one in report.metrics] == [False, True]
     assert "hits of Service back is 2, target 1, which asks for 6" in report.summary
 

@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from controller.analysis.explain.changes import MetricReads, Moment, changed
-from controller.analysis.explain.levels import Level
-from controller.analysis.explain.search import alternatives
+from controller.analysis.explain.changes import SetMetricTotal, SyncInputs, apply_changes
+from controller.analysis.explain.levels import MetricLevel
+from controller.analysis.explain.search import find_alternatives
 from controller.api.observed import Observation, PodsReading, Reading, ResourceReading
 from controller.api.spec import ContainerResourceMetric, MetricSpec
 from tests.support.builders import (
@@ -50,8 +50,8 @@ WITH_OTHERS = pods(3, requests=requests(container("agent"), container(), contain
 )
 def test_edges_are_those_of_what_counts(asked: MetricSpec, seen: Observation) -> None:
     name = "average CPU of container app" if isinstance(asked, ContainerResourceMetric) else "average CPU"
-    moment = Moment(hpa(asked), seen, REMEMBERED, now())
-    assert [one.says for one in alternatives(moment, moment.decided()).found] == [
+    moment = SyncInputs(hpa(asked), seen, REMEMBERED, now())
+    assert [one.description for one in find_alternatives(moment, moment.decide()).found] == [
         f"1 more replica (3 → 4) once {name} passes 66 %",
         f"1 fewer replica (3 → 2) once {name} has been below 41 % for 5 min",
     ]
@@ -62,8 +62,8 @@ def test_a_pod_that_is_measured_in_part_is_missing() -> None:
     in_part = usage_item("web-3", {"app": {"cpu": 9000}, "proxy": {"memory": 1}})
     reading = ResourceReading((*usage(600, 600, 600, containers=("app", "proxy")).items, in_part))
     listed = pods(4, requests=requests(container(), container("proxy")))
-    moment = Moment(hpa(cpu(60)), observation(scale(4), reading, pods=listed), history((4, -15)), now())
-    assert [one.says for one in alternatives(moment, moment.decided()).found] == [
+    moment = SyncInputs(hpa(cpu(60)), observation(scale(4), reading, pods=listed), history((4, -15)), now())
+    assert [one.description for one in find_alternatives(moment, moment.decide()).found] == [
         "1 more replica (4 → 5) once average CPU passes 89 %",
         "1 fewer replica (4 → 3) once average CPU has been below 28 % for 5 min",
     ]
@@ -72,13 +72,13 @@ def test_a_pod_that_is_measured_in_part_is_missing() -> None:
 def test_an_average_counts_pods_that_are_not_there() -> None:
     """§8.3: they are in the average, and their part in it is one that can change."""
     seen = observation(scale(3), samples(700, 700, 700, others={"gone": 700}), pods=pods(3))
-    other = changed(Moment(hpa(pods_metric(700)), seen, REMEMBERED, now()), (MetricReads(0, 4000),))
+    other = apply_changes(SyncInputs(hpa(pods_metric(700)), seen, REMEMBERED, now()), (SetMetricTotal(0, 4000),))
     assert values(other.observation.readings[0]) == {"web-0": 1000, "web-1": 1000, "web-2": 1000, "gone": 1000}
 
 
 def test_a_percentage_begins_at_the_smallest_total_that_has_it() -> None:
-    assert Level(0, "percent", 60, 60, {"web-0": 200}, 333).at(50) == MetricReads(0, 167)
-    assert Level(0, "average", 60, 60, {"web-0": 1, "web-1": 2}).at(50) == MetricReads(0, 100)
+    assert MetricLevel(0, "percent", 60, 60, {"web-0": 200}, 333).at(50) == SetMetricTotal(0, 167)
+    assert MetricLevel(0, "average", 60, 60, {"web-0": 1, "web-1": 2}).at(50) == SetMetricTotal(0, 100)
 
 
 def values(reading: Reading) -> dict[str, int]:
@@ -105,6 +105,6 @@ def test_a_total_is_spread_to_the_last_milli_over_the_pods_that_count(
 ) -> None:
     failed = pod("web-3", phase="Failed", requests=WITH_PROXY[0].requests)
     seen = observation(scale(4), reading, pods=(*WITH_PROXY, failed))
-    other = changed(Moment(hpa(asked), seen, REMEMBERED, now()), (MetricReads(0, 1000),))
+    other = apply_changes(SyncInputs(hpa(asked), seen, REMEMBERED, now()), (SetMetricTotal(0, 1000),))
     names = ("web-0", "web-1", "web-2", "web-3")
     assert values(other.observation.readings[0]) == dict(zip(names, (*spread, 500), strict=True))

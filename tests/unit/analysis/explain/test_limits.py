@@ -6,8 +6,8 @@ import pytest
 
 from controller.algorithm.history import History
 from controller.algorithm.result import Written
-from controller.analysis.explain.changes import Moment
-from controller.analysis.explain.report import explained
+from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.report import explain_sync
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
 from tests.support.builders import (
@@ -85,7 +85,7 @@ CASES: Final[dict[str, tuple[Autoscaler, Observation, History, tuple[str, ...]]]
 def test_windows_policies_and_bounds(
     autoscaler: Autoscaler, seen: Observation, past: History, said: tuple[str, ...]
 ) -> None:
-    assert explained(Moment(autoscaler, seen, past, now()), None, search=False).windows == said
+    assert explain_sync(SyncInputs(autoscaler, seen, past, now()), None, search=False).windows == said
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_from_zero_a_minimum_is_no_bound(backlog_milli: int, said: list[str]) ->
         settings=settings(scale_to_zero=True),
     )
     seen = observation(scale(0), series(backlog_milli), status=status(condition("ScaledToZero")))
-    told = explained(Moment(raised, seen, history((0, -15)), now()), None, search=False).windows
+    told = explain_sync(SyncInputs(raised, seen, history((0, -15)), now()), None, search=False).windows
     bounds = "minReplicas 3, maxReplicas 10: "
     assert [line.removeprefix(bounds) for line in told if line.startswith((bounds, "lifted"))] == said
 
@@ -144,4 +144,6 @@ def test_from_zero_a_minimum_is_no_bound(backlog_milli: int, said: list[str]) ->
 def test_the_limit_that_binds_is_that_of_the_direction(autoscaler: Autoscaler, seen: Observation, said: str) -> None:
     """A direction that is switched off says nothing about the other one."""
     past = history((3 if seen is BUSY else 5, -15))
-    assert explained(Moment(autoscaler, seen, past, now()), Written(), search=False).summary.endswith(f"; {said}")
+    assert explain_sync(SyncInputs(autoscaler, seen, past, now()), Written(), search=False).summary.endswith(
+        f"; {said}"
+    )

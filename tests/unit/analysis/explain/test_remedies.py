@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from controller.analysis.explain.changes import Moment
-from controller.analysis.explain.report import explained
+from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.report import explain_sync
 from controller.api.observed import ExternalReading, Pod, ReadFailure, Reading, ResourceReading
 from controller.api.spec import MetricSpec
 from tests.support.builders import (
@@ -132,12 +132,12 @@ CASES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
 
 @pytest.mark.parametrize(("metric", "reading", "pods", "said"), CASES.values(), ids=CASES)
 def test_what_helps(metric: MetricSpec, reading: Reading, pods: tuple[Pod, ...], said: str) -> None:
-    moment = Moment(hpa(metric), observation(scale(1), reading, pods=pods), history((1, -15)), now())
-    [told] = explained(moment, None, search=False).metrics
+    moment = SyncInputs(hpa(metric), observation(scale(1), reading, pods=pods), history((1, -15)), now())
+    [told] = explain_sync(moment, None, search=False).metrics
     assert told.error
     assert told.remedy == said
 
 
 def test_of_a_metric_that_works_nothing_is_said() -> None:
-    moment = Moment(hpa(cpu(60)), observation(scale(1), usage(300)), history((1, -15)), now())
-    assert explained(moment, None, search=False).metrics[0].remedy == ""
+    moment = SyncInputs(hpa(cpu(60)), observation(scale(1), usage(300)), history((1, -15)), now())
+    assert explain_sync(moment, None, search=False).metrics[0].remedy == ""

@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 
-from controller.analysis.explain.rows import Row, row, summarised
+from controller.analysis.explain.top import Row, build_row, summarize
 from controller.api.observed import Observation, ReadFailure, ResourceReading, ScaleFailure
 from controller.api.spec import Autoscaler
 from controller.util.timestamps import NANOSECONDS
@@ -34,7 +34,7 @@ PERIOD_S = 15.0
 
 def shown(autoscaler: Autoscaler, seen: Observation, *, later_s: float = 0.0, gap_s: float = 15.0) -> Row:
     came = sync(autoscaler, seen, history((9, -20)))
-    kept = summarised(
+    kept = summarize(
         seen,
         autoscaler.metrics,
         came.decision,
@@ -43,7 +43,7 @@ def shown(autoscaler: Autoscaler, seen: Observation, *, later_s: float = 0.0, ga
         last_scale_ns=came.status.last_scale_ns,
         not_written="frozen",
     )
-    return row("default", "web", kept, wall_ns(later_s), PERIOD_S)
+    return build_row("default", "web", kept, wall_ns(later_s), PERIOD_S)
 
 
 def test_the_binding_metric_is_shown_against_its_target() -> None:
@@ -138,7 +138,7 @@ def test_what_limits_is_a_word(autoscaler: Autoscaler, seen: Observation, limit:
 
 
 def test_one_that_was_not_synced_yet_has_only_a_name() -> None:
-    assert row("shop", "web", None, 10 * NANOSECONDS, PERIOD_S) == Row("shop", "web")
+    assert build_row("shop", "web", None, 10 * NANOSECONDS, PERIOD_S) == Row("shop", "web")
 
 
 @profile(100)

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from controller.analysis.explain.answer import schema
+from controller.analysis.explain.response import schema
 
 PUBLISHED = Path(__file__).parents[4] / "docs" / "explain-schema.json"
 

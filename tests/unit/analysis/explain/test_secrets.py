@@ -7,8 +7,8 @@ import msgspec
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncRecord
-from controller.analysis.explain.answer import Answer
-from controller.analysis.explain.rows import row
+from controller.analysis.explain.response import ExplainResponse
+from controller.analysis.explain.top import build_row
 from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
@@ -78,9 +78,9 @@ def test_neither_explanations_nor_rows_nor_traces_tell_a_secret() -> None:
     traces(sync)
     top(sync)
     [packed] = traces.of("shop/web", 1)
-    answer = msgspec.json.encode(Answer("shop/web", (told(packed.unpacked(), detailed=True, search=True),)))
-    shown = msgspec.json.encode(row("shop", "web", top.of("shop/web"), now().wall_ns, 15.0))
+    answer = msgspec.json.encode(ExplainResponse("shop/web", (told(packed.unpacked(), detailed=True, search=True),)))
+    shown = msgspec.json.encode(build_row("shop", "web", top.of("shop/web"), now().wall_ns, 15.0))
     assert b"web-0" in answer
     assert b"90%" in shown
     assert SECRET.encode() not in answer + shown
-    assert msgspec.json.decode(answer, type=Answer).syncs[0].explained is not None
+    assert msgspec.json.decode(answer, type=ExplainResponse).syncs[0].explained is not None

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from controller.analysis.simulation.curve import REST_NS, VALUE_MAX, parse_curve, parse_history
+from controller.analysis.simulation.curve import SETTLE_NS, VALUE_MAX, parse_curve, parse_history
 
 SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS
@@ -15,7 +15,7 @@ MINUTE_NS = 60 * SECOND_NS
 def test_a_number_is_the_same_for_ever() -> None:
     curve = parse_curve("4.5")
     assert [curve.at(0), curve.at(10**15), curve.mean(-SECOND_NS, 0)] == [4.5, 4.5, 4.5]
-    assert curve.end_ns == REST_NS
+    assert curve.end_ns == SETTLE_NS
     assert [parse_curve(text).at(0) for text in ("0", "10000")] == [0, VALUE_MAX], "the least and the most"
 
 
@@ -31,7 +31,7 @@ def test_lines_between_points_and_a_jump_where_two_are_at_one_time() -> None:
     curve = parse_curve("4@1m, 4@5m, 12@5m, 6@8m")
     assert [curve.at(0), curve.at(MINUTE_NS), curve.at(5 * MINUTE_NS - 1)] == [4, 4, 4]
     assert [curve.at(seconds * SECOND_NS) for seconds in (300, 390, 480, 10**6)] == [12, 9, 6, 6]
-    assert curve.end_ns == 8 * MINUTE_NS + REST_NS
+    assert curve.end_ns == 8 * MINUTE_NS + SETTLE_NS
 
 
 @pytest.mark.parametrize("text", ["4", "2~10/7m", "3@0s,9@2m", "4@1m,4@5m,12@5m,6@8m", "1@3m,5@3m,2@3m"])
@@ -70,7 +70,7 @@ def test_what_is_no_curve_says_why(text: str, message: str) -> None:
 def test_a_history_begins_with_its_first_line() -> None:
     curve = parse_history("# exported\n\ntime,value\n1700000000, 4\n\n1700000060,10\n1700000060 2\n")
     assert [curve.at(seconds * SECOND_NS) for seconds in (0, 30, 60, 10**6)] == pytest.approx([4, 7, 2, 2])
-    assert curve.end_ns == MINUTE_NS + REST_NS
+    assert curve.end_ns == MINUTE_NS + SETTLE_NS
     assert parse_history("2026-01-31T12:00:00Z\t3\n2026-01-31T12:00:30Z\t6").at(15 * SECOND_NS) == 4.5
     assert parse_history("-8e298 4\n8e298 8").at(15 * SECOND_NS) == 4
     assert parse_history('"Time","rate_5m"\n"0","4"\n"0.5","8"\n').at(SECOND_NS // 4) == 6

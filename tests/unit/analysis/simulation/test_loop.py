@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from controller.algorithm.result import Path
 from controller.analysis.simulation.curve import parse_curve
 from controller.analysis.simulation.loop import START_NS, Simulation, Step
-from controller.analysis.simulation.meter import Plan
-from controller.analysis.simulation.tally import Summary, Tally
+from controller.analysis.simulation.meter import WorkloadModel
+from controller.analysis.simulation.summary import Summary, SummaryBuilder
 from controller.api.spec import Autoscaler, MetricSpec
 from tests.support.builders import (
     behavior,
@@ -75,7 +75,9 @@ def played(
 ) -> list[Step]:
     """All steps of a simulation; times of `plan` in seconds."""
     times = {f"{name[:-2]}_ns": ns(plan.pop(name)) for name in ("start_up_s", "resolution_s") if name in plan}
-    simulation = Simulation(autoscaler, Plan(loads={"": parse_curve(load)}, **times, **plan), replicas, uniform)
+    simulation = Simulation(
+        autoscaler, WorkloadModel(loads={"": parse_curve(load)}, **times, **plan), replicas, uniform
+    )
     return list(simulation.steps(ns(duration_s), ns(sync_period_s)))
 
 
@@ -88,9 +90,9 @@ def scalings(steps: list[Step]) -> list[tuple[float, int]]:
 
 def summed(steps: list[Step]) -> Summary:
     """What they come to."""
-    tally = Tally()
+    tally = SummaryBuilder()
     for step in steps:
-        tally.take(step)
+        tally.add(step)
     return tally.summary()
 
 
@@ -297,7 +299,7 @@ def test_where_nothing_can_be_decided_the_status_has_what_there_was() -> None:
 
 
 def test_each_metric_may_have_a_load_of_its_own() -> None:
-    plan = Plan(loads={"": parse_curve("3"), "memory": parse_curve("6")})
+    plan = WorkloadModel(loads={"": parse_curve("3"), "memory": parse_curve("6")})
     simulation = Simulation(hpa(cpu(60), resource_metric("memory", 60)), plan, 3, always)
     steps = list(simulation.steps(ns(60), ns(15)))
     assert scalings(steps) == [(0, 6)]

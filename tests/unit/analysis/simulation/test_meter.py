@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.simulation.curve import REST_NS, parse_curve
-from controller.analysis.simulation.meter import Meter, Plan
+from controller.analysis.simulation.curve import SETTLE_NS, parse_curve
+from controller.analysis.simulation.meter import Meter, WorkloadModel
 from controller.analysis.simulation.workload import Workload
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Reading, ResourceReading
 from controller.api.spec import MetricSpec
@@ -47,13 +47,13 @@ def counting() -> Callable[[str], float]:
     return lambda _: next(numbers) / 100
 
 
-def planned(load: str, **fields: Any) -> Plan:
+def planned(load: str, **fields: Any) -> WorkloadModel:
     """A plan of one load for all metrics."""
-    return Plan(loads={"": parse_curve(load)}, **fields)
+    return WorkloadModel(loads={"": parse_curve(load)}, **fields)
 
 
 def measured(
-    *metrics: MetricSpec, plan: Plan, at_ns: int = 0, uniform: Callable[[str], float] = always
+    *metrics: MetricSpec, plan: WorkloadModel, at_ns: int = 0, uniform: Callable[[str], float] = always
 ) -> tuple[Reading, ...]:
     """What they say of four pods."""
     meter = Meter(metrics, plan, 0, uniform)
@@ -99,7 +99,7 @@ def test_cpu_of_pods_is_the_mean_since_the_last_measurement_and_all_else_what_it
 )
 def test_a_load_by_the_name_of_a_metric_is_that_metric_s(kind: str, name: str) -> None:
     metric = KINDS[kind]
-    plan = Plan(loads={"": parse_curve("4"), name: parse_curve("8"), "other": parse_curve("12")})
+    plan = WorkloadModel(loads={"": parse_curve("4"), name: parse_curve("8"), "other": parse_curve("12")})
     [reading] = measured(metric, plan=plan)
     assert total_milli(reading) == 8_000
     [reading] = measured(metric, plan=planned("4"))
@@ -185,5 +185,5 @@ def test_of_an_unknown_type_there_is_no_number() -> None:
 
 
 def test_a_plan_ends_when_each_of_its_loads_has_been_seen() -> None:
-    plan = Plan(loads={"": parse_curve("4@0s,8@20m"), "cpu": parse_curve("4")})
-    assert plan.end_ns == 20 * MINUTE_NS + REST_NS
+    plan = WorkloadModel(loads={"": parse_curve("4@0s,8@20m"), "cpu": parse_curve("4")})
+    assert plan.end_ns == 20 * MINUTE_NS + SETTLE_NS

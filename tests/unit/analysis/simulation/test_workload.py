@@ -1,12 +1,12 @@
 """Pods come, get ready after a while, and go."""
 
 from controller.analysis.simulation.curve import parse_curve
-from controller.analysis.simulation.meter import Meter, Plan
+from controller.analysis.simulation.meter import Meter, WorkloadModel
 from controller.analysis.simulation.workload import Workload
 from tests.support.builders import cpu
 
 SECOND_NS = 10**9
-REQUESTS = Meter((cpu(50),), Plan(loads={"": parse_curve("1")}), 0, lambda _: 0.5).requests()
+REQUESTS = Meter((cpu(50),), WorkloadModel(loads={"": parse_curve("1")}), 0, lambda _: 0.5).requests()
 
 
 def test_pods_are_ready_after_their_start_up() -> None:
@@ -29,13 +29,13 @@ def test_those_that_are_not_ready_leave_first_then_the_youngest() -> None:
     workload.scale(4, 100 * SECOND_NS)
     workload.scale(5, 120 * SECOND_NS)
     workload.scale(3, 135 * SECOND_NS)
-    assert list(workload.alive(135 * SECOND_NS)) == [
+    assert list(workload.readiness(135 * SECOND_NS)) == [
         ("pod-0000001", True),
         ("pod-0000002", True),
         ("pod-0000003", True),
     ]
     workload.scale(4, 140 * SECOND_NS)
-    assert [name for name, _ in workload.alive(140 * SECOND_NS)][-1] == "pod-0000006", "a name is never used again"
+    assert [name for name, _ in workload.readiness(140 * SECOND_NS)][-1] == "pod-0000006", "a name is never used again"
 
 
 def test_pods_as_the_api_shows_them() -> None:

@@ -16,7 +16,7 @@ class Differences(msgspec.Struct, frozen=True):
     logic: int = 0
 
 
-class Compared(msgspec.Struct, frozen=True):
+class ComparisonCounts(msgspec.Struct, frozen=True):
     """Comparison counts for one HPA."""
 
     comparisons: int
@@ -42,7 +42,7 @@ class Difference(msgspec.Struct, frozen=True):
     ours: str = ""
 
 
-class Comparison(msgspec.Struct, frozen=True, rename="camel"):
+class ShadowResponse(msgspec.Struct, frozen=True, rename="camel"):
     """Comparison results, in total and per HPA.
 
     Attributes:
@@ -52,6 +52,6 @@ class Comparison(msgspec.Struct, frozen=True, rename="camel"):
 
     comparisons: int
     differences: Differences
-    hpas: tuple[Compared, ...]
+    hpas: tuple[ComparisonCounts, ...]
     left_to_others: dict[str, str]
     latest: tuple[Difference, ...]

@@ -7,14 +7,14 @@ import msgspec
 
 from controller.algorithm.details import PerPodDetails
 from controller.algorithm.result import Decision, Path, Proposal
-from controller.analysis.explain.metrics import ages_s, binding_index
-from controller.analysis.explain.wording import amount, metric_name, resource_of
+from controller.analysis.explain.formatting import format_amount, metric_name, resource_name
+from controller.analysis.explain.metrics import find_deciding_metric, sample_ages_s
 from controller.api.observed import Observation
 from controller.api.spec import Gates, MetricSpec
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
 
 PATH: Final = "/top"
-TWIN_REMEDY: Final = (
+DUPLICATE_CONTROLLER_FIX: Final = (
     "find it with `kubectl get pods -A -l app.kubernetes.io/part-of=hpa-controller` and `kubectl get leases -A`; "
     "uninstall one installation, or run it with --shadow"
 )
@@ -90,7 +90,7 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     twin: bool = False
 
 
-class Rows(msgspec.Struct, frozen=True, rename="camel"):
+class TopResponse(msgspec.Struct, frozen=True, rename="camel"):
     """The rows of all HPAs, with the controller's configuration.
 
     Attributes:
@@ -106,7 +106,7 @@ class Rows(msgspec.Struct, frozen=True, rename="camel"):
     from_apis: tuple[str, ...] | None = None
 
 
-def summarised(
+def summarize(
     observation: Observation,
     metrics: tuple[MetricSpec, ...],
     decision: Decision,
@@ -117,24 +117,24 @@ def summarised(
     not_written: str,
 ) -> Summary:
     """Reduce a sync to the values that `/top` needs."""
-    index = binding_index(decision)
+    index = find_deciding_metric(decision)
     metric, current, target, percent, ratio, age_s = None, 0, 0, False, 0.0, None
     if index is not None and decision.evaluation is not None:
         metric, result = metrics[index], decision.evaluation.results[index]
         assert isinstance(result, Proposal)  # noqa: S101  # A failed metric is never the deciding metric.
-        working = result.details
-        if isinstance(working, PerPodDetails):
-            usage = working.usage
-            asked = getattr(metric, "target", None)
+        details = result.details
+        if isinstance(details, PerPodDetails):
+            usage = details.usage
+            spec = getattr(metric, "target", None)
             percent = usage.utilization is not None
             current = usage.utilization if usage.utilization is not None else usage.average_milli
-            target = (asked.average_utilization if percent else asked.average_value_milli) or 0 if asked else 0
-            ratio = (working.refilled or usage).ratio
+            target = (spec.average_utilization if percent else spec.average_value_milli) or 0 if spec else 0
+            ratio = (details.refilled or usage).ratio
         else:
             # Show the value per replica, as kubectl does. At zero replicas, show the total.
-            current = -(-working.usage_milli // (working.replicas or 1))
-            target, ratio = working.target_milli, working.ratio
-        ages = ages_s(observation.readings[index], now.wall_ns)
+            current = -(-details.usage_milli // (details.replicas or 1))
+            target, ratio = details.target_milli, details.ratio
+        ages = sample_ages_s(observation.readings[index], now.wall_ns)
         age_s = ages[1] if ages is not None else None
     return Summary(
         at_ns=now.wall_ns,
@@ -166,7 +166,7 @@ def limited_by(decision: Decision) -> Limit:
     return ""
 
 
-def row(namespace: str, name: str, summary: Summary | None, wall_ns: int, period_s: float) -> Row:
+def build_row(namespace: str, name: str, summary: Summary | None, wall_ns: int, period_s: float) -> Row:
     """Build an HPA's row, with ages relative to `wall_ns`. `summary` is None before the first sync."""
     if summary is None:
         return Row(namespace, name)
@@ -195,7 +195,7 @@ def row(namespace: str, name: str, summary: Summary | None, wall_ns: int, period
 def _value(summary: Summary, metric: MetricSpec | None, value: int) -> str:
     if metric is None:
         return ""
-    return f"{value}%" if summary.percent else amount(value, resource_of(metric))
+    return f"{value}%" if summary.percent else format_amount(value, resource_name(metric))
 
 
 def _time(wall_ns: int | None) -> str | None:

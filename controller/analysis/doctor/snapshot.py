@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from controller.algorithm.replica_calculator.requests import effective_nano, has_pod_level
-from controller.analysis.explain.rows import Row
+from controller.analysis.explain.top import Row
 from controller.api.observed import PodRequests
 from controller.api.selectors import Selector
 from controller.api.spec import Gates, Reference, Spec
@@ -54,7 +54,7 @@ class CheckedHPA(msgspec.Struct, frozen=True):
         return target_key(self.namespace, self.spec.target)
 
 
-class Facts(msgspec.Struct, frozen=True):
+class ClusterSnapshot(msgspec.Struct, frozen=True):
     """A snapshot of the cluster.
 
     Attributes:
@@ -66,7 +66,7 @@ class Facts(msgspec.Struct, frozen=True):
         missing: One message for each thing that could not be checked.
     """
 
-    patients: tuple[CheckedHPA, ...]
+    hpas: tuple[CheckedHPA, ...]
     targets: Mapping[TargetKey, Target] = {}
     served: frozenset[str] | None = None
     unavailable: Mapping[str, str] = {}
@@ -94,10 +94,10 @@ def target_key(namespace: str, reference: Reference) -> TargetKey:
     return group, _IN_LOWER_CASE.get((group, reference.kind), reference.kind), namespace, reference.name
 
 
-def lacking(requests: PodRequests, resource: str, container: str) -> tuple[str, ...]:
+def find_missing_requests(requests: PodRequests, resource: str, container: str) -> tuple[str, ...]:
     """Return the containers that lack a request needed for utilization. An empty `container` checks the whole pod."""
     if not container and has_pod_level(requests) and effective_nano(requests, resource) is not None:
         return ()
-    sidecars = tuple(one for one in requests.init_containers if one.restartable)
-    counted = (*requests.containers, *sidecars)
-    return tuple(one.name for one in counted if container in ("", one.name) and resource not in one.requests_nano)
+    sidecars = tuple(item for item in requests.init_containers if item.restartable)
+    running = (*requests.containers, *sidecars)
+    return tuple(item.name for item in running if container in ("", item.name) and resource not in item.requests_nano)

@@ -34,7 +34,7 @@ class Summary(msgspec.Struct, frozen=True, rename="camel"):
     duration_s: float
 
 
-class Tally:
+class SummaryBuilder:
     """Accumulates simulation steps into a `Summary`."""
 
     def __init__(self) -> None:
@@ -43,19 +43,19 @@ class Tally:
         self._upwards: bool | None = None
         self._duration_s = self._replica_s = self._short_s = self._load_s = self._lost_s = self._worst = 0.0
 
-    def take(self, step: Step) -> None:
+    def add(self, step: Step) -> None:
         """Add the next step."""
-        before, scaled_to, between = step.decision.replicas or 0, step.conclusion.scaled_to, step.between
+        before, scaled_to, interval = step.decision.replicas or 0, step.conclusion.scaled_to, step.interval
         after = before if scaled_to is None else scaled_to
         self._least, self._most = min(self._least, before, after), max(self._most, before, after)
         if after != before:
-            self._scaled(upwards=after > before)
-        self._duration_s += between.length_s
-        self._replica_s += between.replica_s
-        self._short_s += between.short_s
-        self._load_s += between.load_s
-        self._lost_s += between.lost_s
-        self._worst = max(self._worst, between.worst)
+            self._count_rescale(upwards=after > before)
+        self._duration_s += interval.length_s
+        self._replica_s += interval.replica_s
+        self._short_s += interval.overloaded_s
+        self._load_s += interval.load_s
+        self._lost_s += interval.lost_s
+        self._worst = max(self._worst, interval.peak)
 
     def summary(self) -> Summary:
         """Summarize the steps so far. There must be at least one."""
@@ -73,7 +73,7 @@ class Tally:
             duration_s=self._duration_s,
         )
 
-    def _scaled(self, *, upwards: bool) -> None:
+    def _count_rescale(self, *, upwards: bool) -> None:
         self._ups += upwards
         self._downs += not upwards
         self._reversals += self._upwards is not None and self._upwards != upwards

@@ -1,11 +1,14 @@
 """The response of `/explain/{namespace}/{name}`. `docs/explain-schema.json` is generated from these types."""
 
+from inspect import cleandoc
+from typing import Any, Final
+
 import msgspec
 
 from controller.analysis.explain.alternatives import Alternative
 
 
-class PodTold(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class PodExplanation(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """A missing, unready or ignored pod, with the reason and any usage assumed for it."""
 
     name: str
@@ -14,7 +17,7 @@ class PodTold(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     assumed: str = ""
 
 
-class MetricTold(msgspec.Struct, frozen=True, rename="camel"):
+class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     """The calculation for one metric.
 
     Attributes:
@@ -45,13 +48,13 @@ class MetricTold(msgspec.Struct, frozen=True, rename="camel"):
     arithmetic: tuple[str, ...] = ()
     error: str = ""
     pods_used: int | None = None
-    pods: tuple[PodTold, ...] = ()
+    pods: tuple[PodExplanation, ...] = ()
     ages_s: tuple[float, float] | None = None
     origin: str = ""
     remedy: str = ""
 
 
-class Requests(msgspec.Struct, frozen=True, rename="camel"):
+class RequestCounts(msgspec.Struct, frozen=True, rename="camel"):
     """Upper bounds on a sync's API requests. Metric queries may be shared with other HPAs."""
 
     metrics: int
@@ -60,7 +63,7 @@ class Requests(msgspec.Struct, frozen=True, rename="camel"):
     events: int
 
 
-class Explained(msgspec.Struct, frozen=True, rename="camel"):
+class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     """The human-readable explanation of one sync.
 
     Attributes:
@@ -78,7 +81,67 @@ class Explained(msgspec.Struct, frozen=True, rename="camel"):
     not_written: str
     alternatives: tuple[Alternative, ...]
     alternatives_complete: bool
-    metrics: tuple[MetricTold, ...]
+    metrics: tuple[MetricExplanation, ...]
     windows: tuple[str, ...]
-    requests: Requests
+    requests: RequestCounts
     notes: tuple[str, ...] = ()
+
+
+PATH: Final = "/explain/{namespace}/{name}"
+LAST_DEFAULT: Final = 1
+LAST_MAX: Final = 100
+DETAIL_SUMMARY: Final = "words"
+"""The `detail` query value that omits the raw inputs and results from the response."""
+
+
+class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
+    """One sync of an HPA.
+
+    Attributes:
+        time: The time of the decision, in RFC 3339 format.
+        replicas: The current replicas, or None if the scale could not be read.
+        desired: The desired replicas, or None if they could not be computed.
+        scaled_to: The count written to the scale subresource, or None.
+        why: A short summary of the reasons.
+        withheld: The reason writes were blocked, or None.
+        explained: The full explanation, if available.
+        spec, observation, history, decision, conclusion: The algorithm's raw inputs and results. Their fields may
+            change between releases.
+    """
+
+    time: str
+    replicas: int | None
+    desired: int | None
+    scaled_to: int | None
+    why: str
+    withheld: Any = None
+    explained: Explanation | None = None
+    spec: Any = None
+    observation: Any = None
+    history: Any = None
+    decision: Any = None
+    conclusion: Any = None
+
+
+class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """Recent syncs of one HPA, oldest first. `partial` describes anything missing from the response."""
+
+    hpa: str
+    syncs: tuple[SyncReport, ...]
+    version: str = ""
+    partial: str = ""
+
+
+class ErrorResponse(msgspec.Struct, frozen=True):
+    """The body of an error response."""
+
+    error: str
+
+
+def schema() -> bytes:
+    """Return the JSON schema of `ExplainResponse`."""
+    document = msgspec.json.schema(ExplainResponse)
+    for definition in document["$defs"].values():
+        if "description" in definition:  # Docstrings keep their source indentation before Python 3.13.
+            definition["description"] = cleandoc(definition["description"])
+    return msgspec.json.format(msgspec.json.encode(document), indent=2) + b"\n"

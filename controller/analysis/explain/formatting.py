@@ -18,7 +18,7 @@ _MILLI = 1000
 _KIBI = 1024
 
 
-def amount(milli: float, resource: str = "") -> str:
+def format_amount(milli: float, resource: str = "") -> str:
     """Format milli-units: `250m` for CPU, `1.5Gi` for memory, or a decimal such as `33.001`."""
     if resource == "cpu":
         return f"{milli:g}m" if abs(milli) < _MILLI and milli else f"{milli / _MILLI:.10g}"
@@ -34,17 +34,17 @@ def amount(milli: float, resource: str = "") -> str:
     return f"{sign}{whole}" + (f".{rest:03}".rstrip("0") if rest else "")
 
 
-def amounts(one_milli: int, other_milli: int, resource: str) -> tuple[str, str]:
+def format_amounts(one_milli: int, other_milli: int, resource: str) -> tuple[str, str]:
     """Format two quantities for comparison, giving CPU values the same unit: `745m` and `1000m`."""
     if resource == "cpu" and any(0 < abs(milli) < _MILLI for milli in (one_milli, other_milli)):
         return f"{one_milli}m", f"{other_milli}m"
-    return amount(one_milli, resource), amount(other_milli, resource)
+    return format_amount(one_milli, resource), format_amount(other_milli, resource)
 
 
-def duration(duration_ns: int) -> str:
+def format_duration(duration_ns: int) -> str:
     """Format a duration with up to two units, such as `0.4 s`, `2 min 30 s` or `1 h 5 min`."""
     if duration_ns < 0:
-        return f"-{duration(-duration_ns)}"
+        return f"-{format_duration(-duration_ns)}"
     if duration_ns < 10 * NANOSECONDS and duration_ns % NANOSECONDS:
         return f"{duration_ns / NANOSECONDS:.1f} s"
     minutes, seconds = divmod(round(duration_ns / NANOSECONDS), 60)
@@ -53,7 +53,7 @@ def duration(duration_ns: int) -> str:
     return " ".join(parts[:2]) or "0 s"
 
 
-def clock(wall_ns: int) -> str:
+def format_time(wall_ns: int) -> str:
     """Format the UTC time of day, truncated to seconds, such as `14:03:10Z`."""
     try:
         return format_rfc3339(wall_ns)[11:]
@@ -61,17 +61,17 @@ def clock(wall_ns: int) -> str:
         return "<time out of range>"
 
 
-def clock_from(wall_ns: int) -> str:
+def format_time_ceil(wall_ns: int) -> str:
     """Format the UTC time of day rounded up, so that a prediction is never early."""
-    return clock(-(-wall_ns // NANOSECONDS) * NANOSECONDS)
+    return format_time(-(-wall_ns // NANOSECONDS) * NANOSECONDS)
 
 
-def wall_of(monotonic_ns: int, now: Now) -> int:
+def to_wall_ns(monotonic_ns: int, now: Now) -> int:
     """Convert a monotonic timestamp to wall time."""
     return now.wall_ns - (now.monotonic_ns - monotonic_ns)
 
 
-def replicas(count: int | None) -> str:
+def format_replicas(count: int | None) -> str:
     """Format a count, such as `1 replica` or `5 replicas`."""
     if count is None:
         return "an unknown number of replicas"
@@ -95,7 +95,7 @@ def metric_name(metric: MetricSpec) -> str:
             return f"metric of unknown type {kind!r}"
 
 
-def metrics_status(metrics: Sequence[MetricStatus]) -> str:
+def format_metric_statuses(metrics: Sequence[MetricStatus]) -> str:
     """Format `status.currentMetrics`, such as `CPU 74% (185m), external backlog 30`."""
     return ", ".join(map(_metric_status, metrics)) or "no metrics"
 
@@ -106,30 +106,30 @@ def _metric_status(metric: MetricStatus) -> str:
         case "":
             return "a metric that failed"
         case "Resource":
-            named = _resource(metric.resource)
+            label = _resource(metric.resource)
         case "ContainerResource":
-            named = f"{_resource(metric.resource)} of container {metric.container}"
+            label = f"{_resource(metric.resource)} of container {metric.container}"
         case "Pods":
-            named = f"{name} per pod"
+            label = f"{name} per pod"
         case "Object" if metric.described is not None:
-            named = f"{name} of {metric.described.kind} {metric.described.name}"
+            label = f"{name} of {metric.described.kind} {metric.described.name}"
         case "External":
-            named = f"external {name}"
+            label = f"external {name}"
         case kind:
             return f"metric of unknown type {kind!r}"
     if metric.average_utilization is not None:
         average = "" if metric.average_value is None else f" ({metric.average_value})"
-        return f"{named} {metric.average_utilization}%{average}"
+        return f"{label} {metric.average_utilization}%{average}"
     if metric.average_value is not None:
         each = "" if metric.type == "Pods" else " on average"
-        return f"{named} {metric.average_value}{each}"
-    return f"{named} {'without a value' if metric.value is None else metric.value}"
+        return f"{label} {metric.average_value}{each}"
+    return f"{label} {'without a value' if metric.value is None else metric.value}"
 
 
 def _resource(name: str) -> str:
     return {"cpu": "CPU"}.get(name, name)
 
 
-def resource_of(metric: MetricSpec) -> str:
+def resource_name(metric: MetricSpec) -> str:
     """Return the resource name of a Resource or ContainerResource metric, or ""."""
     return metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
