@@ -93,6 +93,10 @@ bench-cluster: $(VENV)/.development e2e-tools ## Measure beside the built-in con
 sweep: $(VENV)/.development ## Pour bad input by the million over everything that reads (about ten minutes)
 	$(BIN)/python -m tests.fuzz $(SWEEP)
 
+.PHONY: chart-docs
+chart-docs: $(VENV)/.development ## Generate the chart values reference from values.yaml
+	$(BIN)/python -m tests.repo.chart.values_reference
+
 .PHONY: format
 format: $(VENV)/.development ## Format the code and apply safe lint fixes
 	$(BIN)/ruff format .

@@ -1,9 +1,9 @@
 apiVersion: v2
 name: hpa-controller
-description: The Kubernetes Horizontal Pod Autoscaler controller as a program of its own
+description: A standalone Kubernetes Horizontal Pod Autoscaler controller
 type: application
 version: 0.1.0
-# The version of the program, which is also the tag of its image: controller/util/version.py.
+# The default image tag. Must match controller/util/version.py.
 appVersion: "0.1.0"
 kubeVersion: ">=1.29.0-0"
 keywords: [hpa, autoscaling, horizontal-pod-autoscaler]

@@ -1,140 +1,223 @@
-# Every value of the chart with its default. `null`, `""`, `{}` and `[]` mean: not set, the program's own default counts.
+# Any value may be omitted or set to null. Null selects the default, unless the description says that it removes a setting.
+# `make chart-docs` generates the values reference from the `# --` comments.
 
-# --- image -------------------------------------------------------------------------------------------------------
+## Image and names
 
 image:
+  # -- Registry that is prepended to the repository, such as `registry.example/team`.
+  registry: ""
+  # -- Image repository.
   repository: hpa-controller
-  # The chart's appVersion when empty. There is no `latest`.
+  # -- Image tag. Defaults to the chart's `appVersion`.
   tag: ""
-  # sha256:…, wins over the tag.
+  # -- Image digest (`sha256:...`). Takes precedence over the tag.
   digest: ""
+  # -- `Always`, `IfNotPresent` or `Never`.
   pullPolicy: IfNotPresent
-# Names of Secrets: [{name: registry}].
+# -- Secrets for pulling the image, such as `[{name: registry-credentials}]`.
 imagePullSecrets: []
-
+# -- Replaces the chart name in object names and labels.
 nameOverride: ""
+# -- Replaces the generated `RELEASE-hpa-controller` object name.
 fullnameOverride: ""
+# -- Labels for all objects and pods, except `extraObjects`.
+commonLabels: {}
 
-# --- how many, and who decides -----------------------------------------------------------------------------------
+## Autoscaling
 
-# Two, so that one stands by; only the holder of the Lease writes.
-replicaCount: 2
-leaderElect: true
-leaderElectLeaseDuration: null
-leaderElectRenewDeadline: null
-leaderElectRetryPeriod: null
-# Name and namespace of the Lease: `hpa-controller`, where `kubectl hpa explain` looks for it, in the release's namespace;
-# with `namespaces` the release's full name, so that releases for other namespaces lead beside it.
-leaderElectResourceName: ""
-leaderElectResourceNamespace: ""
-
-# Keep recommendations and rescales in ConfigMaps beside the Lease (NAME-history-0, one per 320 HPAs), so that windows and
-# policies hold across restarts. Like the Lease they are not part of the release.
-keepHistory: false
-# How often each of them is saved at most; 10s.
-keepHistoryInterval: null
-
-# Write nothing; compare each decision of the controller that does write with ours. Needs, and gets, read access only.
-shadow: false
-# For how many sync periods an HPA that another controller wrote is left to it; 0: never.
-foreignWriterSilencePeriods: null
-
-# A ConfigMap in the namespace of the Lease that says what is written (`hpa-controller freeze`, `promote`, `demote`).
-# It is not part of the release, so that an upgrade does not change what operators have ordered.
-modesConfigmap: ""
-# Only HPAs of these namespaces, with rights in no other but to its own Lease and ConfigMaps; all when empty. Whoever
-# installs it without rights to the cluster needs flowSchema.create=false as well.
+# -- Kubernetes version whose HPA behavior to use: `"1.36"` or `"1.37"`. Defaults to following the API server's version.
+emulatedVersion: null
+# -- Feature gate overrides, such as `{HPAScaleToZero: true}`. The defaults depend on the Kubernetes version.
+featureGates: {}
+# -- Time between syncs of each HPA. Defaults to `15s`.
+horizontalPodAutoscalerSyncPeriod: null
+# -- Scale-down stabilization window for HPAs that do not set their own. Defaults to `5m`.
+horizontalPodAutoscalerDownscaleStabilization: null
+# -- Relative deviation from the target that does not trigger scaling. Defaults to `0.1`.
+horizontalPodAutoscalerTolerance: null
+# -- Time after pod start during which CPU samples count only if taken while the pod was ready. Defaults to `5m`.
+horizontalPodAutoscalerCpuInitializationPeriod: null
+# -- A pod that became unready within this time after its start is treated as never ready. Defaults to `30s`.
+horizontalPodAutoscalerInitialReadinessDelay: null
+# -- Number of workers that sync HPAs.
+concurrentHorizontalPodAutoscalerSyncs: 64
+# -- Client-side rate limit per class of API request, in requests per second. Defaults to `0` (unlimited).
+kubeApiQps: null
+# -- Burst size for `kubeApiQps`. Defaults to `30`.
+kubeApiBurst: null
+# -- How to read replica counts: `cache` watches built-in workload kinds; `api` requests `/scale` on every sync and needs
+# fewer RBAC permissions.
+scaleReads: cache
+# -- Namespaces to watch (default: all). RBAC is limited to these, plus the controller's Lease and ConfigMaps.
+# To install without cluster-wide permissions, also set `flowSchema.create=false`.
 namespaces: []
 
-# --- the algorithm: flags of kube-controller-manager, in camelCase -------------------------------------------------
+## Migration
 
-horizontalPodAutoscalerSyncPeriod: null
-horizontalPodAutoscalerDownscaleStabilization: null
-horizontalPodAutoscalerTolerance: null
-horizontalPodAutoscalerCpuInitializationPeriod: null
-horizontalPodAutoscalerInitialReadinessDelay: null
-concurrentHorizontalPodAutoscalerSyncs: null
-# Gates by name: {HPAScaleToZero: true}.
-featureGates: {}
-kubeApiQps: null
-kubeApiBurst: null
-# cache: watch the scales of Deployments and the like; api: read each one anew, as kube-controller-manager does.
-scaleReads: cache
+# -- Compare decisions with the active HPA controller without changing anything. Grants read-only RBAC permissions.
+shadow: false
+# -- Number of sync periods to skip an HPA after another controller updates it. Defaults to `8`; `0` disables the check.
+foreignWriterSilencePeriods: null
+# -- Name of the ConfigMap for `kubectl hpa freeze`, `promote` and `demote`, in the Lease's namespace.
+# Helm does not manage this ConfigMap, so upgrades keep the current modes.
+modesConfigMap: ""
 
-# --- where metrics come from -------------------------------------------------------------------------------------
+## High availability
 
-# Per family (resource, custom, external) the sources that are asked, in order: {custom: [prometheus, api]}.
-# A family that is not named is asked of its metrics API.
+# -- Number of pods. One is the leader and the others are standbys.
+replicaCount: 2
+# -- Enable leader election. Required for more than one replica, except in shadow mode.
+# Scale the Deployment to zero before changing this from false to true.
+leaderElect: true
+# -- Time a standby waits after the last renewal before it takes the Lease. Defaults to `15s`.
+leaderElectLeaseDuration: null
+# -- Time after which a leader that cannot renew the Lease stops writing. Defaults to `10s`.
+leaderElectRenewDeadline: null
+# -- Time between attempts to acquire or renew the Lease. Defaults to `2s`.
+leaderElectRetryPeriod: null
+# -- Name of the Lease. Defaults to `hpa-controller`, or to the release's full name if `namespaces` is set.
+leaderElectResourceName: ""
+# -- Namespace of the Lease. Defaults to the release namespace.
+leaderElectResourceNamespace: ""
+# -- Checkpoint scaling history to ConfigMaps named `LEASE-history-N`, so that stabilization windows and scaling policies
+# survive restarts.
+keepHistory: false
+# -- Minimum time between saves of each checkpoint ConfigMap. Defaults to `10s`.
+keepHistoryInterval: null
+podDisruptionBudget:
+  # -- Create a PodDisruptionBudget if there is more than one replica.
+  enabled: true
+  # -- Number or percentage of pods that must stay available. Mutually exclusive with `maxUnavailable`.
+  minAvailable: null
+  # -- Number or percentage of pods that may be unavailable. Defaults to `1` unless `minAvailable` is set.
+  maxUnavailable: null
+
+## Metrics sources
+
+# -- Sources for `resource`, `custom` and `external` metrics in lookup order, such as `{custom: [prometheus, api]}`.
+# A source is `api` (the default), `prometheus`, `http-json` or the name of a plug-in.
 metricsSources: {}
-# Samples older than this, such as 2m, count as missing; none is too old when null.
+# -- Options for `http-json` and plug-ins, such as `{http-json: {url: "http://queue/stats", value: "$.length"}}`.
+# They appear in the pod spec, so mount credentials with `extraVolumes` instead.
+metricsSourceOptions: {}
+# -- Treat samples older than this as missing, such as `2m`. Defaults to no limit.
 maxSampleAge: null
 
 prometheus:
-  # Address of the Prometheus that metricsSources names, such as http://prometheus-operated.monitoring:9090.
+  # -- URL of the Prometheus server to query, such as `http://prometheus-operated.monitoring:9090`.
   url: ""
-  # Let HPAs name PromQL for their metrics in the annotation hpa-controller.io/queries, confined to their namespace.
+  # -- Allow PromQL in an HPA's `hpa-controller.io/queries` annotation. Queries are restricted to the HPA's namespace.
   queryAnnotations: false
-  # What prometheus-adapter's configuration holds: rules, externalRules, resourceRules.
+  # -- Metric rules in prometheus-adapter's format, with the keys `rules`, `externalRules` and `resourceRules`.
   rules: {}
-  # A ConfigMap of yours with the same under the key rules.yaml, instead of `rules`. It is read at the start: after a change,
-  # `kubectl rollout restart`.
+  # -- Existing ConfigMap with the rules under the key `rules.yaml`. Restart the pods after changing it.
   existingRulesConfigMap: ""
+  # -- Extra request headers, such as `{X-Scope-OrgID: team-a}`. They appear in the pod spec.
+  headers: {}
+  auth:
+    # -- Secret in the release namespace with a bearer token or, if `username` is set, a password.
+    existingSecret: ""
+    # -- Key of the bearer token in the Secret.
+    tokenKey: token
+    # -- User name. Selects basic authentication instead of a bearer token.
+    username: ""
+    # -- Key of the password in the Secret.
+    passwordKey: password
+  tls:
+    # -- Secret in the release namespace with a CA certificate, a client certificate, or both.
+    existingSecret: ""
+    # -- Key of the CA certificate in the Secret. Set to `""` to use the system's CAs.
+    caKey: ca.crt
+    # -- Authenticate with `tls.crt` and `tls.key` from the Secret.
+    clientCertificate: false
 
-  # Needs the custom resources of prometheus-operator. Choose one of the two monitors.
+  ## Monitoring
+
   serviceMonitor:
+    # -- Create a ServiceMonitor. Requires the Prometheus Operator.
     enabled: false
+    # -- Scrape interval. Defaults to the global Prometheus setting.
     interval: ""
+    # -- Scrape timeout. Defaults to the global Prometheus setting.
     scrapeTimeout: ""
+    # -- Labels that match your Prometheus's `serviceMonitorSelector`.
     additionalLabels: {}
+    # -- Relabeling rules for targets.
     relabelings: []
+    # -- Relabeling rules for samples.
     metricRelabelings: []
-    # With metrics.secure: who Prometheus says it is, if it may not read its own token's file
-    # (arbitraryFSAccessThroughSMs): {credentials: {name: a-secret, key: token}}.
+    # -- Scrape credentials for `metrics.secure`, such as `{credentials: {name: scrape-token, key: token}}`.
+    # Set this if Prometheus may not read its ServiceAccount token file.
     authorization: {}
   podMonitor:
+    # -- Create a PodMonitor instead of a ServiceMonitor. Requires the Prometheus Operator.
     enabled: false
+    # -- Scrape interval. Defaults to the global Prometheus setting.
     interval: ""
+    # -- Scrape timeout. Defaults to the global Prometheus setting.
     scrapeTimeout: ""
+    # -- Labels that match your Prometheus's `podMonitorSelector`.
     additionalLabels: {}
+    # -- Relabeling rules for targets.
     relabelings: []
+    # -- Relabeling rules for samples.
     metricRelabelings: []
-  # Metrics that the built-in controller has, too, get job="kube-controller-manager", where dashboards look for them.
+  # -- Set `job="kube-controller-manager"` on the upstream HPA and work queue metrics, for existing dashboards.
   kubeControllerManagerJob: false
   prometheusRules:
+    # -- Create a PrometheusRule with the chart's alerts. Requires the Prometheus Operator.
     enabled: false
+    # -- Labels that match your Prometheus's `ruleSelector`.
     additionalLabels: {}
-    # Labels added to every alert, such as {team: platform}.
+    # -- Labels for every alert, such as `{team: platform}`.
     alertLabels: {}
-    # Where docs/runbooks is published, with a slash at the end. When empty, alerts name the file in the repository.
+    # -- URL of the runbooks directory, ending in `/`. Adds a `runbook_url` annotation to each alert.
     runbookUrlPrefix: ""
-    # Names of alerts to leave out: [HPAFlapping].
+    # -- Alerts to omit, such as `[HPAFlapping]`.
     disabled: []
-    # Rules of your own, added to the group as they are.
+    # -- Extra rules for the rule group.
     additionalRules: []
 
-# A ConfigMap with a dashboard, which Grafana's sidecar finds by its label.
 grafanaDashboard:
+  # -- Create a dashboard ConfigMap for the Grafana sidecar.
   enabled: false
-  # Where Grafana's sidecar looks; the release's namespace when empty.
+  # -- Namespace of the ConfigMap. Defaults to the release namespace.
   namespace: ""
+  # -- Labels that the sidecar selects. Null removes them.
   labels:
     grafana_dashboard: "1"
+  # -- Annotations for the ConfigMap.
   annotations: {}
-
-# --- what is served ----------------------------------------------------------------------------------------------
 
 metrics:
+  # -- Port of `/metrics`.
   port: 8080
-  # Serve /metrics over TLS, and only to those whose bearer token may `get` the non-resource URL /metrics.
+  # -- Serve `/metrics` over TLS. Clients need a bearer token with `get` permission on the non-resource URL `/metrics`.
   secure: false
-  # A Secret of type kubernetes.io/tls with the certificate; needed when secure. It may be renewed at any time. The
-  # ServiceMonitor reads `ca.crt` in it, which cert-manager writes and `kubectl create secret tls` does not.
+  # -- TLS Secret for `FULLNAME.NAMESPACE.svc`, required by `metrics.secure`. Renewals are picked up automatically.
+  # The ServiceMonitor also needs the key `ca.crt`, which `kubectl create secret tls` does not add.
   tlsSecretName: ""
 health:
+  # -- Port of `/healthz`, `/livez` and `/readyz`.
   port: 8081
 service:
+  # -- Annotations for the Service.
   annotations: {}
+# -- `debug`, `info`, `warning` or `error`.
+logLevel: info
+# -- `json` or `console`.
+logFormat: json
 
+## Pods
+
+# -- Container resources. Memory use grows with the number of HPAs and pods. Null removes them.
+resources:
+  requests:
+    cpu: 150m
+    memory: 320Mi
+  limits:
+    memory: 1Gi
+# -- Liveness probe. Null removes it.
 livenessProbe:
   httpGet:
     path: /livez
@@ -142,36 +225,33 @@ livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
+# -- Readiness probe. Null removes it.
 readinessProbe:
   httpGet:
     path: /readyz
     port: health
   periodSeconds: 10
   timeoutSeconds: 5
-
-# debug, info, warning or error
-logLevel: info
-# json or console
-logFormat: json
-
-# --- the pod -----------------------------------------------------------------------------------------------------
-
-resources:
-  requests:
-    cpu: 100m
-    memory: 256Mi
-  limits:
-    memory: 1Gi
-
-# A control plane's work: it is not evicted for other pods.
+# -- Priority class of the pods. Null removes it.
 priorityClassName: system-cluster-critical
+# -- Node labels required for scheduling.
 nodeSelector: {}
+# -- Pod tolerations.
 tolerations: []
-# Adds the toleration that lets it run on control-plane nodes.
+# -- Add a toleration for control-plane nodes.
 tolerateControlPlane: false
+# -- Pod affinity rules.
 affinity: {}
-# Replaces the default, which spreads the replicas over nodes and, where nodes have zones, over zones.
+# -- Topology spread constraints. Defaults to a best-effort spread across nodes and zones.
 topologySpreadConstraints: []
+# -- Use the node's network. Each replica then needs its own node, and any process on that node's network can read the
+# introspection endpoints on `127.0.0.1:8082`.
+hostNetwork: false
+# -- Pod DNS policy. Defaults to `ClusterFirst`, or to `ClusterFirstWithHostNet` with `hostNetwork`.
+dnsPolicy: ""
+# -- Pod DNS configuration.
+dnsConfig: {}
+# -- Pod security context. Null removes it.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -179,62 +259,62 @@ podSecurityContext:
   fsGroup: 65532
   seccompProfile:
     type: RuntimeDefault
+# -- Container security context. Null removes it.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
+# -- Annotations for the pods.
 podAnnotations: {}
+# -- Labels for the pods.
 podLabels: {}
-# Longer than stopping may take: the work in hand to end (26 s), histories (5 s) and a recording (5 s) to be saved, the last
-# events to be posted (3 s), the Lease to be given back (5 s), pages (1 s) and installed sources (4 s) to be closed.
+# -- Time allowed for finishing running syncs, saving checkpoints and releasing the Lease at shutdown.
 terminationGracePeriodSeconds: 50
+# -- Number of old ReplicaSets to keep.
 revisionHistoryLimit: 3
-
-# Only one of the two; at most one pod of two may be missing by default.
-podDisruptionBudget:
-  enabled: true
-  minAvailable: null
-  maxUnavailable: null
-
-# Flags that have no value here: [--foo=bar]. Those that have one are refused.
+# -- Init containers.
+initContainers: []
+# -- Extra controller arguments, written as `--flag=value`. Flags with a dedicated chart value are rejected.
 extraArgs: []
-# Environment variables, as in a pod.
+# -- Extra environment variables for the controller container.
 extraEnv: []
-volumes: []
-volumeMounts: []
-# Manifests installed with the release; texts are templates.
+# -- Extra pod volumes.
+extraVolumes: []
+# -- Extra volume mounts for the controller container.
+extraVolumeMounts: []
+# -- Extra manifests to install. Strings are rendered as templates.
 extraObjects: []
 
-# --- identity and rights -----------------------------------------------------------------------------------------
+## Access control
 
 serviceAccount:
+  # -- Create a ServiceAccount.
   create: true
-  # The full name of the release when empty; needed without `create`. Policies that exempt the built-in
-  # controller's account do so for kube-system/horizontal-pod-autoscaler: with this name in that namespace it is ours.
+  # -- Name of the ServiceAccount. Defaults to the release's full name. Required if `create` is false.
   name: ""
+  # -- Annotations for the ServiceAccount.
   annotations: {}
 rbac:
-  # Roles with exactly what the switched-on features need.
+  # -- Create roles and bindings with the permissions that the enabled features need.
   create: true
-  # More rules, for plug-ins.
+  # -- Extra RBAC rules, for example for plug-ins.
   additionalRules: []
-# FlowSchemas that give requests the priority of kube-controller-manager's, and Leases that of leader election. They
-# belong to no namespace.
 flowSchema:
+  # -- Create FlowSchemas that give the controller the same API priority as kube-controller-manager.
   create: true
-
-# --- network -----------------------------------------------------------------------------------------------------
-
 networkPolicy:
+  # -- Create a NetworkPolicy that allows only DNS, `helm test` and the traffic configured here.
   enabled: false
-  # The API server, which a policy can name by address only: [10.0.0.1/32]. Needed when enabled.
+  # -- API server addresses, such as `[10.0.0.1/32]`. Required if the policy is enabled.
   apiServerCidrs: []
+  # -- API server ports.
   apiServerPorts: [443, 6443]
-  # Who may scrape /metrics, as peers of a NetworkPolicy: [{namespaceSelector: {}}]. Nobody when empty.
+  # -- Peers that may scrape `/metrics`, such as `[{namespaceSelector: {}}]`. Defaults to none.
   metricsFrom: []
-  # Who may reach the health page beside the kubelet of the node.
+  # -- Peers that may reach the health port, in addition to the kubelet.
   healthFrom: []
-  # More rules, as in a NetworkPolicy: the Prometheus of `prometheus.url`, for instance.
+  # -- Extra egress rules, for example for `prometheus.url`.
   additionalEgress: []
+  # -- Extra ingress rules.
   additionalIngress: []

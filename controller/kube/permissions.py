@@ -24,7 +24,7 @@ _VALUES: Final[dict[tuple[str, str], str]] = {
 }
 """The features with rights of their own; all others come with `rbac.create` alone."""
 
-_READING: Final[dict[tuple[str, str], str]] = {("", "configmaps"): "modesConfigmap"}
+_READING: Final[dict[tuple[str, str], str]] = {("", "configmaps"): "modesConfigMap"}
 """Where another feature has the rights to list and watch."""
 
 _ALWAYS: Final = "rbac.create"

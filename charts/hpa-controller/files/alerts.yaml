@@ -1,6 +1,5 @@
-# The alerts of the chart, as a rule file of Prometheus: `promtool check rules` reads it as it is. Each has a page of its
-# name in docs/runbooks. All rest on what hpa-controller itself publishes; kube-state-metrics is not needed. The label
-# `namespace` is the HPA's: scrape with `honor_labels: true`, as the chart's monitors do.
+# The chart's alerts as a Prometheus rule file. Each alert has a runbook in docs/runbooks.
+# Scrape with `honor_labels: true`, so that the `namespace` label identifies the HPA and not the controller pod.
 groups:
   - name: hpa-controller
     rules:
@@ -11,33 +10,32 @@ groups:
         annotations:
           summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} cannot scale
           description: >-
-            Its condition {{ $labels.condition }} has been False for 10 minutes, with the reason {{ $labels.reason }}.
-            Its target keeps its size, whatever the load.
+            Condition {{ $labels.condition }} has been False for 10 minutes with reason {{ $labels.reason }}. The
+            replica count does not follow the load.
       - alert: HPAPinnedAtMax
         expr: max by (namespace, hpa_name) (hpa_controller_held_at_max) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} needs more than maxReplicas
+          summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} is limited by maxReplicas
           description: >-
-            For 15 minutes its metrics have asked for more replicas than its maximum allows. HPAs whose minimum equals
-            their maximum are left out.
+            The recommended replica count has exceeded maxReplicas for 15 minutes.
       - alert: HPAFlapping
-        # More than four: `increase` gives 4.03 for four, as scrapes leave out the ends of the hour.
+        # Fires from five reversals. increase() extrapolates, so four reversals can read as 4.03.
         expr: sum by (namespace, hpa_name) (increase(hpa_controller_reversals_total[1h])) > 4.5
         labels: {severity: warning}
         annotations:
-          summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} scales up and down again and again
+          summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} is flapping
           description: >-
-            It has changed its direction {{ $value | printf "%.0f" }} times within an hour.
+            The HPA changed scaling direction {{ $value | printf "%.0f" }} times in the last hour.
       - alert: HPAMetricsStale
         expr: max by (namespace, hpa_name) (hpa_controller_stale_metric_age_seconds) > 180
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} is decided on old metrics
+          summary: HPA {{ $labels.namespace }}/{{ $labels.hpa_name }} is using stale metrics
           description: >-
-            The newest sample of one of its metrics is {{ $value | humanizeDuration }} old.
+            The latest sample of one metric is {{ $value | humanizeDuration }} old.
       - alert: HPAForeignWriter
         expr: |-
           (max(hpa_controller_foreign_writers) > 0 or max(hpa_controller_twin_writers) > 0)
@@ -45,19 +43,18 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Another controller scales the same HPAs
+          summary: Another controller is updating the same HPAs
           description: >-
-            {{ $value | printf "%.0f" }} HPAs are written by another controller. The built-in one, which they are left
-            to, has probably come back, with an upgrade of the control plane for instance; or there is a second
-            release of hpa-controller, and both scale.
+            {{ $value | printf "%.0f" }} HPAs are affected. Check whether the built-in controller was re-enabled or
+            hpa-controller is installed twice.
       - alert: HPAShadowDifference
         expr: sum(increase(hpa_controller_shadow_differences_total{class="logic"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: The other controller decided otherwise on the same data
+          summary: Shadow decisions differ from the active HPA controller
           description: >-
-            {{ $value | printf "%.0f" }} of its decisions within 15 minutes are not what hpa-controller would have
-            decided, and no difference of data explains it.
+            {{ $value | printf "%.0f" }} decisions in the last 15 minutes differed in a way that different inputs do not
+            explain.
       - alert: HPASyncLag
         expr: |-
           histogram_quantile(0.99, sum by (le) (rate(hpa_controller_sync_lag_seconds_bucket[5m]))) > 5
@@ -66,21 +63,21 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: HPAs are evaluated too late
+          summary: HPA syncs are delayed
           description: >-
-            One sync in a hundred begins {{ $value | humanizeDuration }} after it was due, or one has been under way for
-            so long. Targets react to load late.
+            The p99 sync lag or the longest-running sync is {{ $value | humanizeDuration }}. Workloads react late to
+            load changes.
       - alert: HPAControllerFrozen
         expr: max(hpa_controller_hpas{mode="freeze"}) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: HPAs have been frozen for an hour
+          summary: Autoscaling has been frozen for an hour
           description: >-
-            {{ $value | printf "%.0f" }} HPAs are not scaled, because an operator has ordered it or the ConfigMap of the
-            modes cannot be understood.
+            {{ $value | printf "%.0f" }} HPAs are frozen, either by an operator or because the modes ConfigMap is
+            unreadable or invalid.
       - alert: HPAControllerForbidden
-        # A namespace that is being deleted refuses events with this code, too; they are not dropped as refused.
+        # Terminating namespaces also reject events with 403, but those are not counted with reason="refused".
         expr: >-
           sum by (traffic, verb) (increase(hpa_controller_client_requests_total{code="403", traffic!="event"}[5m])) > 0
           or sum by (traffic, verb) (increase(hpa_controller_client_requests_total{code="403", traffic="event"}[5m])) > 0
@@ -88,49 +85,49 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: hpa-controller lacks a permission
+          summary: hpa-controller is missing an RBAC permission
           description: >-
-            The API server refuses its {{ $labels.verb }} requests for {{ $labels.traffic }}. Its log names the missing
-            verb and resource, and the value of the chart that grants them.
+            The API server rejects {{ $labels.verb }} requests for {{ $labels.traffic }} with 403. The controller log
+            names the permission and the chart value that grants it.
       - alert: HPAControllerHistoryNotSaved
         expr: sum(increase(hpa_controller_history_saves_total{result="error"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A restart would forget windows and policies
+          summary: hpa-controller cannot save checkpoints
           description: >-
-            Histories of HPAs have failed to be saved for 10 minutes, {{ $value | printf "%.0f" }} times in the last five.
-            Syncs go on; the log says why.
+            {{ $value | printf "%.0f" }} saves failed in the last 5 minutes. Scaling continues, but a restart would lose
+            recent scaling history.
       - alert: HPAControllerWatchLost
         expr: min by (resource) (max by (instance, resource) (hpa_controller_watch_alive{resource=~"(horizontalpodautoscalers|pods)( in .*)?"})) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: hpa-controller does not see {{ $labels.resource }}
+          summary: hpa-controller cannot watch {{ $labels.resource }}
           description: >-
-            An instance has had no watch of {{ $labels.resource }} for 5 minutes. It decides nothing meanwhile.
+            An instance has had no watch on {{ $labels.resource }} for 5 minutes. It does not scale the affected HPAs
+            while its cache is stale.
       - alert: HPAControllerNoLeader
         expr: max(hpa_controller_leading) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No instance of hpa-controller may write
+          summary: hpa-controller has no leader
           description: >-
-            Instances run, but none has held the Lease for 2 minutes: nothing is scaled.
+            No instance has held the Lease for 2 minutes. Autoscaling has stopped.
       - alert: HPAControllerDown
         expr: absent(hpa_controller_build_info)
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: hpa-controller has disappeared
+          summary: hpa-controller is down
           description: >-
-            No instance has been scraped for 5 minutes. Either none runs and nothing is scaled, or Prometheus does not
-            find them.
+            Prometheus has not scraped any instance for 5 minutes. Either the controller is not running or scraping is
+            misconfigured.
       - alert: HPAControllerDeadMansSwitch
         expr: max(hpa_controller_watch_alive{resource=~"horizontalpodautoscalers( in .*)?"}) == 1
         labels: {severity: none}
         annotations:
-          summary: hpa-controller is at work and its alerts are evaluated
+          summary: hpa-controller and its alerting pipeline are working
           description: >-
-            This alert always fires. Have it reach a service that calls somebody when it stays away: then either
-            hpa-controller, Prometheus or the way from it to you is broken.
+            This alert always fires. Route it to a heartbeat service that notifies you when it stops.

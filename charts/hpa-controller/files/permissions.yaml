@@ -1,122 +1,124 @@
-# What the controller may do, the only list of it: the chart makes its roles of this, the end-to-end tests their rights.
-# `when` names the conditions of templates/_permissions.tpl, all of which have to hold; `value` is what to set when a
-# permission is missing, and `why` what needs it.
+# The controller's RBAC permissions. The chart and the end-to-end tests build their roles from this file.
+#   when:  conditions from templates/_permissions.tpl that must all be true
+#   value: the chart value that enables the rule
+#   why:   the purpose of the rule
+#   named: restricts the rule with resourceNames
 
-# Wherever HPAs are scaled: in the whole cluster, or in each of `namespaces`.
+# Granted cluster-wide, or in each namespace listed in `namespaces`.
 scaling:
   - when: []
     value: rbac.create
-    why: the HPAs themselves
+    why: Watch HPAs.
     apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
     verbs: [list, watch]
   - when: [writes]
     value: rbac.create
-    why: their status
+    why: Update HPA status.
     apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers/status]
     verbs: [update]
   - when: []
     value: rbac.create
-    why: the sizes of their targets, of any kind
+    why: Read the replica count of any scale target.
     apiGroups: ["*"]
     resources: ["*/scale"]
     verbs: [get]
   - when: [writes]
     value: rbac.create
-    why: scaling
+    why: Scale any target.
     apiGroups: ["*"]
     resources: ["*/scale"]
     verbs: [update]
   - when: []
     value: rbac.create
-    why: which pods a target has, and which of them count
+    why: Read pod readiness and resource requests.
     apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
   - when: [writes]
     value: rbac.create
-    why: telling what was done, beside the HPA
+    why: Record events on HPAs.
     apiGroups: [""]
     resources: [events]
     verbs: [create, patch]
   - when: [resourceMetricsApi]
     value: metricsSources.resource
-    why: CPU and memory
+    why: Read CPU and memory metrics.
     apiGroups: [metrics.k8s.io]
     resources: [pods]
     verbs: [list]
   - when: [customMetricsApi]
     value: metricsSources.custom
-    why: metrics of pods and objects, of any name
+    why: Read Pods and Object metrics.
     apiGroups: [custom.metrics.k8s.io]
     resources: ["*"]
     verbs: [get]
   - when: [externalMetricsApi]
     value: metricsSources.external
-    why: external metrics, of any name
+    why: Read External metrics.
     apiGroups: [external.metrics.k8s.io]
     resources: ["*"]
     verbs: [list]
   - when: [scaleCaches]
     value: scaleReads
-    why: sizes without a read per HPA and period
+    why: Cache replica counts instead of requesting them on every sync.
     apiGroups: [apps]
     resources: [deployments, replicasets, statefulsets]
     verbs: [list, watch]
   - when: [scaleCaches]
     value: scaleReads
-    why: sizes without a read per HPA and period
+    why: Cache replica counts instead of requesting them on every sync.
     apiGroups: [""]
     resources: [replicationcontrollers]
     verbs: [list, watch]
 
-# Always in the whole cluster: these objects are in no namespace.
+# Always granted cluster-wide, because reviews are cluster-scoped.
 reviews:
   - when: [metricsSecure]
     value: metrics.secure
-    why: who asks for /metrics
+    why: Authenticate clients of /metrics.
     apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
   - when: [metricsSecure]
     value: metrics.secure
-    why: whether they may
+    why: Authorize clients of /metrics.
     apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
 
-# In the namespace of the Lease. RBAC cannot name an object that is still to be created.
+# Granted in the Lease's namespace. RBAC cannot restrict `create` by name.
 own:
   - when: [elects]
     value: leaderElect
-    why: the first start
+    why: Create the Lease on first start.
     apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create]
   - when: [elects]
     value: leaderElect
-    why: leader election
+    why: Acquire and renew the Lease.
     apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, update]
     named: lease
   - when: [modes]
-    value: modesConfigmap
-    why: what operators order
+    value: modesConfigMap
+    why: Watch the modes ConfigMap.
     apiGroups: [""]
     resources: [configmaps]
     verbs: [list, watch]
     named: modes
   - when: [keepsHistory]
     value: keepHistory
-    why: keeping histories for the first time
+    why: Create checkpoint ConfigMaps.
     apiGroups: [""]
     resources: [configmaps]
     verbs: [create]
   - when: [keepsHistory]
     value: keepHistory
-    why: histories that last
+    why: Load and save checkpoints.
     apiGroups: [""]
     resources: [configmaps]
     verbs: [get, patch]

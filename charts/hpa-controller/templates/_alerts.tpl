@@ -1,15 +1,15 @@
-{{/* The alerts that make sense with these values, as a list. */}}
+{{/* The alerts from files/alerts.yaml that apply to this release, as a YAML list. */}}
 {{- define "hpa-controller.alerts" -}}
 {{- $file := .Files.Get "files/alerts.yaml" | fromYaml -}}
-{{- $senseless := list -}}
+{{- $excluded := list -}}
 {{- if .Values.shadow -}}
-{{- $senseless = list "HPAControllerNoLeader" "HPAForeignWriter" -}}
-{{- else if not .Values.modesConfigmap -}}
-{{- $senseless = list "HPAShadowDifference" -}}
+{{- $excluded = list "HPAControllerNoLeader" "HPAForeignWriter" -}}
+{{- else if not .Values.modesConfigMap -}}
+{{- $excluded = list "HPAShadowDifference" -}}
 {{- end -}}
 {{- $alerts := list -}}
 {{- range (first $file.groups).rules -}}
-{{- if not (has .alert $senseless) -}}{{- $alerts = append $alerts . -}}{{- end -}}
+{{- if not (has .alert $excluded) -}}{{- $alerts = append $alerts . -}}{{- end -}}
 {{- end -}}
 {{- toYaml $alerts -}}
 {{- end -}}

@@ -1,5 +1,6 @@
-{{/* Flags that stand for one value each: the value's name is the flag's, in camelCase. */}}
+{{/* Values that map directly to a flag. Each value is the flag's name in camelCase. */}}
 {{- define "hpa-controller.plainFlags" -}}
+emulatedVersion: emulated-version
 horizontalPodAutoscalerSyncPeriod: horizontal-pod-autoscaler-sync-period
 horizontalPodAutoscalerDownscaleStabilization: horizontal-pod-autoscaler-downscale-stabilization
 horizontalPodAutoscalerTolerance: horizontal-pod-autoscaler-tolerance
@@ -15,15 +16,17 @@ leaderElectRenewDeadline: leader-elect-renew-deadline
 leaderElectRetryPeriod: leader-elect-retry-period
 {{- end -}}
 
-{{/* All flags of `run` that the values ask for, one per line. */}}
+{{/* Format a scalar. Helm parses numbers as floats and would print one million as 1e+06. */}}
+{{- define "hpa-controller.scalar" -}}
+{{- if and (kindIs "float64" .) (eq (float64 (int64 .)) .) }}{{ int64 . }}{{ else }}{{ . }}{{ end -}}
+{{- end -}}
+
+{{/* The arguments of `hpa-controller run`, as a YAML list. */}}
 {{- define "hpa-controller.flags" -}}
-{{- $values := .Values -}}
-{{- range $value, $flag := include "hpa-controller.plainFlags" . | fromYaml }}
-{{- $given := get $values $value }}
-{{- if not (kindIs "invalid" $given) }}
-{{- /* A large whole number of a values file is a float here, and would be printed as 1e+06. */}}
-{{- if and (kindIs "float64" $given) (eq (float64 (int64 $given)) $given) }}{{ $given = int64 $given }}{{ end }}
-- {{ printf "--%s=%v" $flag $given | quote }}
+{{- range $key, $flag := include "hpa-controller.plainFlags" . | fromYaml }}
+{{- /* An unset value formats as "" and is skipped. Zero formats as "0" and is kept. */}}
+{{- with include "hpa-controller.scalar" (get $.Values $key) }}
+- {{ printf "--%s=%s" $flag . | quote }}
 {{- end }}
 {{- end }}
 {{- if .Values.featureGates }}
@@ -37,11 +40,11 @@ leaderElectRetryPeriod: leader-elect-retry-period
 {{- if not .Values.leaderElect }}
 - "--leader-elect=false"
 {{- end }}
-{{- /* Kept histories are called after the Lease, whether there is one or not. */}}
+{{- /* Checkpoint ConfigMaps are named after the Lease, even without leader election. */}}
 - {{ printf "--leader-elect-resource-name=%s" (include "hpa-controller.leaseName" .) | quote }}
 {{- end }}
 - {{ printf "--leader-elect-resource-namespace=%s" (include "hpa-controller.leaseNamespace" .) | quote }}
-{{- with .Values.modesConfigmap }}
+{{- with .Values.modesConfigMap }}
 - {{ printf "--modes-configmap=%s" . | quote }}
 {{- end }}
 {{- if and .Values.keepHistory (not .Values.shadow) }}
@@ -61,8 +64,33 @@ leaderElectRetryPeriod: leader-elect-retry-period
 - {{ printf "--metrics-source=%s=%s" $family . | quote }}
 {{- end }}
 {{- end }}
+{{- range $source, $options := .Values.metricsSourceOptions }}
+{{- range $key, $value := $options }}
+- {{ printf "--metrics-source-option=%s.%s=%s" $source $key (include "hpa-controller.scalar" $value) | quote }}
+{{- end }}
+{{- end }}
 {{- with .Values.prometheus.url }}
 - {{ printf "--prometheus-url=%s" . | quote }}
+{{- end }}
+{{- with .Values.prometheus.auth }}
+{{- if .username }}
+- {{ printf "--prometheus-username=%s" (include "hpa-controller.scalar" .username) | quote }}
+- "--prometheus-password-file=/etc/hpa-controller/prometheus-auth/{{ .passwordKey }}"
+{{- else if .existingSecret }}
+- "--prometheus-token-file=/etc/hpa-controller/prometheus-auth/{{ .tokenKey }}"
+{{- end }}
+{{- end }}
+{{- with .Values.prometheus.tls }}
+{{- if and .existingSecret .caKey }}
+- "--prometheus-ca-file=/etc/hpa-controller/prometheus-tls/{{ .caKey }}"
+{{- end }}
+{{- if .clientCertificate }}
+- "--prometheus-client-tls-cert-file=/etc/hpa-controller/prometheus-tls/tls.crt"
+- "--prometheus-client-tls-key-file=/etc/hpa-controller/prometheus-tls/tls.key"
+{{- end }}
+{{- end }}
+{{- range $name, $value := .Values.prometheus.headers }}
+- {{ printf "--prometheus-header=%s=%s" $name (include "hpa-controller.scalar" $value) | quote }}
 {{- end }}
 {{- if .Values.prometheus.queryAnnotations }}
 - "--allow-query-annotations"

@@ -1,4 +1,4 @@
-{{/* Which conditions of files/permissions.yaml hold, as YAML. */}}
+{{/* The value of each condition that files/permissions.yaml refers to. */}}
 {{- define "hpa-controller.conditions" -}}
 {{- $sources := .Values.metricsSources -}}
 writes: {{ not .Values.shadow }}
@@ -7,38 +7,38 @@ scaleCaches: {{ eq .Values.scaleReads "cache" }}
 resourceMetricsApi: {{ has "api" (get $sources "resource" | default (list "api")) }}
 customMetricsApi: {{ has "api" (get $sources "custom" | default (list "api")) }}
 externalMetricsApi: {{ has "api" (get $sources "external" | default (list "api")) }}
-metricsSecure: {{ .Values.metrics.secure }}
-modes: {{ ne .Values.modesConfigmap "" }}
-keepsHistory: {{ and .Values.keepHistory (not .Values.shadow) }}
+metricsSecure: {{ not (empty .Values.metrics.secure) }}
+modes: {{ not (empty .Values.modesConfigMap) }}
+keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- end -}}
 
-{{/* The names that a rule is about, as JSON. Of histories there are at most 32 objects. */}}
-{{- define "hpa-controller.namesOfRule" -}}
+{{/* The resourceNames of a rule, as JSON. There are at most 32 checkpoint ConfigMaps. */}}
+{{- define "hpa-controller.resourceNames" -}}
 {{- $root := index . 0 -}}
 {{- $lease := include "hpa-controller.leaseName" $root -}}
 {{- $names := list -}}
 {{- if eq (index . 1) "lease" -}}{{- $names = list $lease -}}
-{{- else if eq (index . 1) "modes" -}}{{- $names = list $root.Values.modesConfigmap -}}
+{{- else if eq (index . 1) "modes" -}}{{- $names = list $root.Values.modesConfigMap -}}
 {{- else -}}{{- range until 32 -}}{{- $names = append $names (printf "%s-history-%d" $lease .) -}}{{- end -}}
 {{- end -}}
 {{- toJson $names -}}
 {{- end -}}
 
-{{/* The rules of one section of files/permissions.yaml whose conditions hold. */}}
+{{/* The enabled RBAC rules of one section of files/permissions.yaml. Takes (list $ section). */}}
 {{- define "hpa-controller.rules" -}}
 {{- $root := index . 0 -}}
 {{- $section := index . 1 -}}
-{{- $holds := include "hpa-controller.conditions" $root | fromYaml -}}
+{{- $conditions := include "hpa-controller.conditions" $root | fromYaml -}}
 {{- $permissions := $root.Files.Get "files/permissions.yaml" | fromYaml -}}
 {{- range get $permissions $section }}
-{{- $given := true -}}
-{{- range .when }}{{- $given = and $given (get $holds .) -}}{{- end }}
-{{- if $given }}
+{{- $enabled := true -}}
+{{- range .when }}{{- $enabled = and $enabled (get $conditions .) -}}{{- end }}
+{{- if $enabled }}
 # {{ .why }}
 - apiGroups: {{ toJson .apiGroups }}
   resources: {{ toJson .resources }}
 {{- if .named }}
-  resourceNames: {{ include "hpa-controller.namesOfRule" (list $root .named) }}
+  resourceNames: {{ include "hpa-controller.resourceNames" (list $root .named) }}
 {{- end }}
   verbs: {{ toJson .verbs }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- if .Values.prometheus.rules }}
 apiVersion: v1
 kind: ConfigMap

@@ -1,5 +1,6 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- include "hpa-controller.checks" . -}}
-{{- $rules := include "hpa-controller.rulesConfigMap" . -}}
+{{- $volumes := include "hpa-controller.volumes" . | fromYaml -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -15,26 +16,29 @@ spec:
       {{- include "hpa-controller.selectorLabels" . | nindent 6 }}
   strategy:
     {{- if or .Values.leaderElect .Values.shadow }}
-    # A new pod stands by before an old one goes; which of them writes is the Lease's business.
     type: RollingUpdate
     rollingUpdate:
+      {{- if .Values.hostNetwork }}
+      # The old pod has to release the node's ports first.
+      maxSurge: 0
+      maxUnavailable: 1
+      {{- else }}
+      # A new standby is ready before an old pod stops.
       maxSurge: 1
       maxUnavailable: 0
+      {{- end }}
     {{- else }}
-    # Without a Lease two pods would both write.
+    # Without leader election, overlapping pods would both scale.
     type: Recreate
     {{- end }}
   template:
     metadata:
       labels:
-        {{- include "hpa-controller.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- include "hpa-controller.labelsWith" (list . .Values.podLabels) | nindent 8 }}
       {{- if or .Values.prometheus.rules .Values.podAnnotations }}
       annotations:
         {{- if .Values.prometheus.rules }}
-        # The rules are read at the start only.
+        # Rules are loaded at startup, so a change has to restart the pods.
         checksum/metrics-rules: {{ toJson .Values.prometheus.rules | sha256sum }}
         {{- end }}
         {{- with .Values.podAnnotations }}
@@ -53,8 +57,20 @@ spec:
       priorityClassName: {{ . | quote }}
       {{- end }}
       terminationGracePeriodSeconds: {{ int64 .Values.terminationGracePeriodSeconds }}
+      {{- if .Values.hostNetwork }}
+      hostNetwork: true
+      {{- end }}
+      dnsPolicy: {{ .Values.dnsPolicy | default (empty .Values.hostNetwork | ternary "ClusterFirst" "ClusterFirstWithHostNet") }}
+      {{- with .Values.dnsConfig }}
+      dnsConfig:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.initContainers }}
+      initContainers:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: controller
           image: {{ include "hpa-controller.image" . | quote }}
@@ -83,35 +99,24 @@ spec:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             {{- toYaml .Values.securityContext | nindent 12 }}
-          {{- if or $rules .Values.metrics.secure .Values.volumeMounts }}
+          {{- if or $volumes .Values.extraVolumeMounts }}
           volumeMounts:
-            {{- if $rules }}
-            - name: metrics-rules
-              mountPath: /etc/hpa-controller/metrics-rules
+            {{- range $name, $_ := $volumes }}
+            - name: {{ $name }}
+              mountPath: /etc/hpa-controller/{{ $name }}
               readOnly: true
             {{- end }}
-            {{- if .Values.metrics.secure }}
-            - name: metrics-certificate
-              mountPath: /etc/hpa-controller/metrics-certificate
-              readOnly: true
-            {{- end }}
-            {{- with .Values.volumeMounts }}
+            {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           {{- end }}
-      {{- if or $rules .Values.metrics.secure .Values.volumes }}
+      {{- if or $volumes .Values.extraVolumes }}
       volumes:
-        {{- if $rules }}
-        - name: metrics-rules
-          configMap:
-            name: {{ $rules | quote }}
+        {{- range $name, $source := $volumes }}
+        - name: {{ $name }}
+          {{- toYaml $source | nindent 10 }}
         {{- end }}
-        {{- if .Values.metrics.secure }}
-        - name: metrics-certificate
-          secret:
-            secretName: {{ .Values.metrics.tlsSecretName | quote }}
-        {{- end }}
-        {{- with .Values.volumes }}
+        {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}
@@ -134,7 +139,7 @@ spec:
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - topologyKey: {{ . }}
           maxSkew: 1
-          # Small clusters have one node: two replicas there are better than one that waits.
+          # Both replicas must still be schedulable on a single-node cluster.
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:

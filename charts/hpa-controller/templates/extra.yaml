@@ -1,3 +1,4 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- range .Values.extraObjects }}
 ---
 {{ if kindIs "string" . }}{{ tpl . $ }}{{ else }}{{ toYaml . }}{{ end }}

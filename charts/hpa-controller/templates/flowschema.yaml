@@ -1,6 +1,7 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- if .Values.flowSchema.create }}
 {{- $subject := dict "kind" "ServiceAccount" "serviceAccount" (dict "name" (include "hpa-controller.serviceAccountName" .) "namespace" .Release.Namespace) }}
-# As the schema `kube-controller-manager`, which goes by a user name that is not ours.
+# Same priority as the built-in kube-controller-manager FlowSchema, which matches only that user.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:
@@ -27,7 +28,7 @@ spec:
           nonResourceURLs: ["*"]
 {{- if and .Values.leaderElect (not .Values.shadow) }}
 ---
-# As the schema `system-leader-election`: a renewal must not wait for other work, its deadline is seconds away.
+# Same priority as the built-in system-leader-election FlowSchema, so that Lease renewals do not queue behind other requests.
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: FlowSchema
 metadata:

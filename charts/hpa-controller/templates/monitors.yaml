@@ -1,10 +1,11 @@
-{{/* What ServiceMonitor and PodMonitor say of one endpoint. */}}
+{{- include "hpa-controller.setDefaults" . -}}
+{{/* The scrape endpoint shared by the ServiceMonitor and the PodMonitor. Takes (list $ monitorValues). */}}
 {{- define "hpa-controller.endpoint" -}}
 {{- $root := index . 0 -}}
 {{- $monitor := index . 1 -}}
 port: metrics
 path: /metrics
-# Labels of ours such as `namespace` name the HPA's, not the pod's.
+# Keep the HPA's namespace label instead of replacing it with the pod's namespace.
 honorLabels: true
 {{- with $monitor.interval }}
 interval: {{ . }}
@@ -19,7 +20,7 @@ relabelings:
 {{- if or $root.Values.prometheus.kubeControllerManagerJob $monitor.metricRelabelings }}
 metricRelabelings:
   {{- if $root.Values.prometheus.kubeControllerManagerJob }}
-  # Not of `up`, by which an alert tells that kube-controller-manager itself is gone.
+  # `up` keeps its job label. Otherwise it would hide an outage of kube-controller-manager.
   - sourceLabels: [__name__]
     regex: (horizontal_pod_autoscaler_controller|workqueue)_.+
     targetLabel: job
@@ -38,10 +39,7 @@ metadata:
   name: {{ include "hpa-controller.fullname" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "hpa-controller.labels" . | nindent 4 }}
-    {{- with .Values.prometheus.serviceMonitor.additionalLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "hpa-controller.labelsWith" (list . .Values.prometheus.serviceMonitor.additionalLabels) | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -71,10 +69,7 @@ metadata:
   name: {{ include "hpa-controller.fullname" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "hpa-controller.labels" . | nindent 4 }}
-    {{- with .Values.prometheus.podMonitor.additionalLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "hpa-controller.labelsWith" (list . .Values.prometheus.podMonitor.additionalLabels) | nindent 4 }}
 spec:
   selector:
     matchLabels:

@@ -1,3 +1,4 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- if .Values.networkPolicy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -12,7 +13,7 @@ spec:
       {{- include "hpa-controller.selectorLabels" . | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
-    # The test of the chart.
+    # The `helm test` pod.
     - from:
         - podSelector:
             matchLabels:
@@ -44,7 +45,7 @@ spec:
         - port: {{ . }}
           protocol: TCP
         {{- end }}
-    # Names, where something is named: the API server is reached by address.
+    # Cluster DNS.
     - to:
         - namespaceSelector:
             matchLabels:

@@ -1,5 +1,6 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- $budget := .Values.podDisruptionBudget }}
-{{- /* Around a single replica a budget would only keep nodes from being drained. */}}
+{{- /* A budget cannot protect a single replica without blocking node drains. */}}
 {{- if and $budget.enabled (gt (int .Values.replicaCount) 1) }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -16,7 +17,7 @@ spec:
   {{- else }}
   maxUnavailable: 1
   {{- end }}
-  # A pod that is not ready holds no node back.
+  # Unready pods must not block node drains.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -1,3 +1,4 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- if .Values.prometheus.prometheusRules.enabled }}
 {{- $options := .Values.prometheus.prometheusRules }}
 apiVersion: monitoring.coreos.com/v1
@@ -6,10 +7,7 @@ metadata:
   name: {{ include "hpa-controller.fullname" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "hpa-controller.labels" . | nindent 4 }}
-    {{- with $options.additionalLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "hpa-controller.labelsWith" (list . $options.additionalLabels) | nindent 4 }}
 spec:
   groups:
     - name: {{ include "hpa-controller.fullname" . | quote }}

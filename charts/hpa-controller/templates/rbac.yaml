@@ -1,4 +1,5 @@
-{{/* A role and its binding. */}}
+{{- include "hpa-controller.setDefaults" . -}}
+{{/* A Role or ClusterRole and its binding. Takes a dict with root, kind, name, rules and, for a Role, namespace. */}}
 {{- define "hpa-controller.role" -}}
 {{- $root := .root -}}
 {{- $labels := include "hpa-controller.labels" $root -}}
@@ -43,14 +44,14 @@ subjects:
 ---
 {{ include "hpa-controller.role" (dict "root" $ "kind" "Role" "name" $name "namespace" . "rules" $scaling) }}
 {{- end }}
-{{- $everywhere := .Values.namespaces | empty | ternary (printf "%s%s" $scaling $reviews) $reviews }}
-{{- if $everywhere }}
+{{- $clusterRules := .Values.namespaces | empty | ternary (printf "%s%s" $scaling $reviews) $reviews }}
+{{- if $clusterRules }}
 ---
-{{ include "hpa-controller.role" (dict "root" . "kind" "ClusterRole" "name" $name "rules" $everywhere) }}
+{{ include "hpa-controller.role" (dict "root" . "kind" "ClusterRole" "name" $name "rules" $clusterRules) }}
 {{- end }}
 {{- $own := include "hpa-controller.rules" (list . "own") }}
 {{- if $own }}
 ---
-{{ include "hpa-controller.role" (dict "root" . "kind" "Role" "name" (include "hpa-controller.named" (list . "own")) "namespace" (include "hpa-controller.leaseNamespace" .) "rules" $own) }}
+{{ include "hpa-controller.role" (dict "root" . "kind" "Role" "name" (include "hpa-controller.suffixedName" (list . "own")) "namespace" (include "hpa-controller.leaseNamespace" .) "rules" $own) }}
 {{- end }}
 {{- end }}

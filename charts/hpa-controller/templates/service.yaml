@@ -1,3 +1,4 @@
+{{- include "hpa-controller.setDefaults" . -}}
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,3 +1,4 @@
+{{- include "hpa-controller.setDefaults" . -}}
 {{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
@@ -10,6 +11,6 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-# The pod asks for its token itself.
+# The Deployment enables the token for its own pods.
 automountServiceAccountToken: false
 {{- end }}

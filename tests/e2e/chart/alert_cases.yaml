@@ -1,9 +1,9 @@
-# `promtool test rules` plays these: series go in, alerts come out. Every alert has a case in which it fires and one in
-# which something close to it must not raise it.
-rule_files: [../../../charts/hpa-controller/files/alerts.yaml]
+# Cases for `promtool test rules`. Each alert has a firing case and a similar case that must not fire.
+# test_monitoring.py runs them against a copy of the rules without annotations.
+rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: an HPA that cannot scale fires after ten minutes, one that is paused never
+  - name: inactive HPA fires after ten minutes unless scaling is disabled
     interval: 1m
     input_series:
       - series: hpa_controller_inactive{namespace="shop",hpa_name="web",condition="ScalingActive",reason="FailedGetResourceMetric",pod="a"}
@@ -20,11 +20,8 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, hpa_name: web, condition: ScalingActive, reason: FailedGetResourceMetric}
-            exp_annotations:
-              summary: HPA shop/web cannot scale
-              description: Its condition ScalingActive has been False for 10 minutes, with the reason FailedGetResourceMetric. Its target keeps its size, whatever the load.
 
-  - name: a change of the leader does not start the wait anew
+  - name: failover does not reset the pending period
     interval: 1m
     input_series:
       - series: hpa_controller_inactive{namespace="shop",hpa_name="web",condition="AbleToScale",reason="FailedGetScale",pod="a"}
@@ -36,11 +33,8 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, hpa_name: web, condition: AbleToScale, reason: FailedGetScale}
-            exp_annotations:
-              summary: HPA shop/web cannot scale
-              description: Its condition AbleToScale has been False for 10 minutes, with the reason FailedGetScale. Its target keeps its size, whatever the load.
 
-  - name: held at its maximum for a quarter of an hour
+  - name: limited by maxReplicas for 15 minutes
     interval: 1m
     input_series:
       - series: hpa_controller_held_at_max{namespace="shop",hpa_name="web",pod="a"}
@@ -55,11 +49,8 @@ tests:
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, hpa_name: web}
-            exp_annotations:
-              summary: HPA shop/web needs more than maxReplicas
-              description: For 15 minutes its metrics have asked for more replicas than its maximum allows. HPAs whose minimum equals their maximum are left out.
 
-  - name: six turns within an hour, spread over two leaders, are too many; a morning and an evening are not
+  - name: six reversals across two leaders fire
     interval: 5m
     input_series:
       - series: hpa_controller_reversals_total{namespace="shop",hpa_name="web",pod="a"}
@@ -76,11 +67,8 @@ tests:
         eval_time: 60m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, hpa_name: web}
-            exp_annotations:
-              summary: HPA shop/web scales up and down again and again
-              description: It has changed its direction 6 times within an hour.
 
-  - name: four turns within an hour are none too many, although Prometheus counts a little more between two scrapes
+  - name: four reversals do not fire despite extrapolation
     interval: 45s
     input_series:
       - series: hpa_controller_reversals_total{namespace="shop",hpa_name="web",pod="a"}
@@ -92,11 +80,8 @@ tests:
         eval_time: 121m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, hpa_name: worse}
-            exp_annotations:
-              summary: HPA shop/worse scales up and down again and again
-              description: It has changed its direction 5 times within an hour.
 
-  - name: old metrics
+  - name: stale metrics
     interval: 1m
     input_series:
       - series: hpa_controller_stale_metric_age_seconds{namespace="shop",hpa_name="web",pod="a"}
@@ -111,11 +96,8 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, namespace: shop, hpa_name: web}
-            exp_annotations:
-              summary: HPA shop/web is decided on old metrics
-              description: The newest sample of one of its metrics is 9m 10s old.
 
-  - name: the built-in controller has come back
+  - name: built-in controller is re-enabled
     interval: 1m
     input_series:
       - series: hpa_controller_foreign_writers{pod="a"}
@@ -130,11 +112,8 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations:
-              summary: Another controller scales the same HPAs
-              description: 12 HPAs are written by another controller. The built-in one, which they are left to, has probably come back, with an upgrade of the control plane for instance; or there is a second release of hpa-controller, and both scale.
 
-  - name: there is a second release
+  - name: second installation
     interval: 1m
     input_series:
       - series: hpa_controller_foreign_writers{pod="a"}
@@ -148,11 +127,8 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations:
-              summary: Another controller scales the same HPAs
-              description: 3 HPAs are written by another controller. The built-in one, which they are left to, has probably come back, with an upgrade of the control plane for instance; or there is a second release of hpa-controller, and both scale.
 
-  - name: beside a shadow another writer is as it should be
+  - name: foreign writers are expected in shadow mode
     interval: 1m
     input_series:
       - series: hpa_controller_foreign_writers{pod="a"}
@@ -174,11 +150,8 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations:
-              summary: The other controller decided otherwise on the same data
-              description: 1 of its decisions within 15 minutes are not what hpa-controller would have decided, and no difference of data explains it.
 
-  - name: syncs that begin late
+  - name: high sync lag
     interval: 1m
     input_series:
       - series: hpa_controller_sync_lag_seconds_bucket{le="1.0",pod="a"}
@@ -195,11 +168,8 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations:
-              summary: HPAs are evaluated too late
-              description: One sync in a hundred begins 13.46s after it was due, or one has been under way for so long. Targets react to load late.
 
-  - name: a sync that hangs, but not one of the built-in controller
+  - name: hanging sync fires only for this controller
     interval: 1m
     input_series:
       - series: workqueue_longest_running_processor_seconds{name="horizontalpodautoscaler",instance="ours"}
@@ -216,11 +186,8 @@ tests:
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations:
-              summary: HPAs are evaluated too late
-              description: One sync in a hundred begins 13m 0s after it was due, or one has been under way for so long. Targets react to load late.
 
-  - name: a freeze that lasts, and one that does not
+  - name: only a long freeze fires
     interval: 4m
     input_series:
       - series: hpa_controller_hpas{mode="freeze",pod="a"}
@@ -235,11 +202,8 @@ tests:
         eval_time: 120m
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations:
-              summary: HPAs have been frozen for an hour
-              description: 7 HPAs are not scaled, because an operator has ordered it or the ConfigMap of the modes cannot be understood.
 
-  - name: a permission is missing, and goes on being so
+  - name: persistent 403 responses
     interval: 1m
     input_series:
       - series: hpa_controller_client_requests_total{traffic="scale",verb="PUT",code="403",pod="a"}
@@ -258,11 +222,8 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, traffic: scale, verb: PUT}
-            exp_annotations:
-              summary: hpa-controller lacks a permission
-              description: The API server refuses its PUT requests for scale. Its log names the missing verb and resource, and the value of the chart that grants them.
 
-  - name: events are refused for want of a permission
+  - name: events rejected by RBAC
     interval: 1m
     input_series:
       - series: hpa_controller_client_requests_total{traffic="event",verb="POST",code="403",pod="a"}
@@ -274,11 +235,8 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, traffic: event, verb: POST}
-            exp_annotations:
-              summary: hpa-controller lacks a permission
-              description: The API server refuses its POST requests for event. Its log names the missing verb and resource, and the value of the chart that grants them.
 
-  - name: namespaces that are being deleted refuse events, and no permission is missing
+  - name: events rejected by a terminating namespace do not fire
     interval: 1m
     input_series:
       - series: hpa_controller_client_requests_total{traffic="event",verb="POST",code="403",pod="a"}
@@ -292,7 +250,7 @@ tests:
         eval_time: 20m
         exp_alerts: []
 
-  - name: what was refused twice within a minute has healed long before ten minutes are over
+  - name: brief failures do not fire
     interval: 30s
     input_series:
       - series: hpa_controller_client_requests_total{traffic="scale",verb="PUT",code="403",pod="a"}
@@ -315,7 +273,7 @@ tests:
       - {<<: *saved, eval_time: 20m}
       - {<<: *saved, eval_time: 21m}
 
-  - name: histories are not saved; those that meet another writer are, at the next attempt
+  - name: checkpoint errors fire but conflicts do not
     interval: 1m
     input_series:
       - series: hpa_controller_history_saves_total{result="saved",pod="a"}
@@ -332,11 +290,8 @@ tests:
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning}
-            exp_annotations:
-              summary: A restart would forget windows and policies
-              description: Histories of HPAs have failed to be saved for 10 minutes, 5 times in the last five. Syncs go on; the log says why.
 
-  - name: pods are not seen; scales, which can be read one by one, do not matter
+  - name: lost pod watch fires but lost scale watch does not
     interval: 1m
     input_series:
       - series: hpa_controller_watch_alive{resource="pods in shop",instance="a"}
@@ -355,11 +310,8 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: critical, resource: pods in shop}
-            exp_annotations:
-              summary: hpa-controller does not see pods in shop
-              description: An instance has had no watch of pods in shop for 5 minutes. It decides nothing meanwhile.
 
-  - name: nobody leads, which a handover does not raise
+  - name: missing leader fires but failover does not
     interval: 30s
     input_series:
       - series: hpa_controller_leading{instance="a"}
@@ -374,11 +326,8 @@ tests:
         eval_time: 9m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations:
-              summary: No instance of hpa-controller may write
-              description: 'Instances run, but none has held the Lease for 2 minutes: nothing is scaled.'
 
-  - name: it disappears, and the dead man's switch with it
+  - name: controller outage stops the heartbeat alert
     interval: 1m
     input_series:
       - series: hpa_controller_build_info{version="1",instance="a"}
@@ -395,16 +344,10 @@ tests:
         eval_time: 17m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations:
-              summary: hpa-controller has disappeared
-              description: No instance has been scraped for 5 minutes. Either none runs and nothing is scaled, or Prometheus does not find them.
       - alertname: HPAControllerDeadMansSwitch
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: none}
-            exp_annotations:
-              summary: hpa-controller is at work and its alerts are evaluated
-              description: 'This alert always fires. Have it reach a service that calls somebody when it stays away: then either hpa-controller, Prometheus or the way from it to you is broken.'
       - alertname: HPAControllerDeadMansSwitch
         eval_time: 12m
         exp_alerts: []

@@ -160,7 +160,7 @@ async def test_in_single_namespaces_no_right_reaches_beyond_them_and_orders_are_
     metrics_server.values.set_external(namespace, "queue", Series("40"))
     values = {
         "namespaces": [namespace],
-        "modesConfigmap": "modes",
+        "modesConfigMap": "modes",
         "keepHistory": True,
         "keepHistoryInterval": "1s",
     }

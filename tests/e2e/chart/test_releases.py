@@ -122,7 +122,7 @@ async def test_a_release_through_all_of_its_life(control_plane: ControlPlane, he
     assert await kinds(control_plane, at) == {"Deployment", "Service"}
     await admitted(control_plane, at)
 
-    await helm.apply("upgrade", RELEASE, at, {"namespaces": [at, "default"], "modesConfigmap": "modes"})
+    await helm.apply("upgrade", RELEASE, at, {"namespaces": [at, "default"], "modesConfigMap": "modes"})
     assert await kinds(control_plane, at) == KINDS_ALWAYS | {"Role", "RoleBinding"}
     elsewhere = await admin.get(f"/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles/{at}-{RELEASE}")
     assert elsewhere["rules"]
@@ -300,7 +300,7 @@ async def test_releases_for_other_namespaces_stand_in_for_nobody(helm: Helm) -> 
 
 async def test_demoted_namespaces_are_compared_so_their_alert_is_there(helm: Helm) -> None:
     options = ("--kube-version", "1.36.3", "--set", "prometheus.prometheusRules.enabled=true")
-    text = await helm.run("template", "x", CHART, *options, "--set", "modesConfigmap=modes")
+    text = await helm.run("template", "x", CHART, *options, "--set", "modesConfigMap=modes")
     assert "alert: HPAShadowDifference" in text
     assert "alert: HPAControllerNoLeader" in text
 

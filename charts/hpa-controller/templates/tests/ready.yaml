@@ -1,8 +1,9 @@
-# `helm test` asks the health page through the Service, from inside the cluster.
+{{- include "hpa-controller.setDefaults" . -}}
+# `helm test` requests /readyz through the Service.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ include "hpa-controller.named" (list . "test") | quote }}
+  name: {{ include "hpa-controller.suffixedName" (list . "test") | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "hpa-controller.labels" . | replace "component: controller" "component: test" | nindent 4 }}
@@ -37,18 +38,18 @@ spec:
         - |
           import os, sys, time, urllib.error, urllib.request
           address = os.environ["READY_URL"]
-          said = "no answer"
+          last_error = "no response"
           for _ in range(30):
               try:
-                  with urllib.request.urlopen(address, timeout=3) as answer:
-                      print(address, "says", answer.read().decode())
+                  with urllib.request.urlopen(address, timeout=3) as response:
+                      print(address, "returned", response.read().decode())
                       sys.exit(0)
               except urllib.error.HTTPError as error:
-                  said = error.read().decode()
+                  last_error = error.read().decode()
               except OSError as error:
-                  said = str(error)
+                  last_error = str(error)
               time.sleep(2)
-          sys.exit(f"{address} is not ready: {said}")
+          sys.exit(f"{address} is not ready: {last_error}")
       env:
         - name: READY_URL
           value: {{ printf "http://%s.%s.svc:%d/readyz" (include "hpa-controller.fullname" .) .Release.Namespace (int .Values.health.port) | quote }}

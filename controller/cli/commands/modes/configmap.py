@@ -111,7 +111,7 @@ async def _get(client: RestClient, namespace: str, name: str) -> bytes:
         raise NoModes(
             f"there is no ConfigMap {namespace}/{name}, so no controller can be told what to write. Create it, "
             f"`kubectl -n {namespace} create configmap {name}`, and have the controller read it: --modes-configmap, or "
-            "modesConfigmap in the values of the chart"
+            "modesConfigMap in the values of the chart"
         ) from error
 
 
