@@ -32,7 +32,7 @@ class Manager:
     """
 
     def __init__(self, parts: Components) -> None:
-        self.parts = parts
+        self.components = parts
 
     async def run(self, stop: asyncio.Event) -> None:
         """Control until `stop` is set, then finish what is in hand and give the Lease back.
@@ -43,7 +43,7 @@ class Manager:
             BindError: a listener's address cannot be used.
             NotRecordableError: recordings cannot be written.
         """
-        parts, recorder = self.parts, self.parts.witnesses.recorder
+        parts, recorder = self.components, self.components.witnesses.recorder
         try:
             if recorder is not None:
                 recorder.start()
@@ -62,19 +62,19 @@ class Manager:
         _log.info("stopped")
 
     async def _control(self, stop: asyncio.Event) -> None:
-        await self.parts.pages.start()
-        async with self.parts.background:
+        await self.components.pages.start()
+        async with self.components.background:
             self._start_background()
             workers = await self._start_workers(stop)
             await stop.wait()
             await self._stop(workers)
 
     def _start_background(self) -> None:
-        parts, spawn = self.parts, self.parts.background.spawn
+        parts, spawn = self.components, self.components.background.spawn
         parts.watches.start(spawn)
         spawn(parts.sink.run())
         spawn(parts.surroundings.run(parts.watches.wait_for_cache_sync))
-        spawn(parts.orders.remind())
+        spawn(parts.orders.warn_periodically())
         spawn(LoopLag(parts.instruments.registry).run())
         spawn(parts.collecting.run())
         spawn(resync_forever(parts.autoscalers, parts.settings.sync_period_s))
@@ -84,7 +84,7 @@ class Manager:
 
     async def _start_workers(self, stop: asyncio.Event) -> asyncio.Task[None] | None:
         """Wait for the caches, then work (§2.2); None if stopped before."""
-        parts = self.parts
+        parts = self.components
         await run_until_stopped(stop, parts.watches.wait_for_cache_sync())
         if stop.is_set():
             return None
@@ -97,7 +97,7 @@ class Manager:
 
     async def _stop(self, workers: asyncio.Task[None] | None) -> None:
         """Take no more work, finish what is in hand, save histories, post the last events, then release the Lease."""
-        parts = self.parts
+        parts = self.components
         _log.info("stopping", in_hand=parts.queue.in_hand)
         parts.queue.close()
         if workers is not None:

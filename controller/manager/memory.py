@@ -113,12 +113,12 @@ class Collecting:
         self._collector.collect(_OLD if little or step % OLD_STEPS_MAX == 0 else _YOUNG)
 
 
-LARGE_BYTES: Final = 128 * 1024
+MMAP_THRESHOLD_BYTES: Final = 128 * 1024
 _MMAP_THRESHOLD: Final = -3
 """M_MMAP_THRESHOLD of glibc's malloc.h."""
 
 
-def keep_large_apart() -> bool:
+def pin_mmap_threshold() -> bool:
     """Have every block from LARGE_BYTES on mapped by itself for good; False where the C library knows no such thing.
 
     glibc begins like that, but after the first large block that is freed it takes further ones from among the small
@@ -128,4 +128,4 @@ def keep_large_apart() -> bool:
         mallopt = ctypes.CDLL(None).mallopt
     except (OSError, AttributeError):
         return False
-    return bool(mallopt(_MMAP_THRESHOLD, LARGE_BYTES))
+    return bool(mallopt(_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES))

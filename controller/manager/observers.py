@@ -46,7 +46,7 @@ class SyncObservers:
         self._clock = clock
         self._traces, self._top, self._troubles = SyncLog(settings.decide), top.Top(), AlertMetrics()
         self._shadow = Shadow(settings.decide, period_s=settings.sync_period_s)
-        company.observe(self._shadow.wrote)
+        company.add_listener(self._shadow.wrote)
         for observer in (self._top, self._troubles, self._shadow):
             autoscalers.add_event_handler(observer)
         source = Source(settings.decide, settings.sync_period_s, clock.now())
@@ -75,7 +75,7 @@ class SyncObservers:
                 settings.decide.gates,
                 settings.sources.from_apis,
                 settings.sync_period_s,
-                lambda: self._company.twins,
+                lambda: self._company.duplicates,
             ),
             compared.PATH: comparisons.shadow_route(self._shadow, self._company),
             recordings.PATH: self._broadcast.route(standing.silence),

@@ -28,7 +28,7 @@ class Options(msgspec.Struct, frozen=True):
     # the algorithm
     decide: Settings
     sync_period_s: float
-    concurrency: int
+    workers: int
     # the cluster
     kubeconfig: str
     context: str
@@ -88,7 +88,7 @@ def from_arguments(arguments: argparse.Namespace) -> Options:
             gates=gates,
         ),
         sync_period_s=given["horizontal_pod_autoscaler_sync_period"] / NANOSECONDS,
-        concurrency=given["concurrent_horizontal_pod_autoscaler_syncs"],
+        workers=given["concurrent_horizontal_pod_autoscaler_syncs"],
         kubeconfig=given["kubeconfig"],
         context=given["context"],
         master=given["master"],

@@ -38,7 +38,7 @@ from controller.reconciler.controller import Workers
 from controller.reconciler.fetch import Fetcher
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import Arrivals
-from controller.reconciler.modes import MODES, OBEYED, Modes, ModeStore, decode_modes
+from controller.reconciler.modes import MODES, MODES_ANNOTATION, Modes, ModeStore, decode_modes
 from controller.reconciler.reconcile import Reconciler
 from controller.server.preflight import PreflightChecks
 from controller.server.server import Server, ServerOptions
@@ -176,7 +176,7 @@ class Components:
             clock, self.sink, self.orders, leadership, shadow=settings.shadow, silence_ns=silence_ns
         )
         # What another one saw is best guessed by looking at once.
-        company.observe(lambda autoscaler, _: self.queue.add(autoscaler.key, loop.time()))
+        company.add_listener(lambda autoscaler, _: self.queue.add(autoscaler.key, loop.time()))
         return company
 
     def _keeping(self, clock: Clock, dice: Random) -> Checkpointer | None:
@@ -202,7 +202,7 @@ class Components:
         return Workers(
             self.queue,
             reconciler.reconcile,
-            self.settings.concurrency,
+            self.settings.workers,
             schedule=self._schedule,
             instruments=self.instruments,
         )
@@ -262,13 +262,13 @@ class Components:
             settings.lease_duration_s,
             settings.renew_deadline_s,
             settings.retry_period_s,
-            {OBEYED: settings.modes_configmap},
+            {MODES_ANNOTATION: settings.modes_configmap},
         )
         return LeaderElector(lease, clock, dice)
 
     def _mode(self, autoscaler: HorizontalPodAutoscaler) -> str:
         modes = self.orders.modes
-        return "shadow" if self.settings.shadow else "freeze" if modes is None else modes.of(autoscaler.namespace)
+        return "shadow" if self.settings.shadow else "freeze" if modes is None else modes.mode_for(autoscaler.namespace)
 
     def _families(self) -> Iterable[Metric]:
         yield from self.instruments.work_families(self.queue.depth, self.queue.added)

@@ -64,7 +64,7 @@ class ForeignWriterDetector:
         """When another instance of ours was last seen to write an HPA that we write (monotonic)."""
         self._rescales: dict[str, list[Rescale]] = {}
 
-    def observe(self, listener: WriteListener) -> None:
+    def add_listener(self, listener: WriteListener) -> None:
         """Have the listener hear of all further foreign writes, with the HPA as it is after the write."""
         self._listeners.append(listener)
 
@@ -74,7 +74,7 @@ class ForeignWriterDetector:
         return {key: self._latest[key].manager for key in sorted(self._yielded) if self._is_yielded(key)}
 
     @property
-    def twins(self) -> list[str]:
+    def duplicates(self) -> list[str]:
         """The HPAs that another hpa-controller scales beside us; none while we do not lead."""
         since_ns = self._clock.now().monotonic_ns - self._silence_ns
         return sorted(key for key, seen_ns in self._twins.items() if seen_ns > since_ns) if self._leads() else []
@@ -118,7 +118,7 @@ class ForeignWriterDetector:
         if not fresh and (ours or new.status == old.status):
             return None
         # While it is not known what operators want another instance of ours may be at work.
-        ordered = self._orders.modes is not None and self._orders.withheld(new.namespace) is not None
+        ordered = self._orders.modes is not None and self._orders.block_reason(new.namespace) is not None
         idle = self._shadow or ordered
         if not idle and not self._silence_ns:
             return None
@@ -149,7 +149,7 @@ class ForeignWriterDetector:
 
     def withheld(self, autoscaler: HorizontalPodAutoscaler) -> BlockReason | None:
         """See ports.WriteGate."""
-        ordered = SHADOW if self._shadow else self._orders.withheld(autoscaler.namespace)
+        ordered = SHADOW if self._shadow else self._orders.block_reason(autoscaler.namespace)
         if ordered is not None:
             self._yielded.pop(autoscaler.key, None)  # it is left alone in any case, and not to anybody
             return ordered

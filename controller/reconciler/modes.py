@@ -22,13 +22,13 @@ from controller.util.flags import is_namespace
 Mode = Literal["write", "shadow", "freeze"]
 MODES: Final[tuple[str, ...]] = get_args(Mode)
 
-KEY: Final = "mode"
+MODE_KEY: Final = "mode"
 """The ConfigMap's key for all namespaces; `mode.NAMESPACE` is that of one."""
 
-OBEYED: Final = "hpa-controller.io/modes-configmap"
+MODES_ANNOTATION: Final = "hpa-controller.io/modes-configmap"
 """An annotation of the Lease: the ConfigMap of the modes that its holder obeys, beside the Lease; empty: none."""
 
-REMINDED_EVERY_S: Final = 60.0
+WARNING_INTERVAL_S: Final = 60.0
 
 _SHADOW: Final = BlockReason(
     "shadow",
@@ -49,30 +49,30 @@ _log = structlog.get_logger(__name__)
 class Modes(msgspec.Struct, frozen=True):
     """What operators want. `problems` name entries that are no modes, by namespace (all: empty), which are frozen."""
 
-    everywhere: Mode = "write"
+    default: Mode = "write"
     by_namespace: Mapping[str, Mode] = {}
     problems: Mapping[str, str] = {}
 
-    def of(self, namespace: str) -> Mode:
+    def mode_for(self, namespace: str) -> Mode:
         """The mode of a namespace: a freeze of everything stands above what is said of single ones."""
-        return "freeze" if self.everywhere == "freeze" else self.by_namespace.get(namespace, self.everywhere)
+        return "freeze" if self.default == "freeze" else self.by_namespace.get(namespace, self.default)
 
     @property
     def frozen(self) -> tuple[str, ...]:
         """What is frozen, in words."""
-        if self.everywhere == "freeze":
+        if self.default == "freeze":
             return ("all namespaces",)
         return tuple(sorted(name for name, mode in self.by_namespace.items() if mode == "freeze"))
 
 
-def parse(data: Mapping[str, str]) -> Modes:
+def parse_modes(data: Mapping[str, str]) -> Modes:
     """The modes that a ConfigMap's data say; other keys than those of modes are passed over."""
     everywhere: Mode = "write"
     by_namespace: dict[str, Mode] = {}
     problems: dict[str, str] = {}
     for key, text in data.items():
         name, separator, namespace = key.partition(".")
-        if name != KEY:
+        if name != MODE_KEY:
             continue
         word, named, problem = text.strip(), is_namespace(namespace), ""
         if separator and not named:
@@ -107,17 +107,17 @@ class ModeStore:
         """None while they are not known."""
         return self._modes
 
-    def withheld(self, namespace: str) -> BlockReason | None:
+    def block_reason(self, namespace: str) -> BlockReason | None:
         """Why nothing may be written in a namespace, or None."""
         if self._modes is None:
             return _UNKNOWN
-        match self._modes.of(namespace):
+        match self._modes.mode_for(namespace):
             case "write":
                 return None
             case "shadow":
                 return _SHADOW
             case "freeze":
-                everywhere = self._modes.everywhere == "freeze"
+                everywhere = self._modes.default == "freeze"
                 if ("" if everywhere else namespace) in self._modes.problems:
                     return _UNREADABLE
                 return _ALL_FROZEN if everywhere else _FROZEN
@@ -141,17 +141,17 @@ class ModeStore:
         if before != modes:
             namespaces = dict(sorted(modes.by_namespace.items()))
             if before is None:
-                _log.info("modes", everywhere=modes.everywhere, namespaces=namespaces)
+                _log.info("modes", everywhere=modes.default, namespaces=namespaces)
             else:
-                _log.warning("the modes have changed", everywhere=modes.everywhere, namespaces=namespaces)
+                _log.warning("the modes have changed", everywhere=modes.default, namespaces=namespaces)
             self._remind()
 
     # --- loud while it lasts ---
 
-    async def remind(self) -> None:
+    async def warn_periodically(self) -> None:
         """Say every minute that something is frozen."""
         while True:
-            await asyncio.sleep(REMINDED_EVERY_S)
+            await asyncio.sleep(WARNING_INTERVAL_S)
             self._remind()
 
     def lines(self) -> list[str]:
@@ -159,8 +159,8 @@ class ModeStore:
         if self._modes is None:
             return [f"[!]modes: {_UNKNOWN.message}"]
         shadowed = sorted(name for name, mode in self._modes.by_namespace.items() if mode == "shadow")
-        scopes = ["all namespaces"] if self._modes.everywhere == "shadow" else shadowed
-        thaw = _THAW_ALL if self._modes.everywhere == "freeze" else _THAW
+        scopes = ["all namespaces"] if self._modes.default == "shadow" else shadowed
+        thaw = _THAW_ALL if self._modes.default == "freeze" else _THAW
         return [
             *(f"[!]modes: {problem}; what it is about is frozen" for problem in self._modes.problems.values()),
             *(f"[!]frozen: {scope}; {thaw}" for scope in self._modes.frozen),
@@ -204,4 +204,4 @@ def decode_modes(body: bytes) -> tuple[Modes, str]:
     except DecodeError as error:
         identity = decode_identity(body)
         return unreadable(str(error)), identity.resource_version
-    return parse(config_map.data or {}), config_map.metadata.resource_version
+    return parse_modes(config_map.data or {}), config_map.metadata.resource_version

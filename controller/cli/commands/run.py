@@ -37,7 +37,7 @@ def run(parsed: argparse.Namespace) -> int:
     from controller.telemetry import log  # noqa: PLC0415
 
     log.configure(chosen.log_level, chosen.log_format)
-    allocator.keep_large_apart()
+    allocator.pin_mmap_threshold()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(_until_signalled(lambda stop: app.run(chosen, stop, os.environ)))

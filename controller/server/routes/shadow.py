@@ -27,7 +27,7 @@ class ForeignWriters(Protocol):
         """The field manager of each HPA that is skipped because another controller updates it."""
 
     @property
-    def twins(self) -> Sized:
+    def duplicates(self) -> Sized:
         """The HPAs that a second hpa-controller installation also scales."""
 
 
@@ -52,7 +52,9 @@ def families(shadow: Shadow, company: ForeignWriters) -> Iterable[Metric]:
     )
     yield gauge(f"{OURS}_foreign_writers", "HPAs that are left to another controller.", [((), len(company.yielded))])
     yield gauge(
-        f"{OURS}_twin_writers", "HPAs that another hpa-controller scales beside this one.", [((), len(company.twins))]
+        f"{OURS}_twin_writers",
+        "HPAs that another hpa-controller scales beside this one.",
+        [((), len(company.duplicates))],
     )
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import PART_BYTES_MAX
-from controller.manager.memory import keep_large_apart
+from controller.manager.memory import pin_mmap_threshold
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.resource.pod_usage import Usages, list_across, list_in, pieces_across, usages_in
 from controller.util.precedence import PER_ITERATION
@@ -81,7 +81,7 @@ async def _across() -> list[Figure]:
 
 async def _in_one() -> list[Figure]:
     """Lists of one large namespace, as a controller has them: each is freed when the next one is there."""
-    keep_large_apart()
+    pin_mmap_threshold()
     client = _Parts([_pod_metrics(number, "team", number // LARGE_REPLICAS) for number in range(LARGE_PODS)])
     usages = Usages()
 

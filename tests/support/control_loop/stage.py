@@ -80,7 +80,7 @@ class Stage:
             LoopClock(), self.sink, self.orders, self.election, shadow=shadow, silence_ns=silence_ns
         )
         self.shadow = Shadow(settings, period_s=PERIOD_S)
-        self.company.observe(self.shadow.wrote)
+        self.company.add_listener(self.shadow.wrote)
         self.autoscalers.add_event_handler(self.shadow)
         self.autoscalers.add_event_handler(self.company)
         self.seen: list[SyncRecord] = []

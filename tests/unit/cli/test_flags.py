@@ -19,7 +19,7 @@ def parsed(*flags: str) -> Options:
 
 def test_defaults_are_those_of_kube_controller_manager() -> None:
     found = parsed()
-    assert (found.sync_period_s, found.concurrency, found.decide.tolerance) == (15.0, 5, 0.1)
+    assert (found.sync_period_s, found.workers, found.decide.tolerance) == (15.0, 5, 0.1)
     assert (found.lease_duration_s, found.renew_deadline_s, found.retry_period_s) == (15.0, 10.0, 2.0)
     assert found.decide.downscale_stabilization_ns == found.decide.cpu_initialization_period_ns == 300 * 10**9
     assert found.decide.initial_readiness_delay_ns == 30 * 10**9

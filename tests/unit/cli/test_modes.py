@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from controller.reconciler.modes import OBEYED
+from controller.reconciler.modes import MODES_ANNOTATION
 from tests.support.raw_server import Received, answer, serving
 from tests.unit.cli.explain_cluster import FakeCluster, lease
 from tests.unit.cli.said import Said
@@ -103,7 +103,7 @@ async def changed(
 ) -> tuple[dict[str, str], Said]:
     """What a ConfigMap of the modes has after a command, and what that said; the leader obeys the named one."""
     held = lease()
-    held["metadata"]["annotations"] = {OBEYED: obeyed}
+    held["metadata"]["annotations"] = {MODES_ANNOTATION: obeyed}
     modes: dict[str, Any] = {"metadata": {"namespace": "kube-system", "name": NAME}, "data": dict(data)}
 
     async def say(received: Received, writer: asyncio.StreamWriter) -> None:

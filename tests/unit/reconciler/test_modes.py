@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from controller.reconciler.modes import MODES, REMINDED_EVERY_S, Modes, ModeStore, decode_modes, parse
+from controller.reconciler.modes import MODES, WARNING_INTERVAL_S, Modes, ModeStore, decode_modes, parse_modes
 from tests.support.control_loop.foreign import overloaded
 from tests.support.control_loop.objects import list_anew
 from tests.support.control_loop.stage import Stage
@@ -28,8 +28,8 @@ from tests.support.control_loop.world import conflict
     ],
 )
 def test_what_holds_in_a_namespace(data: dict[str, str], shop: str, bank: str) -> None:
-    modes = parse(data)
-    assert (modes.of("shop"), modes.of("bank")) == (shop, bank)
+    modes = parse_modes(data)
+    assert (modes.mode_for("shop"), modes.mode_for("bank")) == (shop, bank)
     assert bool(modes.problems) == any(
         text.strip() not in MODES for key, text in data.items() if key.startswith("mode")
     )
@@ -38,23 +38,23 @@ def test_what_holds_in_a_namespace(data: dict[str, str], shop: str, bank: str) -
 def test_a_mode_of_nobody_is_a_problem_and_lifts_no_freeze() -> None:
     """As an empty variable of a script makes it: `mode.`."""
     for data in ({"mode": "freeze", "mode.": "write"}, {"mode.": "write", "mode": "freeze"}, {"mode.": "write"}):
-        modes = parse(data)
+        modes = parse_modes(data)
         assert modes.problems == {"": "mode.: no namespace follows the dot"}
-    assert parse({"mode": "freeze", "mode.": "write"}).of("shop") == "freeze"
+    assert parse_modes({"mode": "freeze", "mode.": "write"}).mode_for("shop") == "freeze"
 
 
 @pytest.mark.parametrize("name", ["Shop", "shop.", "shop/web", "a b"])
 def test_a_mode_of_what_can_be_no_namespace_freezes_everything(name: str) -> None:
     """A brake must not look pulled where it is not."""
     for data in ({f"mode.{name}": "freeze", "mode": "write"}, {"mode": "write", f"mode.{name}": "write"}):
-        modes = parse(data)
+        modes = parse_modes(data)
         assert modes.problems == {"": f"mode.{name}: {name!r} is no name of a namespace"}
-        assert modes.of("shop") == "freeze"
+        assert modes.mode_for("shop") == "freeze"
         assert modes.frozen == ("all namespaces",)
 
 
 def ordered(stage: Stage, **data: str) -> None:
-    stage.orders.put(parse({key.replace("_", "."): text for key, text in data.items()}))
+    stage.orders.put(parse_modes({key.replace("_", "."): text for key, text in data.items()}))
 
 
 @pytest.mark.looptime
@@ -98,22 +98,22 @@ async def test_other_namespaces_are_not_concerned() -> None:
 
 def test_nothing_is_written_before_the_orders_are_known() -> None:
     orders = ModeStore(None)
-    assert orders.withheld("shop") is not None
+    assert orders.block_reason("shop") is not None
     assert orders.lines()[0].startswith("[!]modes: ")
     list_anew(orders, [])
-    assert orders.withheld("shop") is None
+    assert orders.block_reason("shop") is None
 
 
 def test_a_deleted_configmap_means_write() -> None:
     orders = ModeStore(None)
-    frozen = parse({"mode": "freeze"})
+    frozen = parse_modes({"mode": "freeze"})
     list_anew(orders, [frozen])
-    assert orders.withheld("shop") is not None
+    assert orders.block_reason("shop") is not None
     orders.remove("kube-system/modes")
-    assert orders.withheld("shop") is None
+    assert orders.block_reason("shop") is None
     list_anew(orders, [frozen])
     list_anew(orders, [])
-    assert orders.withheld("shop") is None, "deleted while the watch was down"
+    assert orders.block_reason("shop") is None, "deleted while the watch was down"
 
 
 @pytest.mark.parametrize(
@@ -132,23 +132,23 @@ def test_a_deleted_configmap_means_write() -> None:
     ],
 )
 def test_whoever_asks_is_told(data: dict[str, str], lines: list[str]) -> None:
-    assert ModeStore(parse(data)).lines() == lines
+    assert ModeStore(parse_modes(data)).lines() == lines
 
 
 def test_a_word_that_is_no_mode_is_named() -> None:
     orders = ModeStore(None)
     with capture_logs() as logs:
-        orders.put(parse({"mode.shop": "freez"}))
+        orders.put(parse_modes({"mode.shop": "freez"}))
     assert any("mode.shop: 'freez' is none of write, shadow, freeze" in line.get("problem", "") for line in logs)
     assert "mode.shop" in orders.lines()[0]
-    withheld = orders.withheld("shop")
+    withheld = orders.block_reason("shop")
     assert withheld is not None
     assert "no mode" in withheld.message
 
 
 def test_a_word_that_is_no_mode_says_nothing_about_other_namespaces() -> None:
-    orders = ModeStore(parse({"mode.shop": "freeze", "mode.bank": "frozn"}))
-    shop, bank = orders.withheld("shop"), orders.withheld("bank")
+    orders = ModeStore(parse_modes({"mode.shop": "freeze", "mode.bank": "frozn"}))
+    shop, bank = orders.block_reason("shop"), orders.block_reason("bank")
     assert shop is not None
     assert "promote NAMESPACE" in shop.message
     assert bank is not None
@@ -157,8 +157,8 @@ def test_a_word_that_is_no_mode_says_nothing_about_other_namespaces() -> None:
 
 def test_a_configmap_that_is_malformed_freezes_everything() -> None:
     modes, version = decode_modes(b'{"metadata": {"name": "modes", "resourceVersion": "7"}, "data": {"mode": null}}')
-    assert (modes.of("shop"), version) == ("freeze", "7")
-    withheld = ModeStore(modes).withheld("shop")
+    assert (modes.mode_for("shop"), version) == ("freeze", "7")
+    withheld = ModeStore(modes).block_reason("shop")
     assert withheld is not None
     assert "no mode" in withheld.message
 
@@ -168,11 +168,11 @@ async def test_it_is_loud_while_it_lasts_and_only_then() -> None:
     orders = ModeStore(Modes())
     loud: list[Any] = []
     with capture_logs() as logs:
-        task = asyncio.create_task(orders.remind())
-        await asyncio.sleep(2.5 * REMINDED_EVERY_S)
+        task = asyncio.create_task(orders.warn_periodically())
+        await asyncio.sleep(2.5 * WARNING_INTERVAL_S)
         assert logs == []
-        orders.put(parse({"mode.shop": "freeze"}))
-        await asyncio.sleep(2 * REMINDED_EVERY_S)
+        orders.put(parse_modes({"mode.shop": "freeze"}))
+        await asyncio.sleep(2 * WARNING_INTERVAL_S)
         loud = [line for line in logs if line["event"].startswith("frozen")]
         task.cancel()
         await asyncio.wait([task])

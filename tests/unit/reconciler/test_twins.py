@@ -37,7 +37,7 @@ async def test_it_is_told_of_once_and_the_hpa_is_scaled_all_the_same() -> None:
     [_, event] = stage.sink.events[-1]
     for part in ("Warning", "another hpa-controller scales", "kubectl get leases -A", "--shadow"):
         assert part in f"{event.type} {event.message}"
-    assert (stage.company.twins, stage.company.yielded) == ([KEY], {})
+    assert (stage.company.duplicates, stage.company.yielded) == ([KEY], {})
     told = {sample.name: sample.value for family in families(stage.shadow, stage.company) for sample in family.samples}
     assert (told["hpa_controller_twin_writers"], told["hpa_controller_foreign_writers"]) == (1, 0)
     stage.uses(400, 400, 400, 400)
@@ -50,7 +50,7 @@ async def test_after_a_silence_it_has_gone_and_is_told_of_anew_if_it_comes_back(
     await stage.sync()
     twin_writes(stage, replicas_desired=7)
     await asyncio.sleep(SILENCE_S + 1)
-    assert stage.company.twins == []
+    assert stage.company.duplicates == []
     twin_writes(stage, replicas_desired=8)
     assert stage.sink.reasons().count("ForeignWriter") == 2
 
@@ -60,7 +60,7 @@ async def test_what_the_leader_before_us_wrote_last_may_come_late() -> None:
     twin_writes(stage, replicas_desired=7)
     await stage.sync()
     assert stage.sink.reasons() == ["SuccessfulRescale"]
-    assert stage.company.twins == []
+    assert stage.company.duplicates == []
 
 
 async def test_who_leads_after_us_is_no_twin_and_neither_is_who_led_between_two_terms_of_ours() -> None:
@@ -70,13 +70,13 @@ async def test_who_leads_after_us_is_no_twin_and_neither_is_who_led_between_two_
     twin_writes(stage, replicas_desired=7)
     stage.election.win()
     twin_writes(stage, replicas_desired=8)
-    assert stage.company.twins == []
+    assert stage.company.duplicates == []
     assert "ForeignWriter" not in stage.sink.reasons()
     await stage.syncs(2)
     twin_writes(stage, replicas_desired=9)
-    assert stage.company.twins == [KEY]
+    assert stage.company.duplicates == [KEY]
     stage.election.lose()
-    assert stage.company.twins == []
+    assert stage.company.duplicates == []
 
 
 async def test_edits_of_people_and_our_own_writes_are_of_no_twin() -> None:
@@ -88,7 +88,7 @@ async def test_edits_of_people_and_our_own_writes_are_of_no_twin() -> None:
         version = str(int(cached.version) + 1)
         stage.autoscalers.put(msgspec.structs.replace(cached, version=version, spec=autoscaler(replicas_max=30).spec))
         stage.uses(*[200] * stage.scales.replicas("shop", "web"))
-    assert stage.company.twins == []
+    assert stage.company.duplicates == []
     assert "ForeignWriter" not in stage.sink.reasons()
 
 
@@ -99,7 +99,7 @@ async def test_an_hpa_that_is_made_anew_has_none() -> None:
     stage.autoscalers.remove(KEY)
     stage.add(autoscaler(uid="another"))
     twin_writes(stage, replicas_desired=8)
-    assert stage.company.twins == [], "nothing that we wrote of it has come back"
+    assert stage.company.duplicates == [], "nothing that we wrote of it has come back"
 
 
 async def test_twins_need_not_be_looked_for() -> None:
@@ -113,4 +113,4 @@ async def test_twins_need_not_be_looked_for() -> None:
     company.changed(before, ours)
     theirs = msgspec.structs.replace(ours, version="3", status=msgspec.structs.replace(ours.status, replicas_desired=5))
     company.changed(ours, theirs)
-    assert (company.twins, stage.sink.events) == ([], [])
+    assert (company.duplicates, stage.sink.events) == ([], [])

@@ -68,10 +68,10 @@ def run(parsed: argparse.Namespace) -> int:
 def _lines(modes: Modes, asked: Sequence[str]) -> list[str]:
     """A table of what is said, or what follows from it for the namespaces that are asked for."""
     if asked:
-        return [f"{namespace:<24} {modes.of(namespace)}" for namespace in asked]
-    overruled = "  (frozen, as all are)" if modes.everywhere == "freeze" else ""
+        return [f"{namespace:<24} {modes.mode_for(namespace)}" for namespace in asked]
+    overruled = "  (frozen, as all are)" if modes.default == "freeze" else ""
     return [
-        f"{'all namespaces':<24} {modes.everywhere}",
+        f"{'all namespaces':<24} {modes.default}",
         *(f"{namespace:<24} {mode}{overruled}" for namespace, mode in sorted(modes.by_namespace.items())),
         *(f"not understood, and so frozen: {problem}" for problem in modes.problems.values()),
     ]

@@ -14,7 +14,7 @@ from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.reconciler.modes import KEY, OBEYED, Mode, Modes, parse
+from controller.reconciler.modes import MODE_KEY, MODES_ANNOTATION, Mode, Modes, parse_modes
 
 
 class NoModes(Exception):
@@ -49,10 +49,10 @@ async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespa
     async with connected(whereabouts, AlwaysLeading()) as (_, client):
         namespace = await _namespace(client, whereabouts)
         before = _data(await _get(client, namespace, name))
-        data: dict[str, str | None] = {f"{KEY}.{chosen}": mode for chosen in namespaces}
+        data: dict[str, str | None] = {f"{MODE_KEY}.{chosen}": mode for chosen in namespaces}
         if not namespaces:
-            own = [key for key in before if key.startswith(f"{KEY}.")]
-            data = {KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(own))
+            own = [key for key in before if key.startswith(f"{MODE_KEY}.")]
+            data = {MODE_KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(own))
         body = msgspec.json.encode({"data": data})
         answer = await client.write(
             "PATCH", _path(namespace, name), RequestClass.STATUS, body, content_type="application/merge-patch+json"
@@ -64,7 +64,7 @@ async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespa
                 f"there is no Lease {namespace}/{whereabouts.lease_name}: no controller obeys this, unless one runs "
                 "with --leader-elect=false"
             )
-        if mode != "freeze" and namespaces and modes.everywhere == "freeze":
+        if mode != "freeze" and namespaces and modes.default == "freeze":
             doubts.append(f"{', '.join(namespaces)}: still frozen, as all namespaces are, until `promote --all`")
         return Said(modes, tuple(doubts), "" if held is None else _unheard(held, name))
 
@@ -78,7 +78,7 @@ async def _held(client: RestClient, whereabouts: ControllerLocation, beside: str
 
 def _unheard(held: Held, name: str) -> str:
     """Why whoever holds the Lease does not obey that ConfigMap; empty if it does, or does not say."""
-    obeyed = held.annotations.get(OBEYED)
+    obeyed = held.annotations.get(MODES_ANNOTATION)
     if not held.identity or obeyed is None or obeyed == name:
         return ""
     started = f"with --modes-configmap={obeyed}" if obeyed else "without --modes-configmap"
@@ -97,7 +97,7 @@ async def _mistyped(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIte
 
 
 def _modes(body: bytes) -> Modes:
-    return parse(_data(body))
+    return parse_modes(_data(body))
 
 
 def _data(body: bytes) -> Mapping[str, str]:
