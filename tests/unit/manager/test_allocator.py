@@ -8,8 +8,8 @@ import pytest
 
 PROGRAM = """
 import ctypes, sys
-from controller.manager.memory import LARGE_BYTES
-from controller.manager.memory import keep_large_apart
+from controller.manager.memory import MMAP_THRESHOLD_BYTES
+from controller.manager.memory import pin_mmap_threshold
 
 class Mallinfo(ctypes.Structure):  # not mallinfo2, which glibc has only since 2.33
     _fields_ = [(name, ctypes.c_int) for name in (
@@ -18,11 +18,11 @@ class Mallinfo(ctypes.Structure):  # not mallinfo2, which glibc has only since 2
 library = ctypes.CDLL(None)
 library.mallinfo.restype = Mallinfo
 if sys.argv[1] == "apart":
-    assert keep_large_apart()
+    assert pin_mmap_threshold()
 for _ in range(3):
-    bytearray(2 * LARGE_BYTES)
+    bytearray(2 * MMAP_THRESHOLD_BYTES)
 mapped = library.mallinfo().hblks
-held = [bytearray(2 * LARGE_BYTES) for _ in range(5)]
+held = [bytearray(2 * MMAP_THRESHOLD_BYTES) for _ in range(5)]
 print(library.mallinfo().hblks - mapped)
 """
 
