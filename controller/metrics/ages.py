@@ -1,4 +1,4 @@
-"""How old samples are when they are used: counted, and too old ones left out where the operator wants it."""
+"""Measure the age of samples and enforce `--max-sample-age`."""
 
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
@@ -13,32 +13,29 @@ FLAG: Final = "--max-sample-age"
 
 
 class AgeInstruments(Protocol):
-    """Where ages are counted."""
+    """Receives sample age measurements."""
 
     def sample_aged(self, family: str, source: str, age_s: float) -> None:
-        """An answer was used whose oldest sample had this age."""
-        ...
+        """Record the age of the oldest sample in a reading."""
 
     def samples_undated(self, family: str, source: str, count: int) -> None:
-        """So many samples were given without saying how old they are."""
-        ...
+        """Count samples without a timestamp."""
 
     def samples_left_out(self, family: str, source: str, count: int) -> None:
-        """So many samples were not used for their age."""
-        ...
+        """Count samples dropped because of their age."""
 
 
 class Ages:
-    """Looks at every answer before it is decided on."""
+    """Drops old samples from readings before the algorithm sees them."""
 
     def __init__(self, wall_ns: Callable[[], int], instruments: AgeInstruments, age_max_s: float) -> None:
-        """`age_max_s` 0: no sample is too old."""
+        """Create a filter. With an `age_max_s` of 0 it only measures."""
         self._wall_ns = wall_ns
         self._instruments = instruments
         self._age_max_ns = round(age_max_s * NANOSECONDS)
 
     def checked(self, family: str, source: str, reading: Reading) -> Reading:
-        """The reading without samples that are too old, or whose age nobody knows; a failure where none is left."""
+        """Drop samples that are too old or have no timestamp. Return a ReadFailure if none remain."""
         times, undated = known_sample_times(reading)
         now_ns = self._wall_ns()
         if times:
@@ -58,7 +55,6 @@ class Ages:
         return _without(reading, left_out)
 
     def _too_old(self, now_ns: int, at_ns: int | None) -> str | None:
-        """Why a sample is not used; None if it is."""
         if at_ns is None:
             return f"its sample has no timestamp, and {FLAG} is {format_duration(self._age_max_ns)}"
         age_ns = now_ns - at_ns

@@ -1,4 +1,4 @@
-"""Reads that many syncs share: one request under way per question, its answer good for a few seconds."""
+"""Caches that let many syncs share one request."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
@@ -6,26 +6,21 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
-from controller.util.precedence import PER_ITERATION, Pace
-
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")
 
-FRESH_MAX_S: Final = 3.0
-FRESH_SHARE: Final = 0.2
-MEANWHILE_MAX_S: Final = 2.0
-MEANWHILE_SHARE: Final = 0.13
-PIECES_PER_ITERATION: Final = 500
+TTL_MAX_S: Final = 3.0
+STALE_MAX_S: Final = 2.0
 
 
-def fresh_s(period_s: float) -> float:
-    """How long an answer serves further syncs: a small part of the period, so that every sync sees a new one."""
-    return min(FRESH_MAX_S, FRESH_SHARE * period_s)
+def cache_ttl_s(period_s: float) -> float:
+    """Return the TTL of metric responses: short enough that no HPA sees the same response twice."""
+    return min(TTL_MAX_S, 0.2 * period_s)
 
 
-def meanwhile_s(period_s: float) -> float:
-    """How much longer an answer may serve while the next one is under way."""
-    return min(MEANWHILE_MAX_S, MEANWHILE_SHARE * period_s)
+def stale_window_s(period_s: float) -> float:
+    """Return how long an expired response may be served while it is being refreshed."""
+    return min(STALE_MAX_S, 0.13 * period_s)
 
 
 class _Answer(msgspec.Struct, Generic[V]):
@@ -35,7 +30,7 @@ class _Answer(msgspec.Struct, Generic[V]):
 
 
 class SingleFlightCache(Generic[K, V]):
-    """Answers by question. A failure reaches everybody who waits for it, and nobody who asks later."""
+    """A TTL cache with at most one read in flight per key. Failures reach all waiters and are not cached."""
 
     def __init__(
         self,
@@ -44,57 +39,46 @@ class SingleFlightCache(Generic[K, V]):
         fresh_s: float | Callable[[K], float],
         *,
         meanwhile_s: float = 0.0,
-        pieces: Callable[[V], list[object]] | None = None,
     ) -> None:
-        """`read` is called for one question at a time.
+        """Create an empty cache.
 
-        `fresh_s`: how long an answer serves further questions, or what is asked for that when it has come; 0 shares
-        only what is under way.
-
-        `meanwhile_s`: how much longer an answer serves while the next one is under way, so that nobody waits for it.
-        `pieces`: what a large answer consists of, the innermost first. To free 50,000 pods at once would hold the loop
-        for tens of milliseconds.
+        Args:
+            read: Fetches the value of a key.
+            time_s: A monotonic clock.
+            ttl_s: The lifetime of a value, measured from the start of its read, or a function that returns it.
+            stale_s: How long an expired value is still served while it is refreshed (stale-while-revalidate).
         """
         self._read = read
-        self._pieces = pieces
         self._time_s = time_s
         self._fresh_s: Callable[[K], float] = fresh_s if callable(fresh_s) else lambda _: fresh_s
         self._meanwhile_s = meanwhile_s
         self._answers: dict[K, _Answer[V]] = {}
         self._under_way: dict[K, asyncio.Task[V]] = {}
         self._swept_s = time_s()
-        self._pace = Pace(PER_ITERATION)
 
     async def get(self, question: K) -> V:
-        """The answer; raises what the read raises."""
+        """Return the cached value, or wait for a read. Exceptions from `read` propagate."""
         now_s = self._time_s()
         known = self._serving(question, now_s)
         if known is not None:
             if not self._is_fresh(known, now_s):
                 self._read_again(question, now_s)
             return known.value
-        flight = self._read_again(question, now_s)
-        try:
-            # A sync that is cancelled must not cancel the read for the others.
-            return await asyncio.shield(flight)
-        finally:
-            landed = flight.done()
-            del flight  # which keeps the error, whose traceback keeps this frame
-            if landed:  # else this sync is cancelled, and a stop must not wait for thousands of them
-                await self._pace.step()
+        # Cancelling one sync must not cancel the read for the other waiters.
+        return await asyncio.shield(self._read_again(question, now_s))
 
     def known(self, question: K) -> V | None:
-        """The last answer, as long as it is there: it need not serve any longer."""
+        """Return the stored value even if it has expired, or None."""
         answer = self._answers.get(question)
         return None if answer is None else answer.value
 
     def shares(self, question: K) -> bool:
-        """Whether whoever asks now shares an answer with others, fresh or under way."""
+        """Return whether `get` can complete without a new read."""
         answer = self._answers.get(question)
         return question in self._under_way or (answer is not None and self._is_fresh(answer, self._time_s()))
 
     def _serving(self, question: K, now_s: float) -> _Answer[V] | None:
-        """The answer, if it still serves; else it is forgotten, not kept beside its successor: it may be large."""
+        """Return the entry if it can be served. Otherwise free it now, because values can be large."""
         known = self._answers.get(question)
         if known is None or self._is_fresh(known, now_s - self._meanwhile_s):
             return known
@@ -123,11 +107,11 @@ class SingleFlightCache(Generic[K, V]):
     def _landed(self, question: K, flight: asyncio.Task[V]) -> None:
         self._under_way.pop(question, None)
         if not flight.cancelled() and flight.exception() is not None:
-            # It has been raised to all who waited. Whoever asks now asks anew, as often as if nothing had been known.
+            # Stop serving the stale value, or every caller would trigger another failing refresh.
             self._forget(question)
 
     def _sweep(self, every_s: float) -> None:
-        """Forget what is no longer fresh and has no successor under way, now and then."""
+        """Evict expired entries that are not being refreshed, at most once per interval."""
         now_s = self._time_s()
         if now_s - self._swept_s > every_s:
             self._swept_s = now_s
@@ -136,24 +120,14 @@ class SingleFlightCache(Generic[K, V]):
                 self._forget(question)
 
     def _forget(self, question: K) -> None:
-        answer = self._answers.pop(question, None)
-        if answer is not None and self._pieces is not None:
-            # In a later iteration: in this one there are others who know the answer, and nothing would be freed yet.
-            asyncio.get_running_loop().call_soon(_free, self._pieces(answer.value))
-
-
-def _free(pieces: list[object]) -> None:
-    """Let go of some now, and of the others in later iterations of the loop."""
-    del pieces[-PIECES_PER_ITERATION:]
-    if pieces:
-        asyncio.get_running_loop().call_soon(_free, pieces)
+        self._answers.pop(question, None)
 
 
 T = TypeVar("T")
 
 
 class RefreshingValue(Generic[T]):
-    """Reads when first asked, and anew beside whoever asks when that has become too old. Close it when done."""
+    """A value that is loaded on first use and refreshed in the background when used after it expires."""
 
     def __init__(
         self,
@@ -163,7 +137,7 @@ class RefreshingValue(Generic[T]):
         retry_s: float,
         failed: Callable[[Exception], None],
     ) -> None:
-        """`read` gives the value and for how many seconds it is good; a renewal that fails is told to `failed`."""
+        """Wrap `read`, which returns the value and its TTL in seconds. Failed refreshes go to `on_error`."""
         self._read = read
         self._time_s = time_s
         self._retry_s = retry_s
@@ -174,19 +148,19 @@ class RefreshingValue(Generic[T]):
         self._renewal: asyncio.Task[None] | None = None
 
     async def value(self) -> T:
-        """What is known. Raises what `read` raises as long as nothing is, to all who have waited for it."""
+        """Return the last value. Until a read has succeeded, wait for `read` and propagate its exceptions."""
         if self._known is None:
             if self._first is None:
                 self._first = asyncio.create_task(self._begun())
-            # Whoever is cancelled must not cancel it for the others.
+            # Cancelling one caller must not cancel the read for the other waiters.
             await asyncio.shield(self._first)
-            assert self._known is not None  # noqa: S101 - it has just been read
+            assert self._known is not None  # noqa: S101
         elif self._time_s() >= self._due_s and self._renewal is None:
             self._renewal = asyncio.create_task(self._renewed())
         return self._known[0]
 
     async def settled(self) -> T:
-        """The same, for whoever can wait until what is too old has been read again."""
+        """Return the value after any due refresh has finished."""
         value = await self.value()
         if self._renewal is None:
             return value
@@ -194,7 +168,7 @@ class RefreshingValue(Generic[T]):
         return value if self._known is None else self._known[0]
 
     async def close(self) -> None:
-        """End a reading that is under way."""
+        """Cancel the read in flight."""
         for reading in filter(None, (self._first, self._renewal)):
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
@@ -208,7 +182,7 @@ class RefreshingValue(Generic[T]):
     async def _renewed(self) -> None:
         try:
             await self._renew()
-        except Exception as error:  # noqa: BLE001 - what is known stays; it is tried again
+        except Exception as error:  # noqa: BLE001  # Keep the old value and retry later.
             self._due_s = self._time_s() + self._retry_s
             self._failed(error)
         finally:
@@ -216,5 +190,5 @@ class RefreshingValue(Generic[T]):
 
     async def _renew(self) -> None:
         value, good_s = await self._read()
-        # From now on, and not from when it began: what takes long must not be due again at once.
+        # Start the TTL now, so that a slow read does not expire immediately.
         self._known, self._due_s = (value,), self._time_s() + good_s

@@ -1,4 +1,4 @@
-"""Questions about metrics (§18), and who answers them."""
+"""The `MetricsClient` protocol, its queries and its results."""
 
 from typing import Protocol
 
@@ -10,16 +10,17 @@ from controller.api.spec import MetricIdentifier, Reference
 
 
 class ResourceQuery(msgspec.Struct, frozen=True, gc=False):
-    """Usage of the pods that the selector matches, by container."""
+    """Per-container usage of the selected pods, like upstream's `GetResourceMetric`. Returns a `ResourceReading`."""
 
     namespace: str
     selector: Selector
 
 
 class PodsQuery(msgspec.Struct, frozen=True, gc=False):
-    """A custom metric of each pod that the selector matches; `metric.selector` selects its series.
+    """A custom metric for each selected pod, like upstream's `GetRawMetric`. Returns a `PodsReading`.
 
-    `query` is the PromQL that the HPA itself names for the metric; None where it names none.
+    `selector` selects pods and `metric.selector` selects series. `promql` is the query from the HPA's annotation, if
+    any.
     """
 
     namespace: str
@@ -29,7 +30,7 @@ class PodsQuery(msgspec.Struct, frozen=True, gc=False):
 
 
 class ObjectQuery(msgspec.Struct, frozen=True, gc=False):
-    """A custom metric of one object; `query` as in PodsQuery."""
+    """A custom metric of one object, like upstream's `GetObjectMetric`. Returns an `ObjectReading`."""
 
     namespace: str
     metric: MetricIdentifier
@@ -38,7 +39,7 @@ class ObjectQuery(msgspec.Struct, frozen=True, gc=False):
 
 
 class ExternalQuery(msgspec.Struct, frozen=True, gc=False):
-    """An external metric; `query` as in PodsQuery."""
+    """An external metric, like upstream's `GetExternalMetric`. Returns an `ExternalReading`."""
 
     namespace: str
     metric: MetricIdentifier
@@ -49,32 +50,29 @@ MetricQuery = ResourceQuery | PodsQuery | ObjectQuery | ExternalQuery
 
 
 class Metrics(Protocol):
-    """Where samples come from."""
+    """The reconciler's view of all metrics clients, implemented by `MetricsRouter`."""
 
-    async def read(self, question: MetricQuery) -> Reading:
-        """The answer; failing to get one is a ReadFailure, not an exception."""
-        ...
+    async def read(self, question: MetricQuery, /) -> Reading:
+        """Return the samples, or a `ReadFailure`."""
 
 
 class MetricNotFound(msgspec.Struct, frozen=True):
-    """The source has no such metric, for nobody: the next source may be asked. The message is for people.
+    """The source does not provide this metric, so the router tries the next source.
 
-    Not the answer for a metric that has no samples at the moment, nor for one that cannot be read.
+    For a known metric, return an empty reading if it has no samples, or a `ReadFailure` if it cannot be read.
     """
 
     message: str
 
 
-Answer = Reading | MetricNotFound
+MetricResult = Reading | MetricNotFound
 
 
 class MetricsClient(Protocol):
-    """Where samples come from. One source may serve several families of metrics."""
+    """A source of resource, custom or external metrics, like upstream's `MetricsClient`."""
 
-    async def read(self, question: MetricQuery) -> Answer:
-        """The answer; failing to get one is a ReadFailure, not an exception."""
-        ...
+    async def read(self, question: MetricQuery, /) -> MetricResult:
+        """Return the reading for the query's type, `MetricNotFound` or `ReadFailure`. Values are in milli-units."""
 
     async def close(self) -> None:
-        """End what is under way and free connections; nothing is read any more."""
-        ...
+        """Release connections and other resources at shutdown."""

@@ -1,4 +1,4 @@
-"""Metrics of pods and objects from custom.metrics.k8s.io, v1beta1 or v1beta2 (§18.2–18.4)."""
+"""The client for custom.metrics.k8s.io, like upstream's `customMetricsClient`."""
 
 from collections.abc import Callable
 from typing import Final
@@ -14,15 +14,17 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.kube.scale import group_of
+from controller.metrics.bulkhead import Bulkhead
 from controller.metrics.cache import SingleFlightCache
-from controller.metrics.client import Answer, MetricNotFound, MetricQuery, ObjectQuery, PodsQuery
+from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, ObjectQuery, PodsQuery
 
 GROUP: Final = "custom.metrics.k8s.io"
+PERMITS: Final = 32
 KNOWN_VERSIONS: Final = ("v1beta2", "v1beta1")
 
 
 class CustomMetricsClient:
-    """Answers PodsQuestions and ObjectQuestions."""
+    """Reads Pods and Object metrics from the custom metrics API."""
 
     def __init__(
         self,
@@ -32,18 +34,19 @@ class CustomMetricsClient:
         fresh_s: float,
         version_valid_s: float,
     ) -> None:
-        """`fresh_s`: how long an answer is shared; `version_valid_s`: how long the API's version is believed (§2.4)."""
+        """Cache responses for `ttl_s` and the discovered API version for `version_ttl_s`."""
         self._client = client
         self._discovery = discovery
+        self._bulkhead = Bulkhead(PERMITS)
         self._versions: SingleFlightCache[str, str] = SingleFlightCache(self._find_version, time_s, version_valid_s)
         self._answers: SingleFlightCache[PodsQuery | ObjectQuery, Reading] = SingleFlightCache(
             self._ask, time_s, fresh_s
         )
 
-    async def read(self, question: MetricQuery) -> Answer:
-        """See MetricsClient."""
+    async def read(self, question: MetricQuery) -> MetricResult:
+        """Read a Pods or Object metric."""
         if not isinstance(question, PodsQuery | ObjectQuery):
-            return ReadFailure(f"{GROUP} has no such metrics")
+            return ReadFailure(f"{GROUP} serves only Pods and Object metrics")
         try:
             return await self._answers.get(question)
         except DecodeError as error:
@@ -54,22 +57,25 @@ class CustomMetricsClient:
             return ReadFailure(str(error))
 
     async def close(self) -> None:
-        """See MetricsClient; the client is not ours to close."""
+        """Do nothing: the REST client is shared."""
 
     async def _ask(self, question: PodsQuery | ObjectQuery) -> Reading:
         version = await self._versions.get(GROUP)
         prefix = path_of("apis", GROUP, version, "namespaces", question.namespace)
-        query = _metric_query(question.metric)
+        params = _metric_query(question.metric)
         if isinstance(question, PodsQuery):
             path = prefix + path_of("pods", "*", question.metric.name)
             if question.selector.text:
-                query["labelSelector"] = question.selector.text
-            body = await self._client.get(path, RequestClass.CUSTOM_METRICS, query=query)
-            return PodsReading(dict(decode_metric_values(body)))
-        path = prefix + await self._object_path(question)
-        items = decode_metric_values(await self._client.get(path, RequestClass.CUSTOM_METRICS, query=query))
+                params["labelSelector"] = question.selector.text
+        else:
+            path = prefix + await self._object_path(question)
+        async with self._bulkhead.permit(question):
+            body = await self._client.get(path, RequestClass.CUSTOM_METRICS, query=params)
+        items = decode_metric_values(body)
+        if isinstance(question, PodsQuery):
+            return PodsReading(dict(items))
         if len(items) != 1:
-            raise ValueError(f"the API answered with {len(items)} items where one is needed")
+            raise ValueError(f"the custom metrics API returned {len(items)} items, expected 1")
         _, sample = items[0]
         return ObjectReading(sample.value_milli, sample.timestamp_ns)
 
@@ -77,13 +83,13 @@ class CustomMetricsClient:
         described, metric = question.described, question.metric.name
         group = group_of(described.api_version)
         if described.kind == "Namespace" and not group:
-            # The API's own form; the described name is ignored, it is the HPA's namespace in any case.
+            # Like upstream, ignore the described name: an HPA may only read metrics of its own namespace.
             return path_of("metrics", metric)
         resources = await self._discovery.resources(group, described.kind)
         return path_of(resources[0].qualified, described.name, metric)
 
     async def _find_version(self, group: str) -> str:
-        """The preferred version if we know it, else the first one we know (§18.3)."""
+        """Return the first supported version, in the server's order of preference."""
         try:
             versions = await self._discovery.versions(group)
         except NotFound as error:
@@ -91,13 +97,13 @@ class CustomMetricsClient:
         for version in versions:
             if version in KNOWN_VERSIONS:
                 return version
-        raise ApiError(f"no known version of {group}: it has {', '.join(versions) or 'none'}")
+        raise ApiError(f"no supported version of {group}: the server offers {', '.join(versions) or 'none'}")
 
 
 def _names_object(question: PodsQuery | ObjectQuery, message: str) -> bool:
-    """Whether a 404 is about the object and not about the metric: API servers then name the object last.
+    """Return whether a 404 is about the object rather than the metric.
 
-    Where a metric was asked for with a selector they add that, and leave open which of both there is not.
+    Adapters then put the object's name at the end of the message, or just before the selector.
     """
     if not isinstance(question, ObjectQuery):
         return False
@@ -106,6 +112,6 @@ def _names_object(question: PodsQuery | ObjectQuery, message: str) -> bool:
 
 
 def _metric_query(metric: MetricIdentifier) -> dict[str, str]:
-    """The selector of the metric's series; empty selectors are left out (§18.2)."""
+    """Return the `metricLabelSelector` parameter, omitted for an empty selector."""
     text = "" if metric.selector is None else selectors.from_object(metric.selector).text
     return {"metricLabelSelector": text} if text else {}

@@ -1,4 +1,4 @@
-"""Metrics that belong to no object, from external.metrics.k8s.io (§18.5)."""
+"""The client for external.metrics.k8s.io, like upstream's `externalMetricsClient`."""
 
 from collections.abc import Callable
 from typing import Final
@@ -11,24 +11,27 @@ from controller.kube.errors import ApiError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
+from controller.metrics.bulkhead import Bulkhead
 from controller.metrics.cache import SingleFlightCache
-from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery
+from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricResult
 
 _PREFIX: Final = path_of("apis", "external.metrics.k8s.io", "v1beta1", "namespaces")
+PERMITS: Final = 32
 
 
 class ExternalMetricsClient:
-    """Answers ExternalQuestions."""
+    """Reads External metrics from the external metrics API."""
 
     def __init__(self, client: RestClient, time_s: Callable[[], float], fresh_s: float) -> None:
-        """`fresh_s`: how long an answer is shared."""
+        """Cache responses for `ttl_s`."""
         self._client = client
+        self._bulkhead = Bulkhead(PERMITS)
         self._answers: SingleFlightCache[ExternalQuery, ExternalReading] = SingleFlightCache(self._ask, time_s, fresh_s)
 
-    async def read(self, question: MetricQuery) -> Answer:
-        """See MetricsClient."""
+    async def read(self, question: MetricQuery) -> MetricResult:
+        """Read an External metric."""
         if not isinstance(question, ExternalQuery):
-            return ReadFailure("external.metrics.k8s.io has no such metrics")
+            return ReadFailure("external.metrics.k8s.io serves only External metrics")
         try:
             return await self._answers.get(question)
         except DecodeError as error:
@@ -39,12 +42,14 @@ class ExternalMetricsClient:
             return ReadFailure(str(error))
 
     async def close(self) -> None:
-        """See MetricsClient; the client is not ours to close."""
+        """Do nothing: the REST client is shared."""
 
     async def _ask(self, question: ExternalQuery) -> ExternalReading:
         metric = question.metric
         text = "" if metric.selector is None else selectors.from_object(metric.selector).text
-        query = {"labelSelector": text} if text else {}
-        # Upstream's client takes the name for a resource, and asks for all resources in lower case.
+        params = {"labelSelector": text} if text else {}
+        # Upstream passes the metric name as a resource name, which client-go converts to lowercase.
         path = _PREFIX + path_of(question.namespace, metric.name.lower())
-        return decode_external_values(await self._client.get(path, RequestClass.EXTERNAL_METRICS, query=query))
+        async with self._bulkhead.permit(question):
+            body = await self._client.get(path, RequestClass.EXTERNAL_METRICS, query=params)
+        return decode_external_values(body)

@@ -1,4 +1,4 @@
-"""Sessions to servers that are not the API server, over plain HTTP or TLS."""
+"""HTTP sessions and credential files for the Prometheus and http-json sources."""
 
 import asyncio
 import ssl
@@ -13,7 +13,7 @@ from controller.util.files import describe_error, reject_passphrase
 def sessions_to(
     place: str, *, tls: bool, ca_file: str = "", certificate_file: str = "", key_file: str = ""
 ) -> Sessions[aiohttp.ClientSession]:
-    """Sessions that use files from the moment they are replaced; without `tls` they are not looked at."""
+    """Build a session pool that reloads the certificate files when they change. Without `tls` they are ignored."""
     files = (ca_file, certificate_file, key_file)
     given = [path for path in files if path]
     named = f"the certificates in {', '.join(given)}" if given else "the system's certificates"
@@ -37,7 +37,7 @@ def sessions_to(
 
 
 def _http(context: Tls) -> aiohttp.ClientSession:
-    """A session that limits neither connections nor time: whoever asks does."""
+    """Build a session without connection limits or timeouts, which the caller's bulkhead applies."""
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=0, ssl=context),
         trust_env=False,
@@ -47,19 +47,19 @@ def _http(context: Tls) -> aiohttp.ClientSession:
 
 
 class SecretError(Exception):
-    """A file cannot be used; the message says which, for what, and why."""
+    """A credential file is unreadable or invalid."""
 
 
 def read_secret(path: str, place: str) -> str:
-    """A file's one line, read each time: it is small, and then no change of it is missed. `place` says what it is for.
+    """Read a one-line secret for the source `name`. Call it for each request to pick up rotation.
 
     Raises:
-        SecretError: it cannot be read, or holds something else.
+        SecretError: The file is unreadable, empty or has several lines.
     """
     try:
         text = Path(path).read_text().strip()
     except (OSError, UnicodeDecodeError) as error:
-        raise SecretError(f"the file {path} for {place} cannot be read: {describe_error(error)}") from error
+        raise SecretError(f"{place}: cannot read {path}: {describe_error(error)}") from error
     if not text or not text.isprintable():
-        raise SecretError(f"the file {path} for {place} holds no secret on one line")
+        raise SecretError(f"{place}: {path} must contain exactly one line of printable characters")
     return text

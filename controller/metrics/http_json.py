@@ -1,4 +1,4 @@
-"""Metrics of anything that answers JSON over HTTP: a URL with placeholders, and a JSONPath to the numbers."""
+"""Read metrics from any JSON endpoint, configured by a URL template and a JSONPath."""
 
 import asyncio
 import re
@@ -17,8 +17,9 @@ from controller.api.quantity import QuantityError, milli
 from controller.kube.errors import ConfigurationError
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
+from controller.metrics.bulkhead import Bulkhead, BulkheadError
 from controller.metrics.cache import SingleFlightCache
-from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery, ObjectQuery
+from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricResult, ObjectQuery
 from controller.metrics.http import SecretError, read_secret, sessions_to
 from controller.util.flags import is_host
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
@@ -28,7 +29,7 @@ BODY_BYTES_MAX: Final = 1024 * 1024
 CONCURRENT_MAX: Final = 20
 VALUES_MAX: Final = 10_000
 _ON_LOOP_BYTES_MAX: Final = 32 * 1024
-"""What is searched without a thread: some three milliseconds' worth."""
+"""Larger responses are parsed in a thread. This size takes about 3 ms."""
 
 _OPTIONS: Final = {"url", "value", "timestamp", "token-file", "ca-file"}
 _TIME_MAX_S: Final = 10**10
@@ -44,21 +45,21 @@ _JSON_TYPES: Final = {dict: "an object", list: "an array", bool: "a boolean", ty
 
 
 class _Failed(Exception):
-    """There is no answer; the message says why."""
+    """The request failed or the response is invalid."""
 
 
 class _Nothing(Exception):
-    """The server says that there is no such thing."""
+    """The endpoint returned 404."""
 
 
 class HttpJsonMetricsClient:
-    """A MetricsClient for external metrics and metrics of objects. Close it when done."""
+    """Reads External and Object metrics from a JSON endpoint."""
 
     def __init__(self, options: Mapping[str, str], time_s: Callable[[], float], fresh_s: float) -> None:
-        """`fresh_s`: how long an answer is shared.
+        """Create a client that caches responses for `ttl_s`.
 
         Raises:
-            ConfigurationError: the options cannot be used.
+            ConfigurationError: An option is missing, unknown or invalid.
         """
         if unknown := set(options) - _OPTIONS:
             known = ", ".join(sorted(_OPTIONS))
@@ -70,16 +71,16 @@ class HttpJsonMetricsClient:
         self._path = _compiled("value", options["value"])
         self._times = _compiled("timestamp", options["timestamp"]) if options.get("timestamp") else None
         self._token_file = options.get("token-file", "")
-        self._places = asyncio.Semaphore(CONCURRENT_MAX)
+        self._bulkhead = Bulkhead(CONCURRENT_MAX, TIMEOUT_S)
         self._sessions = sessions_to(self._host, tls=self._url.startswith("https:"), ca_file=options.get("ca-file", ""))
         self._answers: SingleFlightCache[str, ExternalReading | ReadFailure] = SingleFlightCache(
             self._answer, time_s, fresh_s
         )
 
-    async def read(self, question: MetricQuery) -> Answer:
-        """See MetricsClient. All numbers found count for an external metric; for an object there has to be one."""
+    async def read(self, question: MetricQuery) -> MetricResult:
+        """Read all matching values for an External metric, or exactly one for an Object metric."""
         if not isinstance(question, ExternalQuery | ObjectQuery):
-            return MetricNotFound("http-json has only external metrics and metrics of objects")
+            return MetricNotFound("http-json serves only External and Object metrics")
         try:
             found = await self._answers.get(self._url_of(question))
         except _Nothing as error:
@@ -93,22 +94,22 @@ class HttpJsonMetricsClient:
         return ObjectReading(found.values_milli[0], found.timestamp_ns)
 
     async def close(self) -> None:
-        """See MetricsClient."""
+        """Close the connections."""
         await self._sessions.close()
 
     def _url_of(self, question: ExternalQuery | ObjectQuery) -> str:
         metric = question.metric
         selector = "" if metric.selector is None else selectors.from_object(metric.selector).text
         if selector and "{selector}" not in self._url:
-            # Leaving it out would answer another question.
-            raise _Failed("the metric has a selector, and the URL of http-json has no {selector}")
+            # Ignoring the selector would return the value of the wrong series.
+            raise _Failed("the metric has a selector, but http-json.url has no {selector} placeholder")
         values = {"namespace": question.namespace, "metric": metric.name, "selector": selector, "kind": "", "name": ""}
         if isinstance(question, ObjectQuery):
             values |= {"kind": question.described.kind, "name": question.described.name}
         return _PLACEHOLDER.sub(lambda matched: quote(values[matched[1]], safe=""), self._url)
 
     async def _answer(self, url: str) -> ExternalReading | ReadFailure:
-        """What a document says, good or bad: it is asked for once for all. Raises _Failed or _Nothing without one."""
+        """Fetch and parse a document. Parse failures are returned, so that they are cached too."""
         body = await self._body(url)
         if len(body) > _ON_LOOP_BYTES_MAX:
             return await asyncio.to_thread(self._extracted, body)
@@ -124,19 +125,17 @@ class HttpJsonMetricsClient:
             times_ns = () if self._times is None else tuple(_time_ns(found) for found in _found(self._times, document))
         except _Failed as error:
             return ReadFailure(str(error))
-        # They are used together. One time may be the document's; of a few nobody knows whose they are.
+        # One timestamp covers the whole document. If only some values have a timestamp, the age is unknown.
         dated = len(times_ns) == 1 or len(times_ns) >= len(values_milli)
         return ExternalReading(values_milli, min(times_ns, default=None) if dated else None)
 
     async def _body(self, url: str) -> bytes:
-        """Raises _Failed or _Nothing."""
         asked, headers = URL(url, encoded=True), {"Accept": "application/json"}
         try:
             if self._token_file:
                 headers["Authorization"] = f"Bearer {read_secret(self._token_file, 'http-json')}"
             async with (
-                asyncio.timeout(TIMEOUT_S),
-                self._places,
+                self._bulkhead.permit(url),
                 await self._sessions.current() as http,
                 http.get(asked, headers=headers, allow_redirects=False) as answer,
             ):
@@ -147,11 +146,9 @@ class HttpJsonMetricsClient:
                 body = await answer.content.read(BODY_BYTES_MAX + 1)
                 while len(body) <= BODY_BYTES_MAX and (more := await answer.content.read(BODY_BYTES_MAX)):
                     body += more
-        except TimeoutError as error:
-            raise _Failed(f"{self._host} did not answer within {TIMEOUT_S:g} s") from clear_tracebacks(error)
         except SecretError as error:
             raise _Failed(str(error)) from error
-        except CertificatesError as error:
+        except (BulkheadError, CertificatesError) as error:
             raise _Failed(f"{self._host}: {error}") from error
         except TRANSPORT_ERRORS as error:
             raise _Failed(f"{self._host}: {to_transport_error(error)}") from clear_tracebacks(error)
@@ -172,9 +169,9 @@ def _compiled(option: str, text: str) -> jsonpath.JSONPath | jsonpath.CompoundJS
 
 
 def _reason(error: jsonpath.JSONPathError) -> str:
-    """In one line: below it the library draws the path with an arrow, for terminals."""
+    """Describe the error in one line, without the library's multi-line position marker."""
     reason = str(error).partition("\n")[0]
-    if error.token is None or error.token.index < 0:  # the end of the path
+    if error.token is None or error.token.index < 0:  # The error is at the end of the path.
         return reason
     return f"{reason} (at character {error.token.index + 1})"
 
@@ -190,15 +187,15 @@ def _found(path: jsonpath.JSONPath | jsonpath.CompoundJSONPath, document: Any) -
 
 
 def _time_ns(value: Any) -> int:
-    """When a value was measured: Unix seconds, or RFC 3339. Raises _Failed."""
+    """Convert Unix seconds or an RFC 3339 string to nanoseconds."""
     if isinstance(value, int | Decimal) and not isinstance(value, bool) and -_TIME_MAX_S < value < _TIME_MAX_S:
         return int(value * NANOSECONDS)
     if isinstance(value, str):
         try:
             return parse_rfc3339(value)
         except ValueError as error:
-            raise _Failed(f"the JSONPath of timestamps finds what is no time: {error}") from error
-    raise _Failed(f"the JSONPath of timestamps finds {_kind_of(value)} that is no time in Unix seconds")
+            raise _Failed(f"invalid timestamp: {error}") from error
+    raise _Failed(f"invalid timestamp: got {_kind_of(value)}, expected Unix seconds or RFC 3339")
 
 
 def _kind_of(value: Any) -> str:
@@ -216,8 +213,8 @@ def _checked_url(url: str) -> str:
     except ValueError as error:
         raise ConfigurationError(f"{_OPTION_FLAG}.url: {error}") from error
     if parts.scheme not in ("http", "https") or not parts.hostname or "{" in parts.netloc:
-        # An HPA's author must not choose which host is asked.
-        raise ConfigurationError(f"{_OPTION_FLAG}.url: an address with a fixed host is needed, such as http://host/…")
+        # A placeholder in the host would let HPA authors send requests to any server.
+        raise ConfigurationError(f"{_OPTION_FLAG}.url: expected an http or https URL with a fixed host")
     if not is_host(parts.hostname):
         raise ConfigurationError(f"{_OPTION_FLAG}.url: {parts.hostname!r} cannot be the name of a host")
     if parts.username or parts.password:
@@ -226,15 +223,15 @@ def _checked_url(url: str) -> str:
 
 
 def _milli(value: Any) -> int:
-    """Milli-units of a number or of a quantity as text, rounded away from zero (§18.6). Raises _Failed."""
+    """Convert a number or quantity string to milli-units, rounding away from zero."""
     if isinstance(value, bool) or not isinstance(value, int | Decimal | str):
         raise _Failed(f"the JSONPath finds {_kind_of(value)} where a number is needed")
     if isinstance(value, Decimal):
         if not value.is_finite() or value.adjusted() > _DIGITS_MAX:
             raise _Failed(f"a number of {value.adjusted() + 1} digits is out of bounds")
-        # A rate that has decayed for days may be 3E-314: almost nothing is a number, too.
+        # A decaying rate can be as small as 3E-314, which is too long to write out.
         value = f"{value:f}" if value.adjusted() >= -_DIGITS_MAX else str(value)
     try:
         return milli(str(value))
     except (QuantityError, ValueError) as error:
-        raise _Failed(f"the JSONPath finds what is no number: {str(error)[:200]}") from error
+        raise _Failed(f"the JSONPath matched an invalid number: {str(error)[:200]}") from error

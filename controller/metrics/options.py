@@ -1,4 +1,4 @@
-"""The flags that say where metrics come from, and what they stand for."""
+"""Flags and settings for metrics sources."""
 
 import argparse
 import re
@@ -22,14 +22,22 @@ _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
 _OPTION: Final = re.compile(r"([A-Za-z0-9_-]+)\.([^=\s]+)=(.*)", re.DOTALL)
 _HEADER: Final = re.compile(r"([^=\s]+)=(.*)")
 _DEFAULTS: Final = {"prometheus_timeout": 10.0, "prometheus_concurrency": 20, "prometheus_sample_times": True}
-"""Of the flags about Prometheus, where it is not empty."""
+"""The non-empty defaults of the --prometheus-* flags."""
 
 
 class SourceSettings(msgspec.Struct, frozen=True):
-    """Which sources each family asks, in order, and how they are reached. `rules_file` is empty where none is given.
+    """The configuration of all metrics sources.
 
-    `options` are those of sources that are not built in, by name. `query_annotations`: whether HPAs may name queries.
-    `sample_times`: whether Prometheus is asked how old samples are. `sample_age_max_s` 0: no sample is too old.
+    Attributes:
+        chains: Source names by metric family, in fallback order.
+        prometheus: The Prometheus connection, if configured.
+        rules_file: The path of the prometheus-adapter rules, or empty.
+        relist_s: The interval of Prometheus series discovery.
+        series_age_max_s: How far back series discovery looks.
+        options: Options of http-json and plug-ins, by source name.
+        query_annotations: Whether HPAs may supply PromQL in an annotation.
+        sample_times: Whether to query Prometheus for sample timestamps.
+        sample_age_max_s: Older samples count as missing. 0 disables the limit.
     """
 
     chains: Mapping[str, tuple[str, ...]] = {}
@@ -43,32 +51,31 @@ class SourceSettings(msgspec.Struct, frozen=True):
     sample_age_max_s: float = 0.0
 
     def chain(self, family: Family) -> tuple[str, ...]:
-        """The names of a family's sources; the API where nothing was said."""
+        """Return the source names of a family. The default is its Kubernetes metrics API."""
         return self.chains.get(family, (API,))
 
     @property
     def from_apis(self) -> tuple[Family, ...]:
-        """The families that are read from their APIs, be it among other sources."""
+        """The families whose sources include the Kubernetes metrics API."""
         return tuple(family for family in FAMILIES if API in self.chain(family))
 
     @property
     def uses_prometheus(self) -> bool:
-        """Whether any family asks Prometheus."""
+        """Whether any family uses the Prometheus source."""
         return any(PROMETHEUS in self.chain(family) for family in FAMILIES)
 
 
 def add_source_flags(parser: argparse.ArgumentParser) -> None:
-    """The flags, in a group of their own; those of prometheus-adapter have its names."""
-    group = parser.add_argument_group("where metrics come from (docs/prometheus.md)")
+    """Add the metrics source flags. Flags that prometheus-adapter also has use the same names."""
+    group = parser.add_argument_group("metrics sources")
     group.add_argument(
         "--metrics-source",
         type=_choice,
         action="append",
         default=[],
         metavar="FAMILY=NAME",
-        help=f"where a family of metrics ({', '.join(FAMILIES)}) comes from: {', '.join(BUILT_IN)} or an "
-        "installed source (docs/writing-a-source.md); repeated for one "
-        "family, the next source is asked about metrics that the one before does not know (default api for each)",
+        help=f"source for a metric family ({', '.join(FAMILIES)}): {', '.join(BUILT_IN)} or a plug-in name. "
+        "Repeat to add fallbacks for metrics that earlier sources do not provide (default api)",
     )
     group.add_argument(
         "--metrics-source-option",
@@ -76,15 +83,15 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME.KEY=VALUE",
-        help="an option of http-json or of an installed source; may be repeated",
+        help="option for http-json or a plug-in (repeatable)",
     )
     for name, default, text in (
         (
             "--allow-query-annotations",
             False,
-            f"let HPAs name PromQL for their metrics in the annotation {ANNOTATION}, confined to the HPA's namespace",
+            f"allow PromQL in the {ANNOTATION} annotation; queries are restricted to the HPA's namespace",
         ),
-        ("--prometheus-sample-times", True, "ask Prometheus how old the samples behind each value are, too"),
+        ("--prometheus-sample-times", True, "send extra Prometheus queries to determine the age of samples"),
     ):
         add_switch(group, name, text, default=default)
     add_flag(
@@ -92,38 +99,38 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
         "--max-sample-age",
         duration,
         "0s",
-        "samples older than this, or of unknown age, count as missing; 0: none is too old",
+        "treat samples as missing if they are older than this or have no timestamp; 0 disables the limit",
     )
     _add_server_flags(group)
-    add_flag(group, "--metrics-relist-interval", seconds, "1m0s", "how often the series of Prometheus are listed anew")
+    add_flag(group, "--metrics-relist-interval", seconds, "1m0s", "interval of Prometheus series discovery")
     add_flag(
         group,
         "--metrics-max-age",
         seconds,
         "10m0s",
-        "how long a series without new samples still makes a metric known",
+        "how far back Prometheus series discovery looks",
     )
 
 
 def _add_server_flags(group: argparse._ArgumentGroup) -> None:
     for name, metavar, text in (
-        ("--prometheus-url", "URL", "address of Prometheus, or of what answers like it"),
-        ("--prometheus-rules", "FILE", "rules in the format of prometheus-adapter's configuration"),
-        ("--prometheus-token-file", "FILE", "file with the bearer token for Prometheus"),
-        ("--prometheus-username", "NAME", "user for basic authentication"),
-        ("--prometheus-password-file", "FILE", "file with that user's password"),
-        ("--prometheus-ca-file", "FILE", "certificate authority of Prometheus; else the system's"),
+        ("--prometheus-url", "URL", "URL of Prometheus or a compatible server"),
+        ("--prometheus-rules", "FILE", "rules file in prometheus-adapter format"),
+        ("--prometheus-token-file", "FILE", "file containing a bearer token for Prometheus"),
+        ("--prometheus-username", "NAME", "username for Prometheus basic authentication"),
+        ("--prometheus-password-file", "FILE", "file containing the password for Prometheus basic authentication"),
+        ("--prometheus-ca-file", "FILE", "CA bundle for verifying Prometheus, instead of the system CAs"),
         ("--prometheus-client-tls-cert-file", "FILE", "client certificate for Prometheus"),
-        ("--prometheus-client-tls-key-file", "FILE", "key of that certificate"),
+        ("--prometheus-client-tls-key-file", "FILE", "private key of the Prometheus client certificate"),
     ):
         add_flag(group, name, str, "", text, metavar)
     for name, metavar, text in (
         (
             "--prometheus-header",
             "NAME=VALUE",
-            "a header for every request, such as X-Scope-OrgID=team-a; may be repeated",
+            "header for Prometheus requests, such as X-Scope-OrgID=team-a (repeatable)",
         ),
-        ("--prometheus-header-file", "NAME=FILE", "the same with the value in a file; may be repeated"),
+        ("--prometheus-header-file", "NAME=FILE", "header for Prometheus requests, read from a file (repeatable)"),
     ):
         group.add_argument(name, type=_header, action="append", default=[], metavar=metavar, help=text)
     add_flag(
@@ -131,20 +138,20 @@ def _add_server_flags(group: argparse._ArgumentGroup) -> None:
         "--prometheus-timeout",
         seconds,
         "10s",
-        "how long a query may take, waiting for a place included",
+        "timeout of a Prometheus query",
     )
     add_flag(
         group,
         "--prometheus-concurrency",
         _count,
         "20",
-        "how many requests to Prometheus may be under way at once",
+        "maximum concurrent Prometheus queries, not counting up to 4 retries of queries that timed out",
         "NUMBER",
     )
 
 
 def source_settings(given: Mapping[str, Any]) -> SourceSettings:
-    """The settings for parsed flags. Raises ValueError, which names the flag."""
+    """Build the settings from parsed flags. Raise ValueError for an invalid combination."""
     chains: dict[str, tuple[str, ...]] = {}
     for family, name in given["metrics_source"]:
         if name in chains.get(family, ()):
@@ -154,7 +161,7 @@ def source_settings(given: Mapping[str, Any]) -> SourceSettings:
     options: dict[str, dict[str, str]] = {}
     for name, key, value in given["metrics_source_option"]:
         if name not in asked:
-            raise ValueError(f"--metrics-source-option: no --metrics-source names {name!r}, or it takes no options")
+            raise ValueError(f"--metrics-source-option: {name!r} takes no options or is not set in --metrics-source")
         if key in options.setdefault(name, {}):
             raise ValueError(f"--metrics-source-option: {name}.{key} is there twice")
         options[name][key] = value
@@ -181,9 +188,9 @@ def _check_prometheus(settings: SourceSettings) -> None:
     annotated = settings.query_annotations
     if settings.uses_prometheus:
         if settings.prometheus is None:
-            raise ValueError("--prometheus-url is needed where --metrics-source names prometheus")
+            raise ValueError("--prometheus-url is required for the prometheus metrics source")
         if not settings.rules_file:
-            raise ValueError("--prometheus-rules is needed where --metrics-source names prometheus")
+            raise ValueError("--prometheus-rules is required for the prometheus metrics source")
     elif settings.rules_file:
         raise ValueError("--prometheus-rules needs a --metrics-source such as custom=prometheus")
     elif settings.prometheus is not None and not annotated:
@@ -194,12 +201,12 @@ def _check_prometheus(settings: SourceSettings) -> None:
         raise ValueError("--allow-query-annotations needs --prometheus-url")
     if settings.sample_age_max_s and settings.prometheus is not None and not settings.sample_times:
         raise ValueError(
-            "--max-sample-age needs --prometheus-sample-times, or every sample of Prometheus counts as old"
+            "--max-sample-age needs --prometheus-sample-times; otherwise all Prometheus samples would be dropped"
         )
 
 
 def _check_not_given(given: Mapping[str, Any]) -> None:
-    """Refuse what is said about a Prometheus that is not named."""
+    """Reject --prometheus-* flags that are set without --prometheus-url."""
     for name, value in given.items():
         is_given = value != _DEFAULTS[name] if name in _DEFAULTS else bool(value)
         if name.startswith("prometheus_") and is_given:
@@ -229,27 +236,27 @@ def _prometheus(given: Mapping[str, Any]) -> ServerSettings | None:
 def _choice(text: str) -> tuple[str, str]:
     family, separator, name = text.partition("=")
     if not separator or family not in FAMILIES:
-        raise argparse.ArgumentTypeError(f"{text!r} does not begin with one of {', '.join(FAMILIES)} and =")
+        raise argparse.ArgumentTypeError(f"expected FAMILY=NAME with a family of {', '.join(FAMILIES)}, got {text!r}")
     if not _NAME.fullmatch(name):
-        raise argparse.ArgumentTypeError(f"{name!r} is no name of a source")
+        raise argparse.ArgumentTypeError(f"invalid source name {name!r}: expected letters, digits, - or _")
     return family, name
 
 
 def _option(text: str) -> tuple[str, str, str]:
     matched = _OPTION.fullmatch(text)
     if matched is None:
-        raise argparse.ArgumentTypeError("an option is written NAME.KEY=VALUE")
+        raise argparse.ArgumentTypeError("expected NAME.KEY=VALUE")
     return matched[1], matched[2], matched[3]
 
 
 def _header(text: str) -> tuple[str, str]:
     matched = _HEADER.fullmatch(text)
     if matched is None or not matched[2].isprintable():
-        raise argparse.ArgumentTypeError("a header is written NAME=VALUE, or NAME=FILE where a file holds its value")
+        raise argparse.ArgumentTypeError("expected NAME=VALUE, or NAME=FILE for --prometheus-header-file")
     return matched[1], matched[2]
 
 
 def _count(text: str) -> int:
-    if not text.isascii() or not text.isdigit() or not 1 <= int(text[:9]) <= 10_000:  # noqa: PLR2004 - see the message
-        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 1 to 10000")
+    if not text.isascii() or not text.isdigit() or not 1 <= int(text[:9]) <= 10_000:  # noqa: PLR2004
+        raise argparse.ArgumentTypeError(f"expected an integer from 1 to 10000, got {text!r}")
     return int(text)

@@ -1,4 +1,4 @@
-"""Puts the sources together that the settings name; nothing is asked yet."""
+"""Build the metrics clients that the settings select."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,12 +8,12 @@ import msgspec
 from controller.kube.discovery import Discovery
 from controller.kube.rest.client import RestClient
 from controller.metrics.ages import AgeInstruments, Ages
-from controller.metrics.cache import SingleFlightCache, fresh_s, meanwhile_s
+from controller.metrics.cache import SingleFlightCache, cache_ttl_s, stale_window_s
 from controller.metrics.client import MetricsClient
 from controller.metrics.custom import CustomMetricsClient
 from controller.metrics.external import ExternalMetricsClient
 from controller.metrics.http_json import HttpJsonMetricsClient
-from controller.metrics.options import API, FAMILIES, HTTP_JSON, PROMETHEUS, SourceSettings
+from controller.metrics.options import API, FAMILIES, HTTP_JSON, PROMETHEUS, Family, SourceSettings
 from controller.metrics.plugins import load_plugin
 from controller.metrics.prometheus.annotated import AnnotatedMetrics, Pods
 from controller.metrics.prometheus.answers import Vector
@@ -34,10 +34,12 @@ from controller.util.timestamps import NANOSECONDS
 
 
 class Dependencies(msgspec.Struct, frozen=True, kw_only=True):
-    """What sources are made with; the same for all of them.
+    """The collaborators that all metrics clients share.
 
-    `period_s` is the sync period, of which answers serve a part. `census` None: pods are not counted. `whole_cluster`:
-    all of it is ours to read.
+    Attributes:
+        period_s: The sync period, which determines cache lifetimes.
+        pod_counter: Used to choose the cheapest way to list pod metrics. None means always list by namespace.
+        whole_cluster: Whether the controller watches all namespaces and may list pod metrics cluster-wide.
     """
 
     client: RestClient
@@ -51,13 +53,17 @@ class Dependencies(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def time_s(self) -> Callable[[], float]:
-        """Loop time."""
+        """The event loop's clock."""
         return asyncio.get_running_loop().time
 
 
 def combine(settings: SourceSettings, around: Dependencies) -> MetricsRouter:
-    """The Metrics port. Raises ConfigurationError when rules or an installed source cannot be used."""
-    fresh = fresh_s(around.period_s)
+    """Build the configured clients and their router.
+
+    Raises:
+        ConfigurationError: The Prometheus rules, the http-json options or a plug-in are invalid.
+    """
+    fresh = cache_ttl_s(around.period_s)
     api: dict[str, MetricsClient] = {
         "resource": _resource_metrics(around, fresh),
         "custom": CustomMetricsClient(
@@ -69,7 +75,7 @@ def combine(settings: SourceSettings, around: Dependencies) -> MetricsRouter:
     shared: dict[str, MetricsClient] = {}
     for name in {name for family in FAMILIES for name in settings.chain(family)} - {API}:
         if name == PROMETHEUS:
-            # It knows better than its failures tell which of them have one cause, and speaks for itself.
+            # The Prometheus client logs its own failures, grouped by cause.
             shared[name] = _needed(prometheus).by_rules()
             continue
         options = settings.options.get(name, {})
@@ -77,17 +83,16 @@ def combine(settings: SourceSettings, around: Dependencies) -> MetricsRouter:
             HttpJsonMetricsClient(options, around.time_s, fresh) if name == HTTP_JSON else load_plugin(name, options)
         )
         shared[name] = Complaining(source, ThrottledLogger(name, around.time_s))
-    of_api = ThrottledLogger(API, around.time_s)
-    chains: dict[str, Chain] = {
+    api_logger = ThrottledLogger(API, around.time_s)
+    chains: dict[Family, Chain] = {
         family: [
-            (name, Complaining(api[family], of_api) if name == API else shared[name]) for name in settings.chain(family)
+            (name, Complaining(api[family], api_logger) if name == API else shared[name])
+            for name in settings.chain(family)
         ]
         for family in FAMILIES
     }
     return MetricsRouter(
-        resource=chains["resource"],
-        custom=chains["custom"],
-        external=chains["external"],
+        chains,
         complaints=ThrottledLogger("all", around.time_s),
         ages=Ages(lambda: around.clock.now().wall_ns, around.instruments, settings.sample_age_max_s),
         annotated=_needed(prometheus).by_annotations() if settings.query_annotations else None,
@@ -106,26 +111,25 @@ def _resource_metrics(around: Dependencies, fresh: float) -> ResourceMetricsClie
         census,
         cluster,
         period_s=around.period_s,
-        meanwhile_s=meanwhile_s(around.period_s),
+        meanwhile_s=stale_window_s(around.period_s),
     )
 
 
 class OnePrometheus:
-    """What several sources share: one server with its limits, and queries that are under way or fresh."""
+    """Builds the rule and annotation clients, which share one connection pool, bulkhead and cache."""
 
     def __init__(self, reached: ServerSettings, settings: SourceSettings, around: Dependencies) -> None:
-        """Asks nothing yet."""
         self._settings = settings
         self._around = around
         self._server = PrometheusServer(reached)
         self._complaints = ThrottledLogger(self._server.place, around.time_s)
         self._queries: SingleFlightCache[Asked, Vector] = SingleFlightCache(
-            lambda asked: self._server.query(*asked), around.time_s, fresh_s(around.period_s)
+            lambda asked: self._server.query(*asked), around.time_s, cache_ttl_s(around.period_s)
         )
         self._times = SampleTimes(self._queries.get, self._complaints, enabled=settings.sample_times)
 
     def by_rules(self) -> PrometheusMetricsClient:
-        """The source that follows the rules file. Raises RulesError when that cannot be used."""
+        """Build the client for the rules file. Raise RulesError if the file is invalid."""
         around, settings = self._around, self._settings
         rules = read_rules(settings.rules_file)
         mapper = ResourceMapper(around.client, around.time_s)
@@ -153,11 +157,11 @@ class OnePrometheus:
         )
 
     def by_annotations(self) -> AnnotatedMetrics:
-        """The source for queries that HPAs name."""
+        """Build the client for PromQL in HPA annotations."""
         return AnnotatedMetrics(self._server, self._around.pods, self._queries, self._times, self._complaints)
 
 
 def _needed(prometheus: OnePrometheus | None) -> OnePrometheus:
     if prometheus is None:
-        raise ValueError("Prometheus is to be asked, and nothing says where it is")
+        raise ValueError("--prometheus-url is required")
     return prometheus

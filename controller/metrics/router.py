@@ -1,6 +1,6 @@
-"""One Metrics port out of the sources of each family, asked in order."""
+"""Route each query to the metrics clients of its family."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -13,42 +13,36 @@ from controller.metrics.prometheus.annotated import AnnotatedMetrics
 from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
 
 ANNOTATED: Final = "annotation"
-"""What queries of HPAs are called where sources have names."""
-
+"""The source name reported for PromQL from HPA annotations."""
+_FAMILIES: Final[dict[type, Family]] = {ResourceQuery: "resource", ExternalQuery: "external"}
 Chain = Sequence[tuple[str, MetricsClient]]
-"""Sources by name, in the order in which they are asked."""
+"""Named clients in fallback order."""
 
 
 class MetricsRouter:
-    """The port `Metrics`: every question goes to the sources of its family."""
+    """Reads each metric from the first client of its family that provides it."""
 
     def __init__(
         self,
+        chains: Mapping[Family, Chain],
         *,
-        resource: Chain,
-        custom: Chain,
-        external: Chain,
         complaints: ThrottledLogger,
         ages: Ages,
         annotated: AnnotatedMetrics | None = None,
     ) -> None:
-        """The sources say themselves what fails; `complaints` are about what none of them knows.
-
-        `annotated` answers questions that bring a query; where it is None, none may.
-        """
+        """Create a router. Queries with PromQL go to `annotated`, and fail if it is None."""
         self._ages = ages
         self._annotated = annotated
-        self._resource = resource
-        self._custom = custom
-        self._external = external
+        self._chains = chains
         self._complaints = complaints
 
     async def read(self, question: MetricQuery) -> Reading:
-        """See ports.Metrics. The next source is asked only about a metric that is unknown to the one before."""
-        family, chain = self._chain(question)
+        """Read a metric. Only `MetricNotFound` falls back to the next client; a failure does not."""
+        family = _FAMILIES.get(type(question), "custom")
+        chain = self._chains[family]
         if not isinstance(question, ResourceQuery) and question.query is not None:
             if self._annotated is None:
-                return ReadFailure("the metric brings a query, and queries are not allowed")
+                return ReadFailure("query annotations are disabled; set --allow-query-annotations")
             return self._told(family, ANNOTATED, question.namespace, await self._annotated.read(question))
         unknown: list[str] = []
         for name, source in chain:
@@ -63,15 +57,14 @@ class MetricsRouter:
         return ReadFailure(text, "" if API in names else asked)
 
     async def close(self) -> None:
-        """Close every source, also one that serves several families, once."""
-        chains = (*self._resource, *self._custom, *self._external)
-        for source in {id(source): source for _, source in chains}.values():
+        """Close each client once, even if it serves several families."""
+        for source in {id(source): source for chain in self._chains.values() for _, source in chain}.values():
             await source.close()
         if self._annotated is not None:
             await self._annotated.close()
 
     def _told(self, family: Family, source: str, namespace: str, reading: Reading) -> Reading:
-        """The reading with its origin, without what is too old."""
+        """Set the reading's origin and drop old samples."""
         if source != API:
             reading = msgspec.structs.replace(reading, origin=source)
         checked = self._ages.checked(family, source, reading)
@@ -79,12 +72,3 @@ class MetricsRouter:
             cause = f"age {family} {source}"
             self._complaints.say(UNREADABLE, checked.message, cause, place=source, namespace=namespace)
         return checked
-
-    def _chain(self, question: MetricQuery) -> tuple[Family, Chain]:
-        match question:
-            case ResourceQuery():
-                return "resource", self._resource
-            case ExternalQuery():
-                return "external", self._external
-            case _:
-                return "custom", self._custom

@@ -1,46 +1,45 @@
-"""An example of a source of metrics: the external metric `orders` is the number of lines in the file orders.spool.
+"""An example metrics plug-in: the External metric `orders` is the line count of DIR/NAMESPACE/orders.spool.
 
-Run it with:
+Install this package next to hpa-controller, then run:
 
-    hpa-controller run --metrics-source external=queue-length --metrics-source-option queue-length.folder=FOLDER
+    hpa-controller run --metrics-source external=queue-length --metrics-source-option queue-length.directory=DIR
 """
 
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path
 
-from controller.api.observed import ExternalReading, ReadFailure
-from controller.metrics.client import Answer, ExternalQuery, MetricNotFound, MetricQuery
+from controller.metrics import ExternalQuery, ExternalReading, MetricNotFound, MetricQuery, MetricResult, ReadFailure
 
 
-class QueueLengths:
-    """A MetricsClient for external metrics; one spool file per metric, in a folder per namespace."""
+class QueueLengthClient:
+    """A `MetricsClient` that counts the lines of spool files."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
 
-    async def read(self, question: MetricQuery) -> Answer:
-        """See MetricsClient."""
-        if not isinstance(question, ExternalQuery):
-            return MetricNotFound("there are only external metrics here")
-        path = self._folder / question.namespace / f"{question.metric.name}.spool"
+    async def read(self, query: MetricQuery) -> MetricResult:
+        """Return the queue's length in milli-units."""
+        if not isinstance(query, ExternalQuery):
+            return MetricNotFound("queue-length serves only External metrics")
+        path = self._directory / query.namespace / f"{query.metric.name}.spool"
         try:
             lines = await asyncio.to_thread(_count_lines, path)
         except FileNotFoundError:
-            return MetricNotFound(f"there is no queue {question.metric.name} in {question.namespace}")
+            return MetricNotFound(f"queue {query.metric.name} not found in namespace {query.namespace}")
         except OSError as error:
-            return ReadFailure(f"the queue cannot be read: {error}")
+            return ReadFailure(f"cannot read the queue: {error}")
         return ExternalReading((lines * 1000,))
 
     async def close(self) -> None:
-        """See MetricsClient; nothing is open between reads."""
+        """Do nothing: no file stays open between reads."""
 
 
-def make(options: Mapping[str, str]) -> QueueLengths:
-    """The source; its one option is `folder`."""
-    if set(options) != {"folder"}:
-        raise ValueError(f"the option folder is needed, and no other; given are: {', '.join(options) or 'none'}")
-    return QueueLengths(Path(options["folder"]))
+def create_client(options: Mapping[str, str]) -> QueueLengthClient:
+    """Create the client. An exception here stops the controller at startup."""
+    if set(options) != {"directory"}:
+        raise ValueError(f"expected only the option directory, got: {', '.join(options) or 'none'}")
+    return QueueLengthClient(Path(options["directory"]))
 
 
 def _count_lines(path: Path) -> int:

@@ -1,11 +1,10 @@
-"""Requests to one Prometheus: authenticated anew when secrets change, limited in number, size and time."""
+"""A client for the Prometheus HTTP API, with limits on concurrency, response size and time."""
 
 import asyncio
 import base64
 from collections.abc import Hashable
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager
 from typing import Final
-from weakref import WeakValueDictionary
 
 import aiohttp
 from multidict import CIMultiDict
@@ -13,6 +12,7 @@ from yarl import URL
 
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
+from controller.metrics.bulkhead import Bulkhead, BulkheadError
 from controller.metrics.http import SecretError, read_secret, sessions_to
 from controller.metrics.prometheus.answers import (
     Family,
@@ -30,25 +30,23 @@ QUERY_BYTES_MAX: Final = 16 * 1024 * 1024
 LISTING_BYTES_MAX: Final = 256 * 1024 * 1024
 _GET_QUERY_MAX: Final = 3_000
 _DECODED_IN_ANY_CASE: Final = (200, 400)
-"""What else than Prometheus answers so is what the address is to be checked for."""
+"""With these statuses, a body that is not from Prometheus suggests a wrong --prometheus-url."""
 
 _DECODED_ON_LOOP_MAX: Final = 256 * 1024
 
 Asked = tuple[str, Hashable]
-"""A query and its kind; see PrometheusServer.query."""
+"""A PromQL query and its bulkhead group."""
 
 
 class PrometheusServer:
-    """One server. Close it when done."""
+    """The connection to one Prometheus server."""
 
     def __init__(self, settings: ServerSettings) -> None:
         self._settings = settings
         self._base = URL(settings.url.rstrip("/"))
-        self._places = asyncio.Semaphore(settings.concurrent_max)
-        # So that queries of one kind that hang leave places to the others. Whoever asks keeps its share alive.
-        self._shares: WeakValueDictionary[Hashable, asyncio.Semaphore] = WeakValueDictionary()
-        self._share_max = max(1, settings.concurrent_max // 2)
-        self._listings = asyncio.Semaphore(self._share_max)
+        self._queries = Bulkhead(settings.concurrent_max, settings.timeout_s)
+        # Listing series is slower than a query on a large server, and normally runs in the background.
+        self._listings = Bulkhead(max(1, settings.concurrent_max // 2), 3 * settings.timeout_s)
         self._sessions = sessions_to(
             self.place,
             tls=self._base.scheme == "https",
@@ -59,55 +57,41 @@ class PrometheusServer:
 
     @property
     def place(self) -> str:
-        """How messages and logs name it."""
+        """The server's name in messages and logs."""
         return f"Prometheus at {self._base}"
 
-    async def query(self, text: str, kind: Hashable = None) -> Vector:
-        """What an instant query gives now, by the clock of the server.
+    async def query(self, text: str, group: Hashable = None) -> Vector:
+        """Run an instant query at the server's current time.
 
-        Queries of one `kind` take at most half of the places; those of None as many as there are.
+        Queries of one `group` (a rule or a namespace) use at most three quarters of the permits.
 
         Raises:
-            PrometheusError: there is no usable answer.
+            PrometheusError: The request failed or the response is unusable.
         """
-        share: AbstractAsyncContextManager[None] = nullcontext()
-        if kind is not None:
-            share = self._shares.setdefault(kind, asyncio.Semaphore(self._share_max))
-        asked, timeout_s = {"query": text}, self._settings.timeout_s
-        status, body = await self._ask("api/v1/query", asked, QUERY_BYTES_MAX, timeout_s, share)
+        permit = self._queries.permit(text, group)
+        status, body = await self._ask("api/v1/query", {"query": text}, QUERY_BYTES_MAX, permit)
         if len(body) > _DECODED_ON_LOOP_MAX:
             return await asyncio.to_thread(decode_vector, status, body)
         return decode_vector(status, body)
 
     async def families(self, selector: str, start_s: float) -> tuple[Family, ...]:
-        """The series that a selector has matched since a time (Unix seconds), in order. Raises PrometheusError.
-
-        Listings take at most half of the places, however many there are.
-        """
+        """List the series that matched `selector` since `start_s` (Unix time). Raise PrometheusError on failure."""
         asked = {"match[]": selector, "start": f"{start_s:.3f}"}
-        # Listing takes a large server longer than any query, and nobody waits for it but at the start.
-        timeout_s = 3 * self._settings.timeout_s
-        async with self._listings:
-            status, body = await self._ask("api/v1/series", asked, LISTING_BYTES_MAX, timeout_s, nullcontext())
+        status, body = await self._ask("api/v1/series", asked, LISTING_BYTES_MAX, self._listings.permit(selector))
         return await asyncio.to_thread(decode_families, status, body)
 
     async def close(self) -> None:
-        """End what is under way."""
+        """Close the connections."""
         await self._sessions.close()
 
     async def _ask(
-        self,
-        path: str,
-        asked: dict[str, str],
-        bytes_max: int,
-        timeout_s: float,
-        share: AbstractAsyncContextManager[None],
+        self, path: str, asked: dict[str, str], bytes_max: int, permit: AbstractAsyncContextManager[None]
     ) -> tuple[int, bytes]:
-        """Status and body of an answer, which may say that something is wrong. Raises PrometheusError."""
+        """Return the response's status and body, which may be a Prometheus error document."""
         try:
-            async with asyncio.timeout(timeout_s), share, self._places, await self._sessions.current() as http:
+            async with permit, await self._sessions.current() as http:
                 headers = self._headers()
-                # GET where it fits, since some proxies let nothing else through.
+                # Prefer GET, because some proxies reject POST.
                 short = sum(map(len, asked.values())) <= _GET_QUERY_MAX
                 async with http.request(
                     "GET" if short else "POST",
@@ -118,10 +102,8 @@ class PrometheusServer:
                     allow_redirects=False,
                 ) as response:
                     return response.status, await self._body(response, bytes_max)
-        except TimeoutError as error:
-            raise PrometheusError(
-                f"{self.place} did not answer within {timeout_s:g} s", "timeout"
-            ) from clear_tracebacks(error)
+        except BulkheadError as error:
+            raise PrometheusError(f"{self.place}: {error}", "timeout") from error
         except CertificatesError as error:
             raise PrometheusError(f"{self.place}: {error}", "tls") from error
         except TRANSPORT_ERRORS as error:
@@ -131,11 +113,11 @@ class PrometheusServer:
 
     async def _body(self, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
         status = response.status
-        if 300 <= status < 400:  # noqa: PLR2004 - the redirections
-            # The rest is often made for the one request, and a text that changes is another event each time.
+        if 300 <= status < 400:  # noqa: PLR2004
+            # Drop the query string. It often differs per request, which would create a new event each time.
             goal = shown(response.headers.get("Location", "nowhere").partition("?")[0])
             raise PrometheusError(
-                f"{self.place} answered with a redirection to {goal}, which is not followed; check --prometheus-url",
+                f"{self.place} returned a redirect to {goal}, which is not followed; check --prometheus-url",
                 "redirection",
             )
         read = bytearray()

@@ -12,10 +12,10 @@ from controller.kube.errors import ApiError
 from controller.kube.scale import group_of
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import (
-    Answer,
     ExternalQuery,
     MetricNotFound,
     MetricQuery,
+    MetricResult,
     ObjectQuery,
     PodsQuery,
     ResourceQuery,
@@ -58,7 +58,7 @@ class PrometheusMetricsClient:
         self._queries = queries
         self._times = times
 
-    async def read(self, question: MetricQuery) -> Answer:
+    async def read(self, question: MetricQuery) -> MetricResult:
         """See MetricsClient."""
         try:
             answer = await self._answer(question)
@@ -72,7 +72,7 @@ class PrometheusMetricsClient:
             self._complaints.say(UNREADABLE, answer.message, cause, namespace=question.namespace)
         return answer
 
-    async def _answer(self, question: MetricQuery) -> Answer:
+    async def _answer(self, question: MetricQuery) -> MetricResult:
         match question:
             case ResourceQuery():
                 return await self._usage(question)
@@ -100,7 +100,7 @@ class PrometheusMetricsClient:
 
     # --- families ---
 
-    async def _usage(self, question: ResourceQuery) -> Answer:
+    async def _usage(self, question: ResourceQuery) -> MetricResult:
         rules = self._rules.usage
         if rules is None:
             return MetricNotFound(f"the rules for {self._server.place} have no resourceRules")
@@ -110,7 +110,7 @@ class PrometheusMetricsClient:
         names = await self._mapper.names()
         return await usage_reading(rules, names, question.namespace, pods, self._ask)
 
-    async def _of_pods(self, question: PodsQuery, contents: Contents) -> Answer:
+    async def _of_pods(self, question: PodsQuery, contents: Contents) -> MetricResult:
         offer = contents.custom.get((PODS, question.metric.name))
         if offer is None:
             return self._not_offered(f"the metric {question.metric.name} for pods", contents)
@@ -127,7 +127,7 @@ class PrometheusMetricsClient:
             )
         return reading
 
-    async def _of_object(self, question: ObjectQuery, contents: Contents) -> Answer:
+    async def _of_object(self, question: ObjectQuery, contents: Contents) -> MetricResult:
         try:
             resource, name = await self._described(question)
         except NoMatch as error:
@@ -148,7 +148,7 @@ class PrometheusMetricsClient:
             )
         return ObjectReading(point.value_milli, times.of(point.labels, point.at_ns))
 
-    async def _external(self, question: ExternalQuery, contents: Contents) -> Answer:
+    async def _external(self, question: ExternalQuery, contents: Contents) -> MetricResult:
         metric = question.metric.name
         offer = contents.external.get(metric)
         if offer is None:
@@ -230,7 +230,7 @@ class PrometheusMetricsClient:
         found = (await self._discovery.resources(group, described.kind))[0]
         return GroupResource(found.group, found.plural), described.name
 
-    def _not_offered(self, what: str, contents: Contents) -> Answer:
+    def _not_offered(self, what: str, contents: Contents) -> MetricResult:
         problem = contents.unlisted
         if problem is not None:
             raise PrometheusError(f"whether there is {what} cannot be said: {problem.message}", problem.cause)

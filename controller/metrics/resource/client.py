@@ -1,4 +1,4 @@
-"""Usage of pods from metrics.k8s.io: one list for many HPAs, of a namespace or of the whole cluster (§18.1)."""
+"""Read pod metrics from a cluster-wide list, a namespace list or a label selector, whichever is cheapest."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -9,26 +9,28 @@ from controller.api.selectors import Selector
 from controller.kube.errors import ApiError, NotFound
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
+from controller.metrics.bulkhead import Bulkhead
 from controller.metrics.cache import SingleFlightCache
-from controller.metrics.client import Answer, MetricNotFound, MetricQuery, ResourceQuery
+from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, ResourceQuery
 from controller.metrics.resource.cluster_usage import REQUEST_ITEMS, ClusterUsage, PodCounter
 from controller.metrics.resource.demand import DemandTracker
 from controller.metrics.resource.pod_usage import UsageGroup, Usages, list_in, usages_in
 
+PERMITS: Final = 64
 REQUEST_GAIN: Final = 2
-"""How many times its own price a request that selects has to save: the server looks at the labels of all other pods."""
+"""Cost factor of a request with a label selector, for which the server still scans the whole namespace."""
 
 LISTED_PER_S: Final = 10_000
-"""How many pods of a namespace are listed in a second: lists of more serve longer than others."""
+"""The most pods to list per second in one namespace. Larger namespaces get a longer TTL."""
 
 SERVES_SHARE_MAX: Final = 1 / 3
-"""For how much of the period at most."""
+"""The longest TTL, as a fraction of the sync period."""
 
 _GROUP_PATH: Final = path_of("apis", "metrics.k8s.io", "v1beta1")
 
 
 class ResourceMetricsClient:
-    """Answers ResourceQuestions."""
+    """Reads Resource and ContainerResource metrics, sharing each list among many HPAs."""
 
     def __init__(
         self,
@@ -42,14 +44,12 @@ class ResourceMetricsClient:
         period_s: float,
         meanwhile_s: float = 0.0,
     ) -> None:
-        """`fresh_s`: how long an answer is shared, and for `meanwhile_s` more while the next one is under way.
+        """Create a client. See `SingleFlightCache` for `ttl_s` and `stale_s`.
 
-        A list of very many pods serves longer, for a part of `period_s`: see `LISTED_PER_S`.
-
-        `expected` is told who has asked. `census` None: namespaces are listed, however many pods they have. `cluster`
-        None: the whole cluster is never listed.
+        Without `pod_counter` it always lists whole namespaces. Without `cluster` it never lists cluster-wide.
         """
         self._client = client
+        self._bulkhead = Bulkhead(PERMITS)
         self._time_s = time_s
         self._fresh_s = fresh_s
         self._expected = expected
@@ -57,16 +57,16 @@ class ResourceMetricsClient:
         self._cluster = cluster
         self._period_s = period_s
         self._listings: SingleFlightCache[str, Usages] = SingleFlightCache(
-            self._list_namespace, time_s, self._serves_s, meanwhile_s=meanwhile_s, pieces=Usages.pieces
+            self._list_namespace, time_s, self._serves_s, meanwhile_s=meanwhile_s
         )
         self._selections: SingleFlightCache[tuple[str, str], Usages] = SingleFlightCache(
-            self._list_selected, time_s, fresh_s, pieces=Usages.pieces
+            self._list_selected, time_s, fresh_s
         )
 
-    async def read(self, question: MetricQuery) -> Answer:
-        """See MetricsClient. Items are selected by their own labels, not by the pods we know (§8.3)."""
+    async def read(self, question: MetricQuery) -> MetricResult:
+        """Read pod usage. As upstream, the selector applies to the labels of the PodMetrics, not to cached pods."""
         if not isinstance(question, ResourceQuery):
-            return ReadFailure("metrics.k8s.io has no such metrics")
+            return ReadFailure("metrics.k8s.io serves only resource metrics")
         try:
             groups = list(await self._groups(question))
         except DecodeError as error:
@@ -82,7 +82,7 @@ class ResourceMetricsClient:
         return ResourceReading(tuple(sorted(usages, key=lambda usage: usage.pod)))
 
     async def close(self) -> None:
-        """See MetricsClient; the client is not ours to close."""
+        """Do nothing: the REST client is shared."""
 
     async def _groups(self, question: ResourceQuery) -> Iterable[UsageGroup]:
         namespace, selector = question.namespace, question.selector
@@ -96,14 +96,14 @@ class ResourceMetricsClient:
         finally:
             self._expected.answered(namespace, selector.text, asked_s)
         if usages and not usages.labelled:
-            # The API leaves all labels out, so it has to do the selecting itself.
+            # This server omits labels from its responses, so it must apply the selector itself.
             return await self._selected(namespace, selector)
         return usages.selected(selector)
 
     def _is_worth_a_list(self, namespace: str, selector: str, now_s: float) -> bool:
-        """Whether listing the namespace costs less than a request for each who will ask while the list is fresh.
+        """Return whether one namespace list is cheaper than separate requests for the queries expected within its TTL.
 
-        Who is new comes with others, at a start with thousands.
+        An unknown selector always uses the list, because thousands of them arrive together at startup.
         """
         if self._census is None or not self._expected.expects(namespace, selector) or self._listings.shares(namespace):
             return True
@@ -116,7 +116,8 @@ class ResourceMetricsClient:
     async def _list_namespace(self, namespace: str) -> Usages:
         before = self._listings.known(namespace)
         usages = Usages() if before is None else before.successor()
-        await list_in(self._client, _path_of(namespace), usages)
+        async with self._bulkhead.permit(namespace):
+            await list_in(self._client, _path_of(namespace), usages)
         return usages
 
     def _serves_s(self, namespace: str) -> float:
@@ -128,7 +129,8 @@ class ResourceMetricsClient:
     async def _list_selected(self, key: tuple[str, str]) -> Usages:
         namespace, selector = key
         usages = Usages()
-        await list_in(self._client, _path_of(namespace), usages, {"labelSelector": selector})
+        async with self._bulkhead.permit(key):
+            await list_in(self._client, _path_of(namespace), usages, {"labelSelector": selector})
         return usages
 
 

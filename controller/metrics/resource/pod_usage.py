@@ -1,4 +1,4 @@
-"""Usage of pods as one list has it: grouped by labels, so that a selector is matched once per group."""
+"""Stream a PodMetricsList into groups of equal labels, so that selectors are evaluated once per group."""
 
 import asyncio
 from collections import defaultdict
@@ -19,23 +19,21 @@ from controller.api.selectors import Selector
 from controller.kube.flowcontrol import RequestClass
 
 DECODED_PER_ITERATION: Final = 500
-"""How many items one question has decoded in an iteration of the loop: about five milliseconds' worth."""
+"""Items to decode before yielding to the event loop, about 5 ms of work."""
 
 STALE_MAX: Final = 2
-"""How many times as many sets of labels are known as a list has, at most."""
+"""Rebuild the label index when it has this many times more label sets than the last list."""
 
-ONE_PIECE_MAX: Final = 20
-"""How many pods are freed with their group, not each by itself: to name them takes as long as to free them."""
 
 TEXT_BYTES_MAX: Final = 32 * 1024
-"""About a hundred pods: so many are decoded without a pause."""
+"""The size of one JSON chunk, about 100 pods."""
 
 
 class UsageGroup(msgspec.Struct, eq=False, gc=False):
-    """Pods with the same labels: encoded until somebody asks, since many of a long list nobody asks about.
+    """PodMetrics with the same labels, decoded on first use.
 
-    Nothing is added any more once somebody may ask. Pods lie in texts of `TEXT_BYTES_MAX`, most groups in one: objects
-    for each pod would be made and freed with every list, and the garbage collector would look at whatever holds them.
+    Many pods in a list are never queried, so items stay in JSON chunks instead of becoming Python objects. All items
+    must be added before the first read.
     """
 
     full: tuple[bytearray, ...] = ()
@@ -43,7 +41,7 @@ class UsageGroup(msgspec.Struct, eq=False, gc=False):
     decoded: tuple[PodUsage, ...] | None = None
 
     def add(self, item: msgspec.Raw) -> None:
-        """Take a copy of a pod's item in."""
+        """Append a copy of an encoded item."""
         last = self.last
         if len(last) > TEXT_BYTES_MAX:
             self.full += (last,)
@@ -52,22 +50,22 @@ class UsageGroup(msgspec.Struct, eq=False, gc=False):
         last += b","
 
     def texts(self) -> Iterator[bytearray]:
-        """What is encoded, as arrays of pods' items."""
+        """Yield the items as JSON arrays."""
         for text in (*self.full, self.last):
             text[-1] = CLOSED
             yield text
 
     def keep(self, decoded: tuple[PodUsage, ...]) -> None:
-        """Have this in place of what is encoded."""
+        """Replace the JSON chunks with the decoded items."""
         self.full, self.last, self.decoded = (), bytearray(), decoded
 
 
 async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
-    """What the pods of these groups use, group by group in the order of the list. The loop runs in between.
+    """Decode the groups in order, yielding to the event loop regularly.
 
     Raises:
-        DecodeError: an item is malformed; of several, the same one is named in whatever order the groups come, or the
-            condition that says so would change from sync to sync.
+        DecodeError: An item is malformed. The error does not depend on the order of the groups, so the HPA's
+            condition stays the same between syncs.
     """
     usages: list[PodUsage] = []
     problems: list[DecodeError] = []
@@ -86,9 +84,9 @@ async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
                     found += usages_in_text
             except DecodeError as error:
                 problems.append(error)
-                left = 0  # it was looked at twice, however many they are
+                left = 0  # Locating the malformed item took a second pass, so yield now.
                 continue
-            # Somebody else may have been at it as well, and have finished sooner, with the same.
+            # A concurrent caller may have stored the same result already.
             decoded = tuple(found)
             group.keep(decoded)
         usages += decoded
@@ -98,7 +96,7 @@ async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
 
 
 class InParts(Protocol):
-    """Of a Client what gives long answers."""
+    """The streaming method of `RestClient`."""
 
     async def get_in_parts(
         self,
@@ -108,8 +106,7 @@ class InParts(Protocol):
         *,
         query: Mapping[str, str] | None = None,
     ) -> None:
-        """See Client."""
-        ...
+        """Pass the response body to a callback in chunks."""
 
 
 class _LabelSet(msgspec.Struct, eq=False, gc=False):
@@ -118,22 +115,18 @@ class _LabelSet(msgspec.Struct, eq=False, gc=False):
 
 
 class LabelSets:
-    """Which labels pods have, in whatever order they are written; none is ever forgotten."""
+    """An append-only index of label sets by their JSON encoding."""
 
     def __init__(self) -> None:
         self._groups: LabelGroups[_LabelSet] = LabelGroups(_LabelSet)
         self._by_writing: dict[bytes, _LabelSet] = {}
 
     def __len__(self) -> int:
-        """How many, each counted as often as it is written in another order."""
+        """Return the number of distinct encodings."""
         return len(self._by_writing)
 
     def learn(self, written: bytes) -> Mapping[str, str]:
-        """The labels, which are known from now on.
-
-        Raises:
-            DecodeError: they are none.
-        """
+        """Index and return the labels. Raise DecodeError if they are malformed."""
         known = self._by_writing.get(written)
         if known is None:
             known = self._groups.get_or_create(decode_labels(written))
@@ -142,33 +135,27 @@ class LabelSets:
         return known.labels
 
     def matching(self, selector: Selector) -> Iterator[bytes]:
-        """As they are written, those that a selector matches."""
+        """Return the encodings of the label sets that match `selector`."""
         return chain.from_iterable(known.written for known in self._groups.matching(selector))
-
-    def pieces(self) -> list[object]:
-        """All that has to be freed one day."""
-        return [*self._by_writing, *self._groups.pieces()]
 
 
 class Usages:
-    """What one list says.
+    """The pod metrics of one namespace, from one list response.
 
     Attributes:
-        labelled: whether any pod has labels; if none has, the API leaves them out.
+        has_labels: Whether any item has labels. Some servers omit them.
     """
 
     def __init__(self, label_sets: LabelSets | None = None) -> None:
-        """`label_sets`: what is known of them already."""
         self._label_sets = LabelSets() if label_sets is None else label_sets
-        self._handed_on = False
         self._groups: dict[bytes, UsageGroup] = {}
         self.labelled = False
 
     def add(self, items: Iterable[tuple[bytes, msgspec.Raw]]) -> None:
-        """Take copies of items in, each after its labels as they are written: an item itself would keep its neighbours.
+        """Add (encoded labels, encoded item) pairs. Items are copied, so that the response buffer can be freed.
 
         Raises:
-            DecodeError: the labels of one are none.
+            DecodeError: An item's labels are malformed.
         """
         groups = self._groups
         for labels, item in items:
@@ -179,46 +166,27 @@ class Usages:
             group.add(item)
 
     def successor(self) -> "Usages":
-        """An empty one, for the list after this one; it knows the same labels, since from list to list few change.
-
-        Where most are of pods that have gone it begins anew.
-        """
-        self._handed_on = len(self._label_sets) <= STALE_MAX * len(self._groups)
-        return Usages(self._label_sets) if self._handed_on else Usages()
+        """Return an empty index for the next list. It reuses the label sets unless most are obsolete."""
+        return Usages(self._label_sets if len(self._label_sets) <= STALE_MAX * len(self._groups) else None)
 
     def __bool__(self) -> bool:
         return bool(self._groups)
 
-    def pieces(self) -> list[object]:
-        """All that has to be freed one day, what is innermost first."""
-        groups = self._groups.values()
-        usages = chain.from_iterable(
-            group.decoded for group in groups if group.decoded is not None and len(group.decoded) > ONE_PIECE_MAX
-        )
-        return [*usages, *groups, *(() if self._handed_on else self._label_sets.pieces())]
-
     def selected(self, selector: Selector) -> Iterator[UsageGroup]:
-        """The groups that a selector matches."""
+        """Return the groups that match `selector`."""
         return (self._groups[labels] for labels in self._label_sets.matching(selector) if labels in self._groups)
 
     def all(self) -> Iterable[UsageGroup]:
-        """Every group."""
+        """Return all groups."""
         return self._groups.values()
 
 
-def pieces_across(usages: Mapping[str, Usages]) -> list[object]:
-    """All that has to be freed one day of what many namespaces use, what is innermost first."""
-    return [*chain.from_iterable(one.pieces() for one in usages.values()), *usages.values()]
-
-
 async def list_in(client: InParts, path: str, usages: Usages, query: Mapping[str, str] | None = None) -> None:
-    """Take a list of a namespace in: whatever its items say, they are of the namespace that was asked about.
-
-    `query` may say which pods are listed.
+    """List the pod metrics of one namespace into `usages`.
 
     Raises:
-        ApiError: there is no answer.
-        DecodeError: it cannot be understood; some of it may have been taken in.
+        ApiError: The request failed.
+        DecodeError: The response is malformed. `usages` may be partly filled.
     """
 
     def take(items: Sequence[msgspec.Raw]) -> None:
@@ -228,11 +196,11 @@ async def list_in(client: InParts, path: str, usages: Usages, query: Mapping[str
 
 
 async def list_across(client: InParts, path: str, wanted: Container[str]) -> Mapping[str, Usages]:
-    """What each of the wanted namespaces uses that has pods at all, from a list of the whole cluster.
+    """List pod metrics cluster-wide, and return the non-empty `wanted` namespaces.
 
     Raises:
-        ApiError: there is no answer.
-        DecodeError: it cannot be understood, or an item does not say of which namespace it is.
+        ApiError: The request failed.
+        DecodeError: The response is malformed or an item has no namespace.
     """
     usages: defaultdict[str, Usages] = defaultdict(Usages)
 
@@ -250,7 +218,7 @@ async def _list(
     take: Callable[[list[msgspec.Raw]], None],
     query: Mapping[str, str] | None = None,
 ) -> None:
-    """Have the items of a list taken in slices, while it arrives: the loop runs in between, however long it is."""
+    """Pass batches of items to `consume` as the response arrives."""
     slices = ItemSlices()
     await client.get_in_parts(path, RequestClass.RESOURCE_METRICS, lambda part: take(slices.feed(part)), query=query)
     take(slices.end())

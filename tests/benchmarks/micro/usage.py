@@ -11,7 +11,7 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import PART_BYTES_MAX
 from controller.manager.memory import pin_mmap_threshold
 from controller.metrics.cache import SingleFlightCache
-from controller.metrics.resource.pod_usage import Usages, list_across, list_in, pieces_across, usages_in
+from controller.metrics.resource.pod_usage import Usages, list_across, list_in, usages_in
 from controller.util.precedence import PER_ITERATION
 from tests.benchmarks.micro.calibration import REPEATS, json_loads_us
 from tests.benchmarks.micro.loop_held import loop_held
@@ -60,8 +60,7 @@ async def _across() -> list[Figure]:
     def list_some(share: float) -> Awaitable[Mapping[str, Usages]]:
         return list_across(client, "", frozenset(f"team-{number}" for number in range(round(namespaces * share))))
 
-    # What frees a list a little at a time.
-    reads = SingleFlightCache(list_some, asyncio.get_running_loop().time, 0.0, pieces=pieces_across)
+    reads = SingleFlightCache(list_some, asyncio.get_running_loop().time, 0.0)
 
     async def read(share: float) -> None:
         for number, one in enumerate((await reads.get(share)).values()):

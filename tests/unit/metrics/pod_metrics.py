@@ -10,8 +10,8 @@ from urllib.parse import parse_qs
 
 from controller.api import selectors
 from controller.api.observed import Reading, ResourceReading
-from controller.metrics.cache import fresh_s
-from controller.metrics.client import Answer, ResourceQuery
+from controller.metrics.cache import cache_ttl_s
+from controller.metrics.client import MetricResult, ResourceQuery
 from controller.metrics.resource.client import ResourceMetricsClient
 from controller.metrics.resource.cluster_usage import ClusterUsage
 from controller.metrics.resource.demand import DemandTracker
@@ -101,10 +101,10 @@ class Asking:
         self.cluster = cluster
         self._source = source
 
-    async def ask(self, namespace: str, name: str) -> Answer:
+    async def ask(self, namespace: str, name: str) -> MetricResult:
         return await self._source.read(ResourceQuery(namespace, selectors.parse(f"app={name}")))
 
-    async def round(self, namespaces: Iterable[str] | None = None) -> list[Answer]:
+    async def round(self, namespaces: Iterable[str] | None = None) -> list[MetricResult]:
         """Every HPA asks once, and a period passes."""
         asked = self.cluster.namespaces if namespaces is None else namespaces
         answers = await asyncio.gather(*(self.ask(one, name) for one in asked for name in self.cluster.names))
@@ -120,11 +120,11 @@ async def asking(namespaces: int = 30, hpas: int = 2, pods_each: int = 2) -> Asy
         return cluster.now_s
 
     async with serving(cluster.say) as server, connected_to(server.url) as client:
-        expected, fresh = DemandTracker(PERIOD_S), fresh_s(PERIOD_S)
+        expected, fresh = DemandTracker(PERIOD_S), cache_ttl_s(PERIOD_S)
         whole = ClusterUsage(client, time_s, PERIOD_S, cluster, expected, fresh)
         yield Asking(cluster, ResourceMetricsClient(client, time_s, fresh, expected, cluster, whole, period_s=PERIOD_S))
 
 
-def used(reading: Reading | Answer) -> list[tuple[str, int]]:
+def used(reading: Reading | MetricResult) -> list[tuple[str, int]]:
     assert isinstance(reading, ResourceReading), reading
     return [(usage.pod, container.usage_milli["cpu"]) for usage in reading.items for container in usage.containers]

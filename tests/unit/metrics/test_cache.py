@@ -1,15 +1,15 @@
+"""Request sharing and expiry in the metrics caches."""
+
 import asyncio
-import itertools
 import weakref
 
 import pytest
 
-from controller.metrics.cache import PIECES_PER_ITERATION, SingleFlightCache, fresh_s, meanwhile_s
-from tests.support.control_loop.tasks import LoopIterations
+from controller.metrics.cache import SingleFlightCache, cache_ttl_s, stale_window_s
 
 
 class Answers:
-    """Reads that take a second; `failing` ones end with an error."""
+    """A cache with a 3 s TTL over reads that take 1 s."""
 
     def __init__(self, meanwhile_s: float = 0.0) -> None:
         self.asked = list[str]()
@@ -25,18 +25,18 @@ class Answers:
 
 
 @pytest.mark.looptime
-async def test_one_read_serves_all_who_ask_while_it_is_fresh() -> None:
+async def test_callers_share_one_read_until_ttl_expires() -> None:
     answers = Answers()
     assert await asyncio.gather(*(answers.shared.get("a") for _ in range(50))) == ["a 1"] * 50
     await asyncio.sleep(1.9)
-    assert await answers.shared.get("a") == "a 1", "counted from when it was asked"
+    assert await answers.shared.get("a") == "a 1"
     await asyncio.sleep(0.2)
     assert await answers.shared.get("a") == "a 2"
     assert await answers.shared.get("b") == "b 3"
 
 
 @pytest.mark.looptime
-async def test_a_failure_is_shared_by_those_who_wait_and_nobody_else() -> None:
+async def test_failure_is_shared_but_not_cached() -> None:
     answers = Answers()
     answers.failing = True
     got = await asyncio.gather(*(answers.shared.get("a") for _ in range(3)), return_exceptions=True)
@@ -46,7 +46,7 @@ async def test_a_failure_is_shared_by_those_who_wait_and_nobody_else() -> None:
 
 
 @pytest.mark.looptime
-async def test_one_who_stops_waiting_does_not_stop_the_read() -> None:
+async def test_cancelled_caller_does_not_cancel_read() -> None:
     answers = Answers()
     first, second = asyncio.create_task(answers.shared.get("a")), asyncio.create_task(answers.shared.get("a"))
     await asyncio.sleep(0.5)
@@ -56,23 +56,7 @@ async def test_one_who_stops_waiting_does_not_stop_the_read() -> None:
 
 
 @pytest.mark.looptime
-async def test_those_who_stop_waiting_together_end_together() -> None:
-    answers, loop = Answers(), LoopIterations()
-    try:
-        asking = [asyncio.create_task(answers.shared.get("a")) for _ in range(400)]
-        await asyncio.sleep(0)
-        for task in asking:
-            task.cancel()
-        before = loop.number
-        await asyncio.wait(asking)
-        assert loop.number - before < 10
-    finally:
-        await loop.stop()
-    assert await answers.shared.get("a") == "a 1"
-
-
-@pytest.mark.looptime
-async def test_what_is_stale_is_forgotten() -> None:
+async def test_expired_entries_are_evicted() -> None:
     answers = Answers()
     for number in range(20):
         await answers.shared.get(f"q{number}")
@@ -80,8 +64,7 @@ async def test_what_is_stale_is_forgotten() -> None:
 
 
 @pytest.mark.looptime
-async def test_nobody_waits_for_the_next_answer_as_long_as_the_last_one_serves() -> None:
-    """Of ten thousand syncs in one namespace all would stand still while its pods are listed."""
+async def test_stale_value_is_served_during_refresh() -> None:
     answers = Answers(meanwhile_s=2.0)
     assert await answers.shared.get("a") == "a 1"
     await asyncio.sleep(2.5)
@@ -96,8 +79,7 @@ async def test_nobody_waits_for_the_next_answer_as_long_as_the_last_one_serves()
 
 
 @pytest.mark.looptime
-async def test_when_the_next_answer_fails_the_last_one_serves_no_longer() -> None:
-    """Else each who asks would have the server asked once more."""
+async def test_failed_refresh_drops_stale_value() -> None:
     answers = Answers(meanwhile_s=2.0)
     await answers.shared.get("a")
     await asyncio.sleep(2.5)
@@ -109,11 +91,11 @@ async def test_when_the_next_answer_fails_the_last_one_serves_no_longer() -> Non
 
 
 class Large:
-    """An answer of which there should not be two."""
+    """A value that supports weak references."""
 
 
 @pytest.mark.looptime
-async def test_a_stale_answer_is_freed_before_its_successor_is_there() -> None:
+async def test_expired_value_is_freed_before_next_read_completes() -> None:
     made = list[weakref.ref[Large]]()
 
     async def read(_: str) -> Large:
@@ -131,42 +113,14 @@ async def test_a_stale_answer_is_freed_before_its_successor_is_there() -> None:
     assert isinstance(await next_one, Large)
 
 
-@pytest.mark.looptime
-async def test_a_large_answer_is_freed_a_few_pieces_at_a_time() -> None:
-    """And nothing of it while somebody still looks at it."""
-    made = list[weakref.ref[Large]]()
-
-    async def read(_: str) -> list[Large]:
-        if made:
-            return []
-        large = [Large() for _ in range(10 * PIECES_PER_ITERATION)]
-        made.extend(map(weakref.ref, large))
-        return large
-
-    def left() -> int:
-        return sum(one() is not None for one in made)
-
-    shared = SingleFlightCache(read, asyncio.get_running_loop().time, 3.0, pieces=list[object])
-    looked_at = (await shared.get("a"))[:7]
-    await asyncio.sleep(5)
-    await shared.get("a")
-    counts = [left()]
-    while counts[-1] > len(looked_at) and len(counts) < 20:
-        await asyncio.sleep(0)
-        counts.append(left())
-    freed = [before - after for before, after in itertools.pairwise(counts)]
-    assert max(freed) == PIECES_PER_ITERATION
-    assert counts[-1] == len(looked_at)
-
-
 @pytest.mark.parametrize(("period_s", "expected_s"), [(15, 3), (60, 3), (5, 1), (1, 0.2)])
-def test_every_sync_sees_a_new_answer(period_s: float, expected_s: float) -> None:
-    assert fresh_s(period_s) == pytest.approx(expected_s)
-    assert fresh_s(period_s) + meanwhile_s(period_s) <= period_s / 3
+def test_cache_lifetime_is_a_fraction_of_the_period(period_s: float, expected_s: float) -> None:
+    assert cache_ttl_s(period_s) == pytest.approx(expected_s)
+    assert cache_ttl_s(period_s) + stale_window_s(period_s) <= period_s / 3
 
 
 @pytest.mark.looptime
-async def test_an_answer_that_is_fresh_is_not_asked_for_again() -> None:
+async def test_fresh_value_is_not_refreshed() -> None:
     answers = Answers(meanwhile_s=2.0)
     for _ in range(2):
         await answers.shared.get("a")
@@ -175,12 +129,12 @@ async def test_an_answer_that_is_fresh_is_not_asked_for_again() -> None:
 
 
 @pytest.mark.looptime
-async def test_who_asks_shares_what_is_fresh_or_under_way_and_nothing_else() -> None:
+async def test_is_available_while_fresh_or_in_flight() -> None:
     answers = Answers()
     assert not answers.shared.shares("a")
     asking = asyncio.create_task(answers.shared.get("a"))
     await asyncio.sleep(0.5)
-    assert answers.shared.shares("a"), "under way"
+    assert answers.shared.shares("a")
     await asking
     assert answers.shared.shares("a"), "fresh"
     assert not answers.shared.shares("b")
@@ -189,7 +143,7 @@ async def test_who_asks_shares_what_is_fresh_or_under_way_and_nothing_else() -> 
 
 
 @pytest.mark.looptime
-async def test_an_answer_that_serves_while_the_next_is_under_way_survives_the_answers_of_others() -> None:
+async def test_eviction_keeps_entry_being_refreshed() -> None:
     answers = Answers(meanwhile_s=2.0)
     await answers.shared.get("a")
     await asyncio.sleep(1.5)

@@ -13,7 +13,7 @@ from controller.manager import flags as run_flags
 from controller.manager import options as settings
 from controller.manager.options import Options
 from controller.metrics.ages import Ages
-from controller.metrics.client import Answer, MetricNotFound, MetricQuery, MetricsClient
+from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, MetricsClient
 from controller.metrics.custom import CustomMetricsClient
 from controller.metrics.external import ExternalMetricsClient
 from controller.metrics.router import MetricsRouter
@@ -26,12 +26,12 @@ from tests.unit.metrics.asking import CountedAges, external, of_deployment, of_p
 class Says:
     """A source with one answer; `asked` counts."""
 
-    def __init__(self, said: Answer) -> None:
+    def __init__(self, said: MetricResult) -> None:
         self.said = said
         self.asked = 0
         self.closed = 0
 
-    async def read(self, question: MetricQuery) -> Answer:  # noqa: ARG002 - it says the same to all
+    async def read(self, question: MetricQuery) -> MetricResult:  # noqa: ARG002 - it says the same to all
         self.asked += 1
         return self.said
 
@@ -47,7 +47,7 @@ def combined(*sources: MetricsClient) -> MetricsRouter:
 
 
 @pytest.mark.parametrize("said", [ExternalReading(()), ExternalReading((1,)), ReadFailure("down")])
-async def test_the_next_is_asked_only_about_what_is_unknown(said: Answer) -> None:
+async def test_the_next_is_asked_only_about_what_is_unknown(said: MetricResult) -> None:
     first, second, third = Says(MetricNotFound("no such metric")), Says(said), Says(ExternalReading((9,)))
     found = await combined(first, second, third).read(external("depth"))
     assert not isinstance(said, MetricNotFound)
@@ -64,7 +64,7 @@ async def test_what_nobody_knows_fails_with_all_reasons() -> None:
 
 
 @pytest.mark.parametrize("said", [MetricNotFound("not here"), ReadFailure("not here")])
-async def test_what_a_metrics_api_does_not_tell_has_no_other_origin(said: Answer) -> None:
+async def test_what_a_metrics_api_does_not_tell_has_no_other_origin(said: MetricResult) -> None:
     """Whatever else was asked: advice about the API is then in place."""
     chain = [("prometheus", Says(MetricNotFound("no rule"))), ("api", Says(said))]
     ages, complaints = Ages(lambda: 0, CountedAges(), 0.0), ThrottledLogger("none", lambda: 0.0)

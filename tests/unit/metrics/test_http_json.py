@@ -8,7 +8,7 @@ import pytest
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.selectors import LabelSelector
 from controller.kube.errors import ConfigurationError
-from controller.metrics.client import Answer, MetricNotFound, MetricQuery
+from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult
 from controller.metrics.http_json import VALUES_MAX, HttpJsonMetricsClient
 from tests.support.raw_server import RawServer, answer, serving
 from tests.unit.lab.certificates import make_certificate
@@ -18,7 +18,7 @@ from tests.unit.metrics.tls import serving_tls
 
 async def asked(
     said: bytes, question: MetricQuery, path: str = "$.value", url: str = "/{namespace}/{metric}", **more: str
-) -> tuple[Answer, RawServer]:
+) -> tuple[MetricResult, RawServer]:
     async with serving(said) as server:
         options = {"url": server.url + url, "value": path, **{key.replace("_", "-"): more[key] for key in more}}
         source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 0.0)

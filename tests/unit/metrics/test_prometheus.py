@@ -12,7 +12,7 @@ from controller.api.observed import ExternalReading, ObjectReading, PodsReading,
 from controller.api.quantity import INT64_MAX, INT64_MIN
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 from controller.api.spec import MetricIdentifier, Reference
-from controller.metrics.client import Answer, MetricNotFound, ObjectQuery, ResourceQuery
+from controller.metrics.client import MetricNotFound, MetricResult, ObjectQuery, ResourceQuery
 from controller.metrics.prometheus.answers import SERIES_MAX, Family, decode_families
 from controller.metrics.prometheus.server_settings import ServerSettings, check_settings
 from tests.support.raw_server import Received, answer
@@ -38,7 +38,7 @@ SERIES = [
 ]
 
 
-async def answered(question: object, query: str, data: object, folder: Path) -> Answer:
+async def answered(question: object, query: str, data: object, folder: Path) -> MetricResult:
     """What the source makes of data that Prometheus gives for a query."""
     async with fake_prometheus() as fake:
         fake.series, fake.answers = SERIES, {query: data}

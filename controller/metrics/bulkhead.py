@@ -1,0 +1,142 @@
+"""Limit concurrent requests to a metrics source, and keep hanging queries from blocking healthy queries."""
+
+import asyncio
+from collections.abc import AsyncIterator, Hashable
+from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Final
+from weakref import WeakValueDictionary
+
+from cachetools import LRUCache
+
+from controller.kube.errors import TransportError
+
+TIMEOUT_S: Final = 30.0
+QUARANTINE_PERMITS: Final = 4
+QUARANTINED_MAX: Final = 20_000
+
+_Rank = tuple[float, ...]
+
+
+class BulkheadError(TransportError):
+    """A request timed out, or was not sent because other requests are timing out."""
+
+
+class Bulkhead:
+    """The concurrency limit and request timeout of one metrics source.
+
+    Requests wait for a permit in FIFO order. If a request times out and no response arrived meanwhile, the source
+    is probably down, so the waiting requests fail immediately.
+
+    A query that times out is quarantined: it uses a few separate permits until it gets a response. A hanging query
+    therefore occupies a regular permit only once.
+    """
+
+    def __init__(self, permits: int, timeout_s: float = TIMEOUT_S) -> None:
+        self._timeout_s = timeout_s
+        self._regular = _Pool(permits)
+        self._group_permits = max(1, permits * 3 // 4)
+        self._groups: WeakValueDictionary[Hashable, _Pool] = WeakValueDictionary()
+        self._quarantine = _Pool(min(permits, QUARANTINE_PERMITS))
+        self._quarantined: LRUCache[Hashable, _Rank] = LRUCache(QUARANTINED_MAX)
+
+    @asynccontextmanager
+    async def permit(self, key: Hashable, group: Hashable = None) -> AsyncIterator[None]:
+        """Hold a permit for one request. The timeout starts when the permit is granted.
+
+        Args:
+            key: Identifies the query across syncs.
+            group: If set, requests of the same group share at most three quarters of the regular permits.
+
+        Raises:
+            BulkheadError: The request timed out or was not sent.
+        """
+        time_s = asyncio.get_running_loop().time
+        async with AsyncExitStack() as stack:
+            pools = await self._acquire(stack, key, group)
+            start_s = time_s()
+            try:
+                async with asyncio.timeout(self._timeout_s):
+                    yield
+            except Exception as error:
+                # A slow failure usually is a timeout in another layer, such as a 504 from a proxy.
+                if time_s() - start_s >= self._timeout_s / 2:
+                    self._record_timeout(key, pools, start_s, time_s())
+                else:
+                    self._record_response(key, pools, time_s())
+                if isinstance(error, TimeoutError):
+                    raise BulkheadError(f"no response within {self._timeout_s:g} s") from None
+                raise
+            self._record_response(key, pools, time_s())
+
+    async def _acquire(self, stack: AsyncExitStack, key: Hashable, group: Hashable) -> list["_Pool"]:
+        """Acquire the request's permits on `stack`, and return the regular pools they came from."""
+        if (rank := self._quarantined.get(key)) is not None:
+            try:
+                # Bound the wait, so that the HPA can still scale up on its other metrics.
+                async with asyncio.timeout(self._timeout_s):
+                    await self._quarantine.acquire(rank)
+            except TimeoutError:
+                raise BulkheadError("request not sent: this query timed out earlier and is awaiting a retry") from None
+            stack.callback(self._quarantine.release)
+            return []
+        pools = [self._regular]
+        if group is not None:
+            pools.insert(0, self._groups.setdefault(group, _Pool(self._group_permits)))
+        for pool in pools:
+            if not await pool.acquire():
+                raise BulkheadError("request not sent: other requests to this metrics source are timing out")
+            stack.callback(pool.release)
+        return pools
+
+    def _record_response(self, key: Hashable, pools: list["_Pool"], now_s: float) -> None:
+        self._quarantined.pop(key, None)
+        for pool in pools:
+            pool.last_response_s = now_s
+
+    def _record_timeout(self, key: Hashable, pools: list["_Pool"], start_s: float, now_s: float) -> None:
+        # Retry queries that timed out only once first, then the others in rotation.
+        self._quarantined[key] = (key in self._quarantined, now_s)
+        for pool in pools:
+            if pool.last_response_s <= start_s:
+                pool.reject_waiters()
+
+
+class _Pool:
+    """A semaphore that serves waiters by rank, then in FIFO order, and can reject them."""
+
+    def __init__(self, permits: int) -> None:
+        self.last_response_s = float("-inf")
+        self._free = permits
+        self._waiters: dict[asyncio.Future[bool], _Rank] = {}
+
+    async def acquire(self, rank: _Rank = ()) -> bool:
+        """Wait for a permit. Return False if rejected."""
+        if self._free:
+            self._free -= 1
+            return True
+        granted: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._waiters[granted] = rank
+        try:
+            return await granted
+        except asyncio.CancelledError:
+            self._waiters.pop(granted, None)
+            if not granted.cancelled() and granted.result():
+                self.release()
+            raise
+
+    def release(self) -> None:
+        while self._waiters:
+            granted, rank = next(iter(self._waiters.items()))
+            if rank:  # Only the quarantine uses ranks.
+                granted = min(self._waiters, key=self._waiters.__getitem__)
+            del self._waiters[granted]
+            if not granted.done():
+                granted.set_result(True)
+                return
+        self._free += 1
+
+    def reject_waiters(self) -> None:
+        for granted in self._waiters:
+            if not granted.done():
+                granted.set_result(False)
+        self._waiters.clear()

@@ -1,0 +1,107 @@
+"""Isolation of hanging queries, in virtual time."""
+
+import asyncio
+from collections.abc import Hashable
+
+import pytest
+
+from controller.metrics.bulkhead import QUARANTINE_PERMITS, Bulkhead, BulkheadError
+from tests.support.control_loop.tasks import now_s, running
+
+pytestmark = pytest.mark.looptime
+
+PERIOD_S = 15.0
+
+
+class Source:
+    """A source behind a bulkhead. Queries take 10 ms unless their key is in `hanging`."""
+
+    def __init__(self, bulkhead: Bulkhead, hanging: int, group: Hashable = None) -> None:
+        self.bulkhead = bulkhead
+        self.hanging = set(range(hanging))
+        self.group = group
+        self.in_flight = self.in_flight_max = 0
+        self.last_disturbed_s: dict[int, float] = {}
+        self.last_success_s: dict[int, float] = {}
+
+    async def read(self, key: int) -> bool:
+        try:
+            async with self.bulkhead.permit(key, self.group):
+                self.in_flight += 1
+                self.in_flight_max = max(self.in_flight_max, self.in_flight)
+                try:
+                    await asyncio.sleep(3600 if key in self.hanging else 0.01)
+                finally:
+                    self.in_flight -= 1
+        except BulkheadError:
+            return False
+        self.last_success_s[key] = now_s()
+        return True
+
+    async def poll(self, key: int, spread_s: float = PERIOD_S) -> None:
+        await asyncio.sleep(key * 0.618 % 1 * spread_s)
+        while True:
+            start_s = now_s()
+            if not await self.read(key) or now_s() - start_s > 1:
+                self.last_disturbed_s[key] = now_s()
+            await asyncio.sleep(start_s + PERIOD_S - now_s())
+
+
+@pytest.mark.parametrize("spread_s", [0, PERIOD_S], ids=["together", "spread"])
+@pytest.mark.parametrize(("hanging", "recovery_s"), [(40, 60), (200, 240)])
+@pytest.mark.parametrize(
+    ("permits", "timeout_s", "group"), [(32, 30, None), (20, 10, "rule")], ids=["api", "prometheus"]
+)
+async def test_healthy_queries_recover(
+    *, permits: int, timeout_s: float, group: Hashable, hanging: int, recovery_s: float, spread_s: float
+) -> None:
+    source, healthy = Source(Bulkhead(permits, timeout_s), hanging, group), range(hanging, hanging + 10)
+    async with running(*(source.poll(key, spread_s) for key in range(healthy.stop))):
+        await asyncio.sleep(recovery_s + 3 * PERIOD_S)
+    assert max(source.last_disturbed_s.get(key, 0) for key in healthy) <= recovery_s
+    assert min(source.last_success_s[key] for key in healthy) > recovery_s + PERIOD_S
+    assert source.in_flight_max <= permits + QUARANTINE_PERMITS
+
+
+async def test_outage_fails_waiters_early_and_recovery_is_immediate() -> None:
+    source = Source(Bulkhead(8), hanging=100)
+    assert not any(await asyncio.gather(*map(source.read, range(100))))
+    assert now_s() == pytest.approx(30)
+    source.hanging.clear()
+    assert all(await asyncio.gather(*map(source.read, range(100))))
+    assert now_s() < 31
+
+
+async def test_repaired_query_leaves_a_crowded_quarantine() -> None:
+    source = Source(Bulkhead(32), hanging=20)
+    async with running(*map(source.poll, range(20))):
+        await asyncio.sleep(300)
+        source.hanging -= {0, 7, 19}
+        await asyncio.sleep(300)
+    assert all(source.last_disturbed_s[key] < 500 < source.last_success_s[key] for key in (0, 7, 19))
+
+
+async def test_slow_failure_is_quarantined() -> None:
+    source = Source(Bulkhead(1), hanging=1)
+
+    async def fail_slowly() -> None:
+        async with source.bulkhead.permit(0):
+            await asyncio.sleep(20)
+            raise OSError("504")
+
+    with pytest.raises(OSError, match="504"):
+        await fail_slowly()
+    await asyncio.gather(source.read(0), source.read(1))
+    assert source.last_success_s[1] < 21
+
+
+@pytest.mark.parametrize("after_grant", [False, True])
+async def test_cancelled_waiter_does_not_leak_permit(*, after_grant: bool) -> None:
+    source = Source(Bulkhead(1), hanging=0)
+    async with source.bulkhead.permit(0):
+        waiter = asyncio.create_task(source.read(1))
+        await asyncio.sleep(1)
+        if not after_grant:
+            waiter.cancel()
+    waiter.cancel()
+    assert await asyncio.wait_for(source.read(2), 1)
