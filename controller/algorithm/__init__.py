@@ -1,6 +1,6 @@
-"""What the controller decides: pure functions over immutable values.
+"""The autoscaling algorithm, corresponding to upstream's horizontal.go and replica_calculator.go.
 
-No module here knows a clock, I/O, logging or randomness. `decision.decide` takes what was observed and returns a
-`Decision` that holds all of its reasons; `decision.conclude` adds what became of the write. Section numbers (§) refer
-to docs/behaviour.md.
+Start at `decision.decide`. It calls `replica_calculator` for a proposal and `behavior` to stabilize and limit it.
+All functions are pure: time, observations and history are arguments. A function that corresponds to an upstream
+function has the same name in snake_case.
 """

@@ -1,35 +1,46 @@
-"""From proposal to final count: stabilise, then limit; with and without behavior (§10, §11)."""
+"""Apply stabilization windows, scaling policies, minReplicas and maxReplicas to a proposed replica count."""
 
 import math
 from collections.abc import Callable
 
 from controller.algorithm.details import Limit, PolicyLimit, Stabilization
 from controller.algorithm.history import History, Recommendation, get_replicas_change_per_period
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX, replicas_of
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX, ceil_to_int32
 from controller.api import conditions
 from controller.api.spec import Autoscaler, Behavior, Policy, Rules, Settings
 from controller.util.timestamps import NANOSECONDS
 
+_SCALE_UP_LIMIT_FACTOR = 2
+_SCALE_UP_LIMIT_MINIMUM = 4
 
-def normalize(
+
+def normalize_desired_replicas(
     desired: int, replicas: int, autoscaler: Autoscaler, history: History, monotonic_ns: int
 ) -> tuple[Stabilization, Limit, History]:
-    """The stabilization, the limit whose `limited` is the final count, and the history with the recommendation."""
-    behavior, settings = autoscaler.spec.behavior, autoscaler.settings
-    if behavior is None:
-        stabilized, history = stabilize_without_behavior(desired, history, settings, monotonic_ns)
-        return stabilized, limit_without_behavior(stabilized.stabilized, replicas, autoscaler), history
-    stabilized, history = stabilize_with_behavior(desired, replicas, history, behavior, settings, monotonic_ns)
-    limit = limit_with_behavior(stabilized.stabilized, replicas, history, autoscaler, behavior, monotonic_ns)
-    return stabilized, limit, history
+    """Stabilize and limit a proposal for an HPA without `spec.behavior`. `Limit.limited` is the final count."""
+    stabilization, history = stabilize_recommendation(desired, history, autoscaler.settings, monotonic_ns)
+    return stabilization, convert_desired_replicas_with_rules(stabilization.stabilized, replicas, autoscaler), history
 
 
-def stabilize_without_behavior(
+def normalize_desired_replicas_with_behaviors(
+    desired: int, replicas: int, autoscaler: Autoscaler, history: History, monotonic_ns: int, behavior: Behavior
+) -> tuple[Stabilization, Limit, History]:
+    """Stabilize and limit a proposal according to `spec.behavior`. `Limit.limited` is the final count."""
+    stabilization, history = stabilize_recommendation_with_behaviors(
+        desired, replicas, history, behavior, autoscaler.settings, monotonic_ns
+    )
+    limit = convert_desired_replicas_with_behavior_rate(
+        stabilization.stabilized, replicas, history, autoscaler, behavior, monotonic_ns
+    )
+    return stabilization, limit, history
+
+
+def stabilize_recommendation(
     desired: int, history: History, settings: Settings, monotonic_ns: int
 ) -> tuple[Stabilization, History]:
-    """The highest recommendation of the scale-down window, and the history with this one stored (§10.1).
+    """Record `desired` and pick the highest recommendation in the scale-down window.
 
-    An entry exactly at the edge of the window still counts, and the result may be above the current replicas (§10.5).
+    An entry exactly at the edge of the window counts. The result can exceed the current replicas.
     """
     window_ns = settings.downscale_stabilization_ns
     cutoff_ns = monotonic_ns - window_ns
@@ -46,12 +57,12 @@ def stabilize_without_behavior(
     return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
 
 
-def stabilize_with_behavior(
+def stabilize_recommendation_with_behaviors(
     desired: int, replicas: int, history: History, behavior: Behavior, settings: Settings, monotonic_ns: int
 ) -> tuple[Stabilization, History]:
-    """The current count moved as far as both windows allow, and the history with this one stored (§11.2).
+    """Record `desired` and move the current replicas towards it as far as both windows allow.
 
-    An entry exactly at an edge neither counts nor is replaced. The result never leaves the span between R and desired.
+    An entry exactly at the edge of a window does not count, but its slot is not reused yet.
     """
     up_window_ns, down_window_ns = windows_ns(behavior, settings)
     up_cutoff_ns, down_cutoff_ns = monotonic_ns - up_window_ns, monotonic_ns - down_window_ns
@@ -76,22 +87,16 @@ def stabilize_with_behavior(
 
 
 def windows_ns(behavior: Behavior, settings: Settings) -> tuple[int, int]:
-    """The scale-up and scale-down windows in force (§11.1)."""
+    """Return the effective scale-up and scale-down stabilization windows."""
     up_s, down_s = behavior.scale_up.window_s, behavior.scale_down.window_s
     if down_s is None:
         down_s = settings.downscale_stabilization_ns // NANOSECONDS
     return (up_s or 0) * NANOSECONDS, down_s * NANOSECONDS
 
 
-_GROWTH_FACTOR = 2.0
-_GROWTH_FREE = 4.0
-
-_Bound = Callable[[int, Policy], int]
-
-
-def limit_without_behavior(stabilized: int, replicas: int, autoscaler: Autoscaler) -> Limit:
-    """At most twice the current replicas, or 4, and never out of bounds; downwards there is no rate limit (§10.3)."""
-    rate_limit = min(int(max(_GROWTH_FACTOR * replicas, _GROWTH_FREE)), REPLICAS_MAX)
+def convert_desired_replicas_with_rules(stabilized: int, replicas: int, autoscaler: Autoscaler) -> Limit:
+    """Clamp to minReplicas, maxReplicas and the scale-up limit of max(2 × current, 4)."""
+    rate_limit = min(max(_SCALE_UP_LIMIT_FACTOR * replicas, _SCALE_UP_LIMIT_MINIMUM), REPLICAS_MAX)
     maximum, minimum = autoscaler.spec.replicas_max, autoscaler.replicas_min
     allowed, reason = (rate_limit, "ScaleUpLimit") if maximum > rate_limit else (maximum, "TooManyReplicas")
     if stabilized < minimum:
@@ -101,7 +106,7 @@ def limit_without_behavior(stabilized: int, replicas: int, autoscaler: Autoscale
     return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit)
 
 
-def limit_with_behavior(
+def convert_desired_replicas_with_behavior_rate(
     stabilized: int,
     replicas: int,
     history: History,
@@ -109,18 +114,18 @@ def limit_with_behavior(
     behavior: Behavior,
     monotonic_ns: int,
 ) -> Limit:
-    """As far as the policies of the direction allow; the minimum is not enforced on the way up (§11.4)."""
+    """Apply the scaling policies, plus maxReplicas on a scale-up or minReplicas on a scale-down."""
     if stabilized > replicas:
-        policies = _workings(behavior.scale_up, replicas, history, monotonic_ns, _bound_up)
-        rate_limit = max(_selected(behavior.scale_up, policies, replicas, upwards=True), replicas)
+        policies = _calculate_policy_limits(behavior.scale_up, replicas, history, monotonic_ns, _bound_up)
+        rate_limit = max(_select_policy(behavior.scale_up, policies, replicas, upwards=True), replicas)
         maximum = autoscaler.spec.replicas_max
         allowed, reason = (rate_limit, "ScaleUpLimit") if maximum > rate_limit else (maximum, "TooManyReplicas")
         if stabilized > allowed:
             return Limit(stabilized, allowed, reason, rate_limit, policies)
         return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit, policies)
     if stabilized < replicas:
-        policies = _workings(behavior.scale_down, replicas, history, monotonic_ns, _bound_down)
-        rate_limit = min(_selected(behavior.scale_down, policies, replicas, upwards=False), replicas)
+        policies = _calculate_policy_limits(behavior.scale_down, replicas, history, monotonic_ns, _bound_down)
+        rate_limit = min(_select_policy(behavior.scale_down, policies, replicas, upwards=False), replicas)
         minimum = autoscaler.replicas_min
         allowed, reason = (rate_limit, "ScaleDownLimit") if minimum < rate_limit else (minimum, "TooFewReplicas")
         if stabilized < allowed:
@@ -129,39 +134,39 @@ def limit_with_behavior(
     return Limit(stabilized, stabilized, "DesiredWithinRange")
 
 
-def longest_period_s(rules: Rules) -> int:
-    """The longest policy period of a direction (§11.6)."""
+def get_longest_policy_period(rules: Rules) -> int:
+    """Return the longest `periodSeconds` of the policies, or 0 if there are none."""
     return max((policy.period_s for policy in rules.policies), default=0)
 
 
-def _workings(
-    rules: Rules, replicas: int, history: History, monotonic_ns: int, bound: _Bound
+def _calculate_policy_limits(
+    rules: Rules, replicas: int, history: History, monotonic_ns: int, bound: Callable[[int, Policy], int]
 ) -> tuple[PolicyLimit, ...]:
-    """§11.5: events of both directions count, whatever the direction of the policy."""
-    workings = []
+    """Compute each policy's limit from the replica count at the start of its period."""
+    limits = []
     for policy in rules.policies:
         if policy.type not in ("Pods", "Percent"):
             continue
         added = get_replicas_change_per_period(history.scale_ups, policy.period_s, monotonic_ns)
         removed = get_replicas_change_per_period(history.scale_downs, policy.period_s, monotonic_ns)
         start = replicas - added + removed
-        workings.append(PolicyLimit(policy, start, bound(start, policy)))
-    return tuple(workings)
+        limits.append(PolicyLimit(policy, start, bound(start, policy)))
+    return tuple(limits)
 
 
-def _selected(rules: Rules, workings: tuple[PolicyLimit, ...], replicas: int, *, upwards: bool) -> int:
-    """The bound of the policy that selectPolicy picks: Max is the one that allows the largest change (§11.5)."""
-    if rules.select == "Disabled" or not workings:
+def _select_policy(rules: Rules, limits: tuple[PolicyLimit, ...], replicas: int, *, upwards: bool) -> int:
+    """Apply `selectPolicy`: Max picks the policy that allows the largest change."""
+    if rules.select == "Disabled" or not limits:
         return replicas
-    bounds = [working.bound for working in workings]
+    bounds = [limit.bound for limit in limits]
     return max(bounds) if (rules.select == "Min") != upwards else min(bounds)
 
 
 def _bound_up(start: int, policy: Policy) -> int:
     if policy.type == "Pods":
         return min(start + policy.value, REPLICAS_MAX)
-    # Binary rounding is visible: 10 % on top of 100 gives 111 (§11.5).
-    return replicas_of(start * (1 + policy.value / 100))
+    # Upstream's float64 rounding matters: 100 replicas plus 10% gives 111.
+    return ceil_to_int32(start * (1 + policy.value / 100))
 
 
 def _bound_down(start: int, policy: Policy) -> int:

@@ -1,4 +1,4 @@
-"""The working of a decision: what its rules saw and computed, from the pods of a metric to the limits."""
+"""Intermediate results of a decision, which `explain` and `replay` display."""
 
 import enum
 from collections.abc import Mapping
@@ -10,11 +10,9 @@ from controller.algorithm.history import Recommendation
 from controller.api.conditions import ConditionUpdate
 from controller.api.spec import Policy
 
-# --- pods (§8) -----------------------------------------------------------------------------------
-
 
 class PodGroup(enum.Enum):
-    """How a pod counts for a metric."""
+    """The role of a pod in the calculation of one metric."""
 
     READY = "ready"
     UNREADY = "unready"
@@ -23,18 +21,18 @@ class PodGroup(enum.Enum):
 
 
 class GroupReason(enum.Enum):
-    """Why a pod is in its group, in the order of the tests (§8.1, §8.2)."""
+    """The reason for a pod's group. The first reason that applies wins."""
 
-    DELETED = "it is being deleted"
-    FAILED = "it has failed"
-    PENDING = "it is pending"
-    NO_SAMPLE = "there is no metric for it"
-    NO_READY_CONDITION = "it has no Ready condition"
-    NOT_STARTED = "it has no start time"
-    INITIALIZING_UNREADY = "it is not ready within its CPU initialization period"
-    SAMPLE_TOO_EARLY = "its metric covers time before its last readiness change, within its CPU initialization period"
-    NEVER_READY = "it has not been ready since its initial readiness delay"
-    READY = "it counts"
+    DELETED = "terminating"
+    FAILED = "phase is Failed"
+    PENDING = "phase is Pending"
+    NO_SAMPLE = "no metric sample"
+    NO_READY_CONDITION = "no Ready condition"
+    NOT_STARTED = "no start time"
+    INITIALIZING_UNREADY = "not ready during the CPU initialization period"
+    SAMPLE_TOO_EARLY = "sampled before it became ready, during the CPU initialization period"
+    NEVER_READY = "never ready after the initial readiness delay"
+    READY = "ready"
 
 
 GROUPS: Final[dict[GroupReason, PodGroup]] = {
@@ -52,7 +50,7 @@ GROUPS: Final[dict[GroupReason, PodGroup]] = {
 
 
 class Grouping(msgspec.Struct, frozen=True, gc=False):
-    """Every pod's verdict, and the names that the arithmetic treats apart."""
+    """The result of `group_pods`: the reason for each pod, the ready count, and the other pods' names by group."""
 
     reasons: Mapping[str, GroupReason]
     ready: int
@@ -61,14 +59,10 @@ class Grouping(msgspec.Struct, frozen=True, gc=False):
     ignored: tuple[str, ...] = ()
 
 
-# --- metrics (§6, §7) ----------------------------------------------------------------------------
-
-
 class Usage(msgspec.Struct, frozen=True, gc=False):
-    """Usage against target, once computed.
+    """The aggregated usage of `counted` pods, and its `ratio` to the target.
 
-    `ratio` is usage over target; `counted` says how many samples entered. `requested_milli` and `utilization` (percent,
-    truncated) are None unless the target is a utilization.
+    `requested_milli` and `utilization` (percent, truncated) are set only for Utilization targets.
     """
 
     total_milli: int
@@ -80,23 +74,25 @@ class Usage(msgspec.Struct, frozen=True, gc=False):
 
 
 class Rule(enum.Enum):
-    """Which rule of §7 gave the proposal."""
+    """The formula or guard that produced a proposal."""
 
-    WITHIN_TOLERANCE = "the ratio is within tolerance"
-    RATIO_TIMES_READY = "ratio times ready pods, rounded up"
-    FILLED_WITHIN_TOLERANCE = "with missing and unready pods filled in, the ratio is within tolerance"
-    FILLED_FLIPPED = "with missing and unready pods filled in, the ratio points the other way"
-    FILLED_AGAINST_DIRECTION = "with missing and unready pods filled in, the count would move against the ratio"
-    FILLED_RATIO_TIMES_SAMPLES = "ratio with missing and unready pods filled in, times samples, rounded up"
-    RATIO_FROM_ZERO = "from zero replicas: the ratio, rounded up"
-    USAGE_PER_REPLICA = "usage over the target per replica, rounded up"
+    WITHIN_TOLERANCE = "the usage ratio is within tolerance"
+    RATIO_TIMES_READY = "usage ratio × ready pods, rounded up"
+    FILLED_WITHIN_TOLERANCE = "after adjusting for missing and unready pods, the ratio is within tolerance"
+    FILLED_FLIPPED = "adjusting for missing and unready pods reverses the scaling direction"
+    FILLED_AGAINST_DIRECTION = "after adjusting for missing and unready pods, the new count contradicts the ratio"
+    FILLED_RATIO_TIMES_SAMPLES = "ratio adjusted for missing and unready pods × counted pods, rounded up"
+    RATIO_FROM_ZERO = "scaling from zero: usage ratio, rounded up"
+    USAGE_PER_REPLICA = "metric value / target per replica, rounded up"
 
 
 class PerPodDetails(msgspec.Struct, frozen=True, gc=False):
-    """The arithmetic of a metric that every pod has (§7.1, §7.2).
+    """The calculation for a Resource, ContainerResource or Pods metric.
 
-    `filled_milli` holds what missing and unready pods were assumed to use, `refilled` the usage with them; it is None
-    when nothing had to be filled. `samples` is the number of samples that the last rule multiplied with.
+    Attributes:
+        filled_milli: The values assumed for missing and unready pods, by pod name.
+        refilled: The usage including assumed values, or None if no adjustment was needed.
+        samples: The number of real and assumed values after an adjustment.
     """
 
     grouping: Grouping
@@ -108,10 +104,11 @@ class PerPodDetails(msgspec.Struct, frozen=True, gc=False):
 
 
 class SingleValueDetails(msgspec.Struct, frozen=True, gc=False):
-    """The arithmetic of one number for the whole target (§7.3, §7.4).
+    """The calculation for an Object or External metric.
 
-    `pods_ready` is the count that the ratio was multiplied with, None where pods are not consulted; `replicas` the
-    count that the target per replica was compared with (S), None for Value targets.
+    Attributes:
+        pods_ready: The ready pods that the ratio was multiplied by, or None if pods were not counted.
+        replicas: The scale's `status.replicas` for an AverageValue target, otherwise None.
     """
 
     usage_milli: int
@@ -122,14 +119,11 @@ class SingleValueDetails(msgspec.Struct, frozen=True, gc=False):
     replicas: int | None = None
 
 
-# --- from proposal to count (§10, §11) -------------------------------------------------------------
-
-
 class Stabilization(msgspec.Struct, frozen=True, gc=False):
-    """What past recommendations make of the desired count (§10.1, §11.2).
+    """The effect of the stabilization windows on the proposed count.
 
-    `highest` and `lowest` are the recommendations inside the windows that bind (None: only the new one counts);
-    `lowest` is used with behavior only. Windows are in nanoseconds.
+    `highest` and `lowest` are the extreme recommendations in the scale-down and scale-up windows, or None if
+    `desired` is the extreme. `change` updates the AbleToScale condition.
     """
 
     desired: int
@@ -142,7 +136,7 @@ class Stabilization(msgspec.Struct, frozen=True, gc=False):
 
 
 class PolicyLimit(msgspec.Struct, frozen=True, gc=False):
-    """One policy's bound: the replicas at the start of its period, and what it allows now (§11.5)."""
+    """The replica count that one scaling policy currently allows."""
 
     policy: Policy
     period_start_replicas: int
@@ -150,10 +144,10 @@ class PolicyLimit(msgspec.Struct, frozen=True, gc=False):
 
 
 class Limit(msgspec.Struct, frozen=True, gc=False):
-    """What rate limits, minimum and maximum make of the stabilized count (§10.3, §11.4).
+    """The effect of rate limits, minReplicas and maxReplicas on the stabilized count.
 
-    `rate_limit` is the bound of the policies or of the built-in factor, None where none was consulted; `policies` their
-    working.
+    `limited` is the result and `reason` is the ScalingLimited reason. `rate_limit` is the count that the rate limit
+    allows, or None if it was not needed.
     """
 
     stabilized: int

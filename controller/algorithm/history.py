@@ -1,4 +1,4 @@
-"""What the controller remembers of an HPA between syncs: an immutable value that every sync replaces (§2.5)."""
+"""The state kept for an HPA between syncs: upstream's `recommendations`, `scaleUpEvents` and `scaleDownEvents`."""
 
 from typing import TypeVar
 
@@ -10,16 +10,16 @@ _T = TypeVar("_T")
 
 
 class Recommendation(msgspec.Struct, frozen=True, gc=False):
-    """A replica count that metrics asked for, before any stabilization, and when (monotonic)."""
+    """A proposed replica count before stabilization, with its monotonic timestamp."""
 
     replicas: int
     at_ns: int
 
 
 class ScaleEvent(msgspec.Struct, frozen=True, gc=False):
-    """A successful rescale by `change` replicas (always positive) at a monotonic time.
+    """A rescale by `change` replicas (always positive), with its monotonic timestamp.
 
-    `outdated` marks a slot that may be reused; the mark stays even if a longer period is configured later (§11.6).
+    An `outdated` event may be overwritten, even if a longer policy period is configured later.
     """
 
     change: int
@@ -28,10 +28,9 @@ class ScaleEvent(msgspec.Struct, frozen=True, gc=False):
 
 
 class History(msgspec.Struct, frozen=True, gc=False):
-    """Recommendations and scale events of one HPA. `recommendations` None: no sync has read the scale yet (§4.5).
+    """The recommendations and scale events of one HPA. `recommendations` is None until the scale is first read.
 
-    The lists keep their slots: an outdated entry is replaced in place, which decides what a window that was made longer
-    sees (§10.1, §11.2).
+    As upstream does, a new entry overwrites an outdated entry. The surviving entries matter if a window is extended.
     """
 
     recommendations: tuple[Recommendation, ...] | None = None
@@ -39,21 +38,20 @@ class History(msgspec.Struct, frozen=True, gc=False):
     scale_downs: tuple[ScaleEvent, ...] = ()
 
     def with_initial_recommendation(self, replicas: int, monotonic_ns: int) -> "History":
-        """With the current replicas as the first recommendation, if there is no list yet (§4.5)."""
+        """Return the history with `replicas` as its first recommendation, unless it is already initialized."""
         if self.recommendations is not None:
             return self
         first = (Recommendation(replicas, monotonic_ns),)
         return History(first, self.scale_ups, self.scale_downs)
 
     def with_recommendation(self, recommendation: Recommendation, slot: int | None) -> "History":
-        """With the recommendation in that outdated slot, or appended when there is none."""
-        return History(_stored(self.recommendations or (), recommendation, slot), self.scale_ups, self.scale_downs)
+        """Return the history with a recommendation stored at index `slot`, or appended if `slot` is None."""
+        return History(_store(self.recommendations or (), recommendation, slot), self.scale_ups, self.scale_downs)
 
     def with_scale_event(self, change: int, monotonic_ns: int, longest_period_s: int) -> "History":
-        """With a rescale remembered: `change` is new minus old replicas and not 0 (§11.6).
+        """Return the history with a rescale by `change` replicas, which is negative for a scale-down.
 
-        `longest_period_s` is the longest policy period of the direction; older events of that direction are marked
-        first.
+        Events in the same direction that are older than `longest_period_s` become outdated.
         """
         event = ScaleEvent(abs(change), monotonic_ns)
         cutoff_ns = monotonic_ns - longest_period_s * NANOSECONDS
@@ -63,7 +61,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
 
 
 def get_replicas_change_per_period(events: tuple[ScaleEvent, ...], period_s: int, monotonic_ns: int) -> int:
-    """Replicas that the events of the last `period_s` seconds added or removed (§11.5)."""
+    """Sum the replica changes of the last `period_s` seconds."""
     cutoff_ns = monotonic_ns - period_s * NANOSECONDS
     return sum(event.change for event in events if event.at_ns > cutoff_ns)
 
@@ -74,10 +72,10 @@ def _with_event(events: tuple[ScaleEvent, ...], event: ScaleEvent, cutoff_ns: in
         for old in events
     )
     slot = max((index for index, old in enumerate(marked) if old.outdated), default=None)
-    return _stored(marked, event, slot)
+    return _store(marked, event, slot)
 
 
-def _stored(entries: tuple[_T, ...], entry: _T, slot: int | None) -> tuple[_T, ...]:
+def _store(entries: tuple[_T, ...], entry: _T, slot: int | None) -> tuple[_T, ...]:
     if slot is None:
         return (*entries, entry)
     return (*entries[:slot], entry, *entries[slot + 1 :])

@@ -1,7 +1,4 @@
-"""A decision and all of its reasons: what every metric asked for, what was decided, and what a sync leaves behind.
-
-`Decision` is read by the reconciler (what to write), by replay (what was decided) and by explanations (why).
-"""
+"""The results of `decide` and `conclude`."""
 
 import enum
 
@@ -17,7 +14,7 @@ from controller.api.status import Condition, MetricStatus, Status
 
 
 class Proposal(msgspec.Struct, frozen=True, gc=False):
-    """What one metric asks for: replicas, the name it is reported under, its status entry and the working."""
+    """The replica count proposed by one metric. `name` describes the metric in events and conditions."""
 
     replicas: int
     name: str
@@ -26,11 +23,14 @@ class Proposal(msgspec.Struct, frozen=True, gc=False):
 
 
 class MetricFailure(msgspec.Struct, frozen=True, gc=False):
-    """A metric that gave no proposal.
+    """A metric that could not be evaluated.
 
-    `reason` is the event's and condition's, `error` the inner error they carry, `wrapped` the outer one that the
-    combined error carries (§6.2). `cause` is `spec` for an unknown type (§17.4). `grouping` is there when pods had
-    been grouped.
+    Attributes:
+        reason: The reason of the event and the ScalingActive condition.
+        error: The message of that event.
+        wrapped: `error` prefixed with the metric, for the FailedComputeMetricsReplicas event.
+        cause: The `error` label of the controller's Prometheus metrics.
+        grouping: The pod groups, if the calculation got that far.
     """
 
     reason: str
@@ -41,7 +41,7 @@ class MetricFailure(msgspec.Struct, frozen=True, gc=False):
 
 
 class SelectorProblem(msgspec.Struct, frozen=True, gc=False):
-    """Why no metric was evaluated (§5)."""
+    """A missing, invalid or ambiguous pod selector, which prevents all metrics from being evaluated."""
 
     error: str
     change: ConditionUpdate
@@ -49,10 +49,14 @@ class SelectorProblem(msgspec.Struct, frozen=True, gc=False):
 
 
 class Evaluation(msgspec.Struct, frozen=True, gc=False):
-    """All metrics together (§6.1).
+    """The combined result of all metrics.
 
-    `results` is in the order of the spec. `replicas` is the best proposal (M), None for "cannot decide" (the original's
-    -1); `name` the reported metric's. `error` combines all failures, None without any.
+    Attributes:
+        results: One result per metric, in spec order.
+        replicas: The largest proposal, or None if failed metrics prevent a decision.
+        name: The description of the metric with the largest proposal.
+        error: A summary of the failures, or None.
+        change: The update to the ScalingActive condition.
     """
 
     results: tuple[Proposal | MetricFailure, ...]
@@ -64,33 +68,31 @@ class Evaluation(msgspec.Struct, frozen=True, gc=False):
 
 
 class Path(enum.Enum):
-    """Which branch of §4 a sync took."""
+    """The branch of the algorithm that a sync took."""
 
-    SCALE_UNREADABLE = "the scale of the target cannot be read"
-    PAUSED = "zero replicas, taken for a pause"
-    ABOVE_MAX = "more replicas than the maximum"
-    BELOW_MIN = "fewer replicas than the minimum"
-    SELECTOR_REFUSED = "the selector of the target cannot be used"
-    UNDECIDED = "failing metrics forbid a decision"
-    METRICS = "metrics decide"
+    SCALE_UNREADABLE = "unable to get the target's scale"
+    PAUSED = "scaling is disabled because the target has zero replicas"
+    ABOVE_MAX = "the replica count is above maxReplicas"
+    BELOW_MIN = "the replica count is below minReplicas"
+    SELECTOR_REFUSED = "the target's selector is invalid or ambiguous"
+    UNDECIDED = "failed metrics prevent scaling"
+    METRICS = "the replica count was calculated from metrics"
 
 
 class Decision(msgspec.Struct, frozen=True, gc=False):
-    """What a sync decided, before anything is written, with all of its reasons.
+    """The desired replica count and the reasons for it, before anything is written.
 
     Attributes:
-        path: the branch taken.
-        replicas: the scale's spec replicas (R); None when the scale could not be read.
-        desired: the replicas to be; equal to `replicas` when nothing changes, None when no count was decided.
-        rescale_reason: the reason text of a rescale's event; it may be empty or stale (§4.11).
-        selector_problem, evaluation, stabilization, limit: the working, as far as the path went.
-        lifted_to_min: the count was lifted from zero to a raised minimum (§4.8 step 7).
-        metrics: the status entries of this sync.
-        conditions: the conditions so far; a rescale changes them once more.
-        events: in order, those before the status write; `events_after_status` follow it.
-        error: what the sync ends with although something may have been decided, None if nothing failed; `cause`
-            labels it.
-        history: the history with this sync's recommendation.
+        replicas: The scale's `spec.replicas`, or None if the scale could not be read.
+        desired: The desired replicas, or None if they could not be computed.
+        conditions: The HPA's conditions before the scale write.
+        history: The history including this sync's recommendation.
+        events: Events to emit before the status write; `events_after_status` follow it.
+        metrics: The new `status.currentMetrics`.
+        rescale_reason: The reason in the rescale event. It describes the proposal before stabilization.
+        selector_problem, evaluation, stabilization, limit: Intermediate results, or None if not reached.
+        lifted_to_min: Whether a target at zero is scaled up only because minReplicas was raised.
+        error: The sync's error, or None. A scale-up can proceed despite an error.
     """
 
     path: Path
@@ -112,16 +114,16 @@ class Decision(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def rescales(self) -> bool:
-        """Whether the scale is to be written."""
+        """Whether the scale must be updated."""
         return self.desired is not None and self.desired != self.replicas
 
 
 class Written(msgspec.Struct, frozen=True, tag="Written", gc=False):
-    """The scale was written."""
+    """A successful scale write."""
 
 
 class WriteFailed(msgspec.Struct, frozen=True, tag="WriteFailed", gc=False):
-    """The scale could not be written; the message is the last attempt's error."""
+    """A failed scale write, with the error of its last attempt."""
 
     message: str
 
@@ -130,18 +132,17 @@ Write = Written | WriteFailed
 
 
 class SyncResult(msgspec.Struct, frozen=True, gc=False):
-    """What a sync leaves behind once its write is known (§13, §14).
+    """The result of a sync after its scale write.
 
     Attributes:
-        status: what is stored then; `status_changed` says whether it has to be written for that (§14.4). If not it is
-            the one from before, with quantities in the form that they have there.
-        events: all events before the status write, in order; `events_after_status` follow it.
-        history: what the next sync starts from.
-        scaled_to: replicas written to the scale, or None.
-        replicas_desired: the value of the gauge `desired_replicas`, None where it is left alone (§17.5).
-        action, cause: the labels of the reconcile's metrics (§17.3).
-        error: what the sync ends with, or None.
-        status_failure_counts: whether failing to write the status becomes the sync's error (§4.10) or is only logged.
+        status: The new status, which must be written if `status_changed`.
+        history: The history for the next sync.
+        events: Events to emit before the status write; `events_after_status` follow it.
+        scaled_to: The replica count written to the scale, or None.
+        replicas_desired: The value of the `desired_replicas` gauge, or None to leave it unchanged.
+        action, cause: The `action` and `error` labels of the reconciliation metrics.
+        error: The sync's error, or None.
+        status_failure_counts: Whether a failed status write becomes the sync's error instead of only being logged.
     """
 
     status: Status
@@ -158,7 +159,7 @@ class SyncResult(msgspec.Struct, frozen=True, gc=False):
 
 
 def direction(replicas: int, compared_with: int) -> Action:
-    """Which way a count goes (§17.2)."""
+    """Return the action that changes `compared_with` replicas to `replicas`."""
     if replicas == compared_with:
         return "none"
     return "scale_up" if replicas > compared_with else "scale_down"

@@ -1,7 +1,7 @@
-"""Whether another controller decided as ours would have, judged from the status it wrote. Pure.
+"""Compare a status written by another controller with this controller's decision, for shadow mode.
 
-Its inputs are not known, only what its status tells of them: the replicas it found and the numbers it computed. Ours
-are known from the syncs around its write. Where both agree on the inputs but not on the outcome, logic differs.
+The other controller's inputs are known only through the replicas and metric values in its status. A difference
+counts as a logic difference only if there is evidence that both controllers had the same inputs.
 """
 
 from collections.abc import Sequence
@@ -10,8 +10,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm import behavior as limits
-from controller.algorithm.behavior import windows_ns
+from controller.algorithm.behavior import get_longest_policy_period, windows_ns
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Written
@@ -34,14 +33,14 @@ Kind = Literal["agree", "input", "logic"]
 
 STABLE_SYNCS: Final = 3
 WRITE_FAILED: Final = ("FailedUpdateScale",)
-"""Reasons of conditions that depend on what the API server answered, which is not ours to decide."""
+"""Condition reasons that depend on an API response rather than on the algorithm."""
 
-_SHARED: Final = ("Object", "External")
-"""Types of metrics whose average is over the pods that there are."""
+_SINGLE_VALUE_TYPES: Final = ("Object", "External")
+"""Metric types whose averageValue is a total divided by the replica count."""
 
 
 class Candidate(msgspec.Struct, frozen=True):
-    """What ours saw and remembered at one moment around the other's write."""
+    """The inputs of a local sync close in time to the other controller's write."""
 
     autoscaler: Autoscaler
     observation: Observation
@@ -50,7 +49,7 @@ class Candidate(msgspec.Struct, frozen=True):
 
 
 class Field(msgspec.Struct, frozen=True):
-    """A field of the status that both would have written differently."""
+    """A status field that differs between the controllers."""
 
     name: str
     theirs: str
@@ -58,7 +57,7 @@ class Field(msgspec.Struct, frozen=True):
 
 
 class StatusComparison(msgspec.Struct, frozen=True):
-    """`agree`, or why not: `input` (it saw or remembered something else) or `logic` (it decided otherwise on that)."""
+    """The result of a comparison: `agree`, or a difference attributed to `input` or to `logic`."""
 
     kind: Kind
     reason: str = ""
@@ -74,134 +73,135 @@ def compare_status(
     has_full_history: bool,
     bracketed: bool,
 ) -> StatusComparison:
-    """What to say of a status that another controller wrote.
+    """Classify another controller's status write.
 
     Args:
-        before: the status it replaced.
-        after: the status it wrote.
-        candidates: ours around that moment, oldest first, at least one.
-        slack_ns: how far its clock ticks may be from ours: one sync period.
-        remembered: whether ours knows all that the other can remember of the HPA.
-        bracketed: whether the first candidate is from before the write, and the second from right after it.
+        before: The status before the write.
+        after: The written status.
+        candidates: At least one local sync near the write, oldest first.
+        slack_ns: The possible offset between the controllers' syncs, normally one sync period.
+        has_full_history: Whether the local history covers the HPA's whole `lookback_ns`.
+        bracketed: Whether the write happened between the first two candidates.
     """
     closest: tuple[Field, ...] | None = None
     for candidate in candidates:
         for shift_ns in (0, slack_ns, -slack_ns):
-            fields = diff_statuses(after, _status(before, after, _shifted(candidate, shift_ns)))
+            fields = diff_statuses(after, _compute_status(before, after, _shift(candidate, shift_ns)))
             if not fields:
                 return StatusComparison("agree")
             closest = fields if closest is None else min(closest, fields, key=len)
     fields = closest or ()
     if any(condition.reason in WRITE_FAILED for condition in after.conditions):
-        return StatusComparison("input", "its write of the scale failed", fields)
+        return StatusComparison("input", "the other controller's scale write failed", fields)
     if not bracketed or not have_same_objects(*candidates[:2]):
-        return StatusComparison("input", "the pods, the spec or the target changed around its write", fields)
-    numbers_agree = any(_numbers_agree(before, after, candidate) for candidate in candidates[:2])
-    # Without its numbers only a world that did not move tells what it saw: three looks, because ours may lag a little.
-    if not numbers_agree and not (
+        return StatusComparison("input", "the pods, spec or target changed around the time of the write", fields)
+    metrics_agree = any(_metrics_agree(before, after, candidate) for candidate in candidates[:2])
+    # Different metric values prove a logic difference only if the inputs were stable. Local metrics can lag.
+    if not metrics_agree and not (
         len(candidates) >= STABLE_SYNCS and all(map(have_same_inputs, candidates, candidates[1:]))
     ):
-        return StatusComparison("input", "it computed from other numbers", fields)
+        return StatusComparison("input", "the controllers read different metric values", fields)
     if not has_full_history:
-        return StatusComparison("input", "it may remember recommendations or rescales from before we watched", fields)
-    because = "it saw what we saw" if numbers_agree else "nothing has moved that we see, and its numbers are others"
-    return StatusComparison("logic", because, fields)
+        return StatusComparison("input", "the other controller may have a longer scaling history", fields)
+    reason = (
+        "both controllers had the same inputs" if metrics_agree else "the reported metrics differ despite stable inputs"
+    )
+    return StatusComparison("logic", reason, fields)
 
 
 def lookback_ns(autoscaler: Autoscaler) -> int:
-    """How far back a decision about the HPA can look: its longest window or policy period."""
+    """Return the HPA's longest stabilization window or policy period."""
     behavior, settings = autoscaler.spec.behavior, autoscaler.settings
     if behavior is None:
         return settings.downscale_stabilization_ns
-    periods_s = (limits.longest_period_s(rules) for rules in (behavior.scale_up, behavior.scale_down))
+    periods_s = (get_longest_policy_period(rules) for rules in (behavior.scale_up, behavior.scale_down))
     return max(*windows_ns(behavior, settings), *(period_s * NANOSECONDS for period_s in periods_s))
 
 
-def _shifted(candidate: Candidate, shift_ns: int) -> Candidate:
+def _shift(candidate: Candidate, shift_ns: int) -> Candidate:
     now = Now(candidate.now.wall_ns + shift_ns, candidate.now.monotonic_ns + shift_ns)
     return replace(candidate, now=now)
 
 
-def _status(before: Status, after: Status, candidate: Candidate) -> Status:
-    """The status that ours would have written in the other's place: from the replicas that it found."""
-    seen, now = candidate.observation, candidate.now
-    scale = seen.scale
+def _compute_status(before: Status, after: Status, candidate: Candidate) -> Status:
+    """Compute the local status from the replica count that the other controller saw."""
+    observation, now = candidate.observation, candidate.now
+    scale = observation.scale
     if isinstance(scale, Scale):
         scale = replace(scale, replicas=after.replicas_current)
-    decision = decide(candidate.autoscaler, replace(seen, scale=scale, status=before), candidate.history, now)
+    decision = decide(candidate.autoscaler, replace(observation, scale=scale, status=before), candidate.history, now)
     return conclude(candidate.autoscaler, before, decision, Written() if decision.rescales else None, now).status
 
 
-def _numbers_agree(before: Status, after: Status, candidate: Candidate) -> bool:
-    ours = _status(before, after, candidate)
-    return _same_numbers(after, ours) and not _averages_of_nothing(after) and not _averages_of_nothing(ours)
+def _metrics_agree(before: Status, after: Status, candidate: Candidate) -> bool:
+    ours = _compute_status(before, after, candidate)
+    return _have_same_metrics(after, ours) and not _undefined_averages(after) and not _undefined_averages(ours)
 
 
 def diff_statuses(theirs: Status, ours: Status) -> tuple[Field, ...]:
-    """What two statuses do not share; messages and times are each controller's own words and clock."""
+    """Compare replica counts, conditions and metric values, ignoring messages and timestamps."""
     pairs = (
         ("currentReplicas", str(theirs.replicas_current), str(ours.replicas_current)),
         ("desiredReplicas", str(theirs.replicas_desired), str(ours.replicas_desired)),
-        ("conditions", _conditions(theirs), _conditions(ours)),
+        ("conditions", _format_conditions(theirs), _format_conditions(ours)),
     )
     fields = tuple(Field(*pair) for pair in pairs if pair[1] != pair[2])
-    if not _same_numbers(theirs, ours):
-        fields = (*fields, Field("currentMetrics", _metrics(theirs), _metrics(ours)))
+    if not _have_same_metrics(theirs, ours):
+        fields = (*fields, Field("currentMetrics", _format_metrics(theirs), _format_metrics(ours)))
     return fields
 
 
-def _same_numbers(theirs: Status, ours: Status) -> bool:
-    return theirs.replicas_current == ours.replicas_current and _numbers(theirs) == _numbers(ours)
+def _have_same_metrics(theirs: Status, ours: Status) -> bool:
+    return theirs.replicas_current == ours.replicas_current and _comparable_metrics(theirs) == _comparable_metrics(ours)
 
 
-def _numbers(status: Status) -> tuple[MetricStatus, ...]:
-    """What it computed, without averages over no pods, which are the same whatever was seen, or nonsense (§7)."""
-    nothing = _averages_of_nothing(status)
-    return tuple(replace(one, average_value=None) if one in nothing else one for one in status.metrics)
+def _comparable_metrics(status: Status) -> tuple[MetricStatus, ...]:
+    """Return the metric statuses without averages over zero replicas, which are undefined."""
+    undefined = _undefined_averages(status)
+    return tuple(replace(item, average_value=None) if item in undefined else item for item in status.metrics)
 
 
-def _averages_of_nothing(status: Status) -> tuple[MetricStatus, ...]:
-    """Metrics of which it only says an average, over no pods."""
+def _undefined_averages(status: Status) -> tuple[MetricStatus, ...]:
     if status.replicas_current:
         return ()
-    return tuple(one for one in status.metrics if one.type in _SHARED and one.average_value is not None)
+    return tuple(item for item in status.metrics if item.type in _SINGLE_VALUE_TYPES and item.average_value is not None)
 
 
-def _conditions(status: Status) -> str:
-    return ", ".join(f"{one.type}={one.status} {one.reason}" for one in status.conditions)
+def _format_conditions(status: Status) -> str:
+    return ", ".join(f"{item.type}={item.status} {item.reason}" for item in status.conditions)
 
 
-def _metrics(status: Status) -> str:
+def _format_metrics(status: Status) -> str:
     return msgspec.json.encode([serialize_metric_status(metric) for metric in status.metrics]).decode()
 
 
-def have_same_objects(one: Candidate, other: Candidate) -> bool:
-    """Whether nothing but the numbers of the metrics can have changed between the two."""
-    left, right = one.observation, other.observation
+def have_same_objects(item: Candidate, other: Candidate) -> bool:
+    """Return whether two syncs had the same inputs, apart from metric values and the target's `spec.replicas`."""
+    left, right = item.observation, other.observation
     return (
-        one.autoscaler == other.autoscaler
-        and _place(left.scale) == _place(right.scale)
+        item.autoscaler == other.autoscaler
+        and _scale_key(left.scale) == _scale_key(right.scale)
         and left.pods == right.pods
         and left.overlapping == right.overlapping
         and [_shape(reading) for reading in left.readings] == [_shape(reading) for reading in right.readings]
     )
 
 
-def have_same_inputs(one: Candidate, other: Candidate) -> bool:
-    """Whether the numbers have not changed either; when they were taken does not matter."""
-    readings = zip(one.observation.readings, other.observation.readings, strict=False)
-    return have_same_objects(one, other) and all(_values(left) == _values(right) for left, right in readings)
+def have_same_inputs(item: Candidate, other: Candidate) -> bool:
+    """Return whether two syncs had the same objects and metric values, ignoring sample timestamps."""
+    readings = zip(item.observation.readings, other.observation.readings, strict=False)
+    return have_same_objects(item, other) and all(_values(left) == _values(right) for left, right in readings)
 
 
-def _place(scale: Scale | ScaleFailure) -> tuple[str, ...]:
-    """The target without its count, which the other controller writes."""
+def _scale_key(scale: Scale | ScaleFailure) -> tuple[str, ...]:
+    """Identify a scale without `spec.replicas`, which the other controller changes."""
     if isinstance(scale, Scale):
         return (scale.uid, scale.selector, str(scale.status_replicas))
     return (scale.cause,)
 
 
 def _shape(reading: Reading) -> tuple[str, ...]:
-    """Of whom there are numbers, without the numbers."""
+    """Return a reading's type and its pod names or series count."""
     match reading:
         case ResourceReading(items):
             return ("resource", *sorted(item.pod for item in items))

@@ -1,11 +1,10 @@
-"""Every condition the controller sets: type, status, reason and message together (§15).
+"""The conditions that the controller sets on an HPA.
 
-The texts are our own. Each differs exactly when the facts that §15.3 names for its reason differ, because a changed
-message is a changed status and gets written.
+Types and reasons equal upstream's. A changed message causes a status write, so each message must vary with exactly
+the same facts as upstream's message does.
 """
 
 from collections.abc import Iterable
-from functools import cache, lru_cache
 from typing import Final, Literal
 
 import msgspec
@@ -19,7 +18,7 @@ SCALED_TO_ZERO: Final = "ScaledToZero"
 
 
 class ConditionUpdate(msgspec.Struct, frozen=True, gc=False):
-    """A condition to be set. `status` None takes a condition of that type out of the list (§12.3)."""
+    """A condition to set, or to remove if `status` is None."""
 
     type: str
     status: Literal["True", "False"] | None
@@ -28,126 +27,103 @@ class ConditionUpdate(msgspec.Struct, frozen=True, gc=False):
 
 
 def set_conditions(
-    conditions: tuple[Condition, ...], changes: Iterable[ConditionUpdate], wall_ns: int
+    conditions: tuple[Condition, ...], updates: Iterable[ConditionUpdate], wall_ns: int
 ) -> tuple[Condition, ...]:
-    """The conditions after the changes, in order of first insertion; times move only with the status (§15.1)."""
+    """Apply updates in order, like upstream's `setCondition`.
+
+    An existing condition keeps its position and observedGeneration. lastTransitionTime changes only with the status.
+    """
     result = list(conditions)
-    for change in changes:
-        index = _index_of(change.type, result)
-        if change.status is None:
-            if index is not None:
-                del result[index]
+    for update in updates:
+        index = next((index for index, old in enumerate(result) if old.type == update.type), len(result))
+        if update.status is None:
+            del result[index : index + 1]
             continue
-        old = result[index] if index is not None else None
-        since_ns = old.changed_ns if old is not None and old.status == change.status else wall_ns
-        generation = None if old is None else old.observed_generation
-        condition = Condition(change.type, change.status, change.reason, change.message, since_ns, generation)
-        if index is None:
-            result.append(condition)
-        else:
-            result[index] = condition
+        old = result[index] if index < len(result) else None
+        changed_ns = old.changed_ns if old and old.status == update.status else wall_ns
+        generation = old.observed_generation if old else None
+        new = Condition(update.type, update.status, update.reason, update.message, changed_ns, generation)
+        result[index : index + 1] = [new]
     return tuple(result)
 
 
-def _index_of(condition_type: str, conditions: list[Condition]) -> int | None:
-    for index, condition in enumerate(conditions):
-        if condition.type == condition_type:
-            return index
-    return None
-
-
-SCALE_READ: Final = ConditionUpdate(
-    ABLE_TO_SCALE, "True", "SucceededGetScale", "the current scale of the target was read"
+SUCCEEDED_GET_SCALE: Final = ConditionUpdate(
+    ABLE_TO_SCALE, "True", "SucceededGetScale", "the HPA read the target's current scale"
 )
 READY_FOR_NEW_SCALE: Final = ConditionUpdate(
-    ABLE_TO_SCALE, "True", "ReadyForNewScale", "recommended size matches current size or may be applied at once"
+    ABLE_TO_SCALE, "True", "ReadyForNewScale", "recommended size matches current size or needs no stabilization"
 )
 SCALE_UP_STABILIZED: Final = ConditionUpdate(
     ABLE_TO_SCALE,
     "True",
     "ScaleUpStabilized",
-    "a lower recommendation within the scale-up window holds the size",
+    "using the lowest recent recommendation in the scale-up stabilization window",
 )
 SCALE_DOWN_STABILIZED: Final = ConditionUpdate(
     ABLE_TO_SCALE,
     "True",
     "ScaleDownStabilized",
-    "a higher recommendation within the scale-down window holds the size",
+    "using the highest recent recommendation in the scale-down stabilization window",
 )
 SCALING_DISABLED: Final = ConditionUpdate(
-    SCALING_ACTIVE, "False", "ScalingDisabled", "scaling is paused while the target has zero replicas"
+    SCALING_ACTIVE, "False", "ScalingDisabled", "scaling is disabled while the target's replica count is zero"
 )
-SCALED_TO_ZERO_SET: Final = ConditionUpdate(
-    SCALED_TO_ZERO, "True", "ScaledToZero", "the autoscaler scaled the target to zero"
+SELECTOR_MISSING: Final = ConditionUpdate(
+    SCALING_ACTIVE, "False", "InvalidSelector", "cannot find pods: the target's scale is missing a selector"
 )
+SET_SCALED_TO_ZERO: Final = ConditionUpdate(SCALED_TO_ZERO, "True", "ScaledToZero", "the HPA scaled the target to zero")
 NOT_SCALED_TO_ZERO: Final = ConditionUpdate(
-    SCALED_TO_ZERO,
-    "False",
-    "NotScaledToZero",
-    "the autoscaler last scaled the target to a size above zero, or may not to zero",
+    SCALED_TO_ZERO, "False", "NotScaledToZero", "the HPA did not scale the target to zero"
 )
-SCALED_TO_ZERO_GONE: Final = ConditionUpdate(SCALED_TO_ZERO, None)
+REMOVE_SCALED_TO_ZERO: Final = ConditionUpdate(SCALED_TO_ZERO, None)
 
-_LIMIT_TEXTS: Final = {
-    "TooFewReplicas": "the recommended size is less than the minimum replica count",
-    "TooManyReplicas": "the recommended size is more than the maximum replica count",
-    "ScaleUpLimit": "the recommended size grows faster than the scale-up limit allows",
-    "ScaleDownLimit": "the recommended size shrinks faster than the scale-down limit allows",
-    "DesiredWithinRange": "the recommended size is within the acceptable range",
+_LIMIT_MESSAGES: Final = {
+    "TooFewReplicas": "desired replicas are less than the minimum replica count (minReplicas)",
+    "TooManyReplicas": "desired replicas are more than the maximum replica count (maxReplicas)",
+    "ScaleUpLimit": "the increase in the desired replica count exceeds the maximum scale rate",
+    "ScaleDownLimit": "the decrease in the desired replica count exceeds the maximum scale rate",
+    "DesiredWithinRange": "desired replicas are within the acceptable range",
 }
 
 
 def failed_get_scale(error: str) -> ConditionUpdate:
-    """§4.4."""
-    return ConditionUpdate(ABLE_TO_SCALE, "False", "FailedGetScale", f"the scale of the target cannot be read: {error}")
+    """Report that the scale subresource could not be read."""
+    message = f"unable to get the target's current scale: {error}"
+    return ConditionUpdate(ABLE_TO_SCALE, "False", "FailedGetScale", message)
 
 
 def succeeded_rescale(replicas: int) -> ConditionUpdate:
-    """§13.3."""
-    return ConditionUpdate(ABLE_TO_SCALE, "True", "SucceededRescale", f"the target was scaled to {replicas}")
+    """Report a successful scale write."""
+    return ConditionUpdate(ABLE_TO_SCALE, "True", "SucceededRescale", f"the HPA updated the target scale to {replicas}")
 
 
 def failed_update_scale(error: str) -> ConditionUpdate:
-    """§13.2."""
-    return ConditionUpdate(
-        ABLE_TO_SCALE, "False", "FailedUpdateScale", f"the scale of the target cannot be written: {error}"
-    )
+    """Report a failed scale write."""
+    return ConditionUpdate(ABLE_TO_SCALE, "False", "FailedUpdateScale", f"unable to update the target scale: {error}")
 
 
-@lru_cache(maxsize=1000)
 def valid_metric_found(name: str) -> ConditionUpdate:
-    """§6.1; `name` is the reported metric's."""
-    return ConditionUpdate(SCALING_ACTIVE, "True", "ValidMetricFound", f"a replica count was computed from {name}")
+    """Report the metric that proposed the most replicas."""
+    message = f"the HPA calculated a replica count from {name}"
+    return ConditionUpdate(SCALING_ACTIVE, "True", "ValidMetricFound", message)
 
 
 def failed_get_metric(reason: str, error: str) -> ConditionUpdate:
-    """§6.2; `error` is the inner error of the first metric that failed."""
+    """Report the first failed metric when failures prevent a decision."""
     return ConditionUpdate(SCALING_ACTIVE, "False", reason, f"the HPA was unable to compute the replica count: {error}")
 
 
-def selector_missing() -> ConditionUpdate:
-    """§5.1."""
-    return ConditionUpdate(
-        SCALING_ACTIVE,
-        "False",
-        "InvalidSelector",
-        "the target's scale has no selector, so its pods cannot be found",
-    )
+def invalid_selector(message: str) -> ConditionUpdate:
+    """Report a pod selector that cannot be parsed."""
+    return ConditionUpdate(SCALING_ACTIVE, "False", "InvalidSelector", message)
 
 
-def invalid_selector(error: str) -> ConditionUpdate:
-    """§5.2."""
-    return ConditionUpdate(SCALING_ACTIVE, "False", "InvalidSelector", error)
+def ambiguous_selector(message: str) -> ConditionUpdate:
+    """Report that several HPAs select the same pods."""
+    return ConditionUpdate(SCALING_ACTIVE, "False", "AmbiguousSelector", message)
 
 
-def ambiguous_selector(text: str) -> ConditionUpdate:
-    """§5.4."""
-    return ConditionUpdate(SCALING_ACTIVE, "False", "AmbiguousSelector", text)
-
-
-@cache
 def scaling_limited(reason: str) -> ConditionUpdate:
-    """§10.4, §11.4: `reason` DesiredWithinRange means not limited."""
-    return ConditionUpdate(
-        SCALING_LIMITED, "False" if reason == "DesiredWithinRange" else "True", reason, _LIMIT_TEXTS[reason]
-    )
+    """Report which limit applied. The condition is False for `DesiredWithinRange`."""
+    status: Final = "False" if reason == "DesiredWithinRange" else "True"
+    return ConditionUpdate(SCALING_LIMITED, status, reason, _LIMIT_MESSAGES[reason])

@@ -1,141 +1,200 @@
-"""From usage to replicas (§7): the per-pod rule with its guards, and the rules for one number."""
+"""The formulas of upstream's replica_calculator.go.
 
+Integer and float64 operations happen in upstream's order, because rounding can change the replica count.
+"""
+
+import math
 from collections.abc import Callable, Iterable, Mapping
+from itertools import accumulate
 from typing import Final
 
 import msgspec
 
 from controller.algorithm.details import Grouping, PerPodDetails, Rule, SingleValueDetails, Usage
-from controller.algorithm.replica_calculator.ratio import ieee_divide, replicas_of
-from controller.api.quantity import INT64_MAX, INT64_MIN
-from controller.api.spec import Tolerance
+from controller.algorithm.replica_calculator.pods import MetricError, get_ready_pods_count
+from controller.api.observed import Pod, Scale
+from controller.api.quantity import INT64_MAX, INT64_MIN, saturate
+from controller.api.spec import Settings, Tolerance
+from controller.util.timestamps import Now
 
-_INT64_LIMIT: Final = float(2**63)
-
-
-class PodsProposal(msgspec.Struct, frozen=True, gc=False):
-    """Replicas from a metric that every pod has, with the working."""
-
-    replicas: int
-    working: PerPodDetails
+REPLICAS_MAX: Final = 2**31 - 1
+NO_PODS: Final = "no pods returned by selector of the scale target"
 
 
-def replicas_from_pods(
-    replicas: int,
+class MetricContext(msgspec.Struct, frozen=True, gc=False):
+    """The inputs shared by all metrics of one sync."""
+
+    namespace: str
+    scale: Scale
+    pods: tuple[Pod, ...]
+    settings: Settings
+    tolerance: Tolerance
+    now: Now
+
+
+def get_resource_replicas(
+    values_milli: Mapping[str, int],
+    requests_milli: Mapping[str, int],
+    target_percent: int,
+    grouping: Grouping,
+    context: MetricContext,
+) -> tuple[int, PerPodDetails]:
+    """Compute the replicas for a Utilization target from usage and requests by pod name.
+
+    Raises:
+        MetricError: The requests of the sampled pods add up to zero.
+    """
+    return _calc_per_pod_replicas(
+        values_milli,
+        grouping,
+        context,
+        get_usage=lambda values: get_resource_utilization_ratio(values, requests_milli, target_percent),
+        get_fallback_milli=lambda name: requests_milli[name] * max(100, target_percent) // 100,
+    )
+
+
+def calc_plain_metric_replicas(
+    values_milli: Mapping[str, int], target_milli: int, grouping: Grouping, context: MetricContext
+) -> tuple[int, PerPodDetails]:
+    """Compute the replicas for an AverageValue target from values by pod name, which must not be empty."""
+    return _calc_per_pod_replicas(
+        values_milli,
+        grouping,
+        context,
+        get_usage=lambda values: get_metric_usage_ratio(values, target_milli),
+        get_fallback_milli=lambda _: target_milli,
+    )
+
+
+def _calc_per_pod_replicas(
     values_milli: Mapping[str, int],
     grouping: Grouping,
-    tolerance: Tolerance,
-    usage_of: Callable[[Mapping[str, int]], Usage | None],
-    assumed_below_milli: Callable[[str], int],
-) -> PodsProposal | None:
-    """Steps 5 to 9 of §7.1, which §7.2 shares; None when no sample belongs to a known pod.
-
-    `replicas` is R; `values_milli` are the usable samples (ready pods and superfluous ones); `assumed_below_milli` is
-    what a missing pod is taken to use when the others are below target.
-    """
-    usage = usage_of(values_milli)
-    if usage is None:
-        return None
-    scale_up_with_unready = bool(grouping.unready) and usage.ratio > 1.0
+    context: MetricContext,
+    get_usage: Callable[[Mapping[str, int]], Usage],
+    get_fallback_milli: Callable[[str], int],
+) -> tuple[int, PerPodDetails]:
+    current, usage = context.scale.replicas, get_usage(values_milli)
+    scale_up_with_unready = grouping.unready and usage.ratio > 1.0
     if not scale_up_with_unready and not grouping.missing:
-        if tolerance.is_within(usage.ratio):
-            return PodsProposal(replicas, PerPodDetails(grouping, usage, Rule.WITHIN_TOLERANCE))
-        proposed = replicas_of(usage.ratio * grouping.ready)
-        return PodsProposal(proposed, PerPodDetails(grouping, usage, Rule.RATIO_TIMES_READY))
-    filled_milli = _filled(grouping, usage.ratio, assumed_below_milli)
+        if context.tolerance.is_within(usage.ratio):
+            return current, PerPodDetails(grouping, usage, Rule.WITHIN_TOLERANCE)
+        return ceil_to_int32(usage.ratio * grouping.ready), PerPodDetails(grouping, usage, Rule.RATIO_TIMES_READY)
+
+    filled_milli = _fill_missing(grouping, usage.ratio, get_fallback_milli)
     samples = {**values_milli, **filled_milli}
-    refilled = usage_of(samples)
-    if refilled is None:
-        return None
-    proposed, rule = _guarded(replicas, usage.ratio, refilled.ratio, len(samples), tolerance)
-    return PodsProposal(proposed, PerPodDetails(grouping, usage, rule, filled_milli, refilled, len(samples)))
+    adjusted = get_usage(samples)
+    replicas, rule = ceil_to_int32(adjusted.ratio * len(samples)), Rule.FILLED_RATIO_TIMES_SAMPLES
+    # Assumed values may dampen a change but must never reverse it.
+    if context.tolerance.is_within(adjusted.ratio):
+        replicas, rule = current, Rule.FILLED_WITHIN_TOLERANCE
+    elif usage.ratio < 1.0 < adjusted.ratio or usage.ratio > 1.0 > adjusted.ratio:
+        replicas, rule = current, Rule.FILLED_FLIPPED
+    elif (adjusted.ratio < 1.0 and replicas > current) or (adjusted.ratio > 1.0 and replicas < current):
+        replicas, rule = current, Rule.FILLED_AGAINST_DIRECTION
+    return replicas, PerPodDetails(grouping, usage, rule, filled_milli, adjusted, len(samples))
 
 
-def _filled(grouping: Grouping, ratio: float, assumed_below_milli: Callable[[str], int]) -> dict[str, int]:
-    """What pods without a usable sample are assumed to use: always against the direction of the ratio (§7.1 step 7)."""
-    filled: dict[str, int] = {}
+def _fill_missing(grouping: Grouping, ratio: float, get_fallback_milli: Callable[[str], int]) -> dict[str, int]:
+    """Assume that missing pods are busy on a scale-down, and that missing and unready pods are idle on a scale-up."""
     if ratio < 1.0:
-        filled = {name: assumed_below_milli(name) for name in grouping.missing}
-    elif ratio > 1.0:
-        filled = dict.fromkeys((*grouping.missing, *grouping.unready), 0)
-    return filled
+        return {name: get_fallback_milli(name) for name in grouping.missing}
+    return dict.fromkeys((*grouping.missing, *grouping.unready), 0) if ratio > 1.0 else {}
 
 
-def _guarded(replicas: int, ratio: float, refilled: float, samples: int, tolerance: Tolerance) -> tuple[int, Rule]:
-    """§7.1 steps 8 and 9: assumptions may slow a change down, never turn it around."""
-    if tolerance.is_within(refilled):
-        return replicas, Rule.FILLED_WITHIN_TOLERANCE
-    if (ratio < 1.0 < refilled) or (ratio > 1.0 > refilled):
-        return replicas, Rule.FILLED_FLIPPED
-    proposed = replicas_of(refilled * samples)
-    if (refilled < 1.0 and proposed > replicas) or (refilled > 1.0 and proposed < replicas):
-        return replicas, Rule.FILLED_AGAINST_DIRECTION
-    return proposed, Rule.FILLED_RATIO_TIMES_SAMPLES
+def get_usage_ratio_replica_count(
+    usage_milli: int, target_milli: int, context: MetricContext
+) -> tuple[int, SingleValueDetails]:
+    """Compute the replicas for an Object or External metric with a Value target.
 
-
-def replicas_from_total(
-    replicas: int, usage_milli: int, target_milli: int, tolerance: Tolerance, pods_ready: int | None
-) -> tuple[int, SingleValueDetails] | None:
-    """§7.3: one number against a target for the whole. None when pods have to be counted and there are none."""
-    ratio = ieee_divide(float(usage_milli), float(target_milli))
-    if replicas == 0:
-        return replicas_of(ratio), SingleValueDetails(usage_milli, target_milli, ratio, Rule.RATIO_FROM_ZERO)
-    if tolerance.is_within(ratio):
-        return replicas, SingleValueDetails(usage_milli, target_milli, ratio, Rule.WITHIN_TOLERANCE)
-    if pods_ready is None:
-        return None
-    working = SingleValueDetails(usage_milli, target_milli, ratio, Rule.RATIO_TIMES_READY, pods_ready=pods_ready)
-    return replicas_of(ratio * pods_ready), working
-
-
-def replicas_from_average(
-    status_replicas: int, usage_milli: int, target_milli: int, tolerance: Tolerance, *, summed: bool
-) -> tuple[int, int, SingleValueDetails]:
-    """§7.4: replicas, the reported average in milli-units, and the working.
-
-    `status_replicas` is S. `summed`: the usage is a sum of External series, which may have been saturated.
+    Raises:
+        MetricError: The ready pods must be counted, but the selector matches no pods.
     """
-    ratio = ieee_divide(float(usage_milli), float(target_milli) * float(status_replicas))
-    if tolerance.is_within(ratio):
-        proposed, rule = status_replicas, Rule.WITHIN_TOLERANCE
+    ratio, ready = ieee_divide(float(usage_milli), float(target_milli)), None
+    if context.scale.replicas == 0:
+        replicas, rule = ceil_to_int32(ratio), Rule.RATIO_FROM_ZERO
+    elif context.tolerance.is_within(ratio):
+        replicas, rule = context.scale.replicas, Rule.WITHIN_TOLERANCE
+    elif context.pods:
+        ready = get_ready_pods_count(context.pods)
+        replicas, rule = ceil_to_int32(ratio * ready), Rule.RATIO_TIMES_READY
     else:
-        proposed, rule = (
-            replicas_of(ieee_divide(float(usage_milli), float(target_milli))),
-            Rule.USAGE_PER_REPLICA,
-        )
-    working = SingleValueDetails(usage_milli, target_milli, ratio, rule, replicas=status_replicas)
-    saturated = summed and float(usage_milli) >= _INT64_LIMIT
-    return proposed, INT64_MAX if saturated else _reported_average(usage_milli, status_replicas), working
+        raise MetricError(f"unable to calculate ready pods: {NO_PODS}")
+    return replicas, SingleValueDetails(usage_milli, target_milli, ratio, rule, pods_ready=ready)
 
 
-def _reported_average(usage_milli: int, status_replicas: int) -> int:
-    """Rounded up, unlike the averages of §7.1. Over no replicas it is 0 (the original reports a random number)."""
-    if status_replicas == 0:
-        return 0
-    # The quotient of doubles, not of integers: the original divides after the conversion.
-    return min(_ceiling(float(usage_milli) / float(status_replicas)), INT64_MAX)
+def get_per_pod_metric_replicas(
+    usage_milli: int, target_milli: int, context: MetricContext
+) -> tuple[int, SingleValueDetails]:
+    """Compute the replicas for an Object or External metric with an AverageValue target.
+
+    This covers upstream's `GetObjectPerPodMetricReplicas` and `GetExternalPerPodMetricReplicas`.
+    """
+    current = context.scale.status_replicas
+    ratio = ieee_divide(float(usage_milli), float(target_milli) * float(current))
+    if context.tolerance.is_within(ratio):
+        replicas, rule = current, Rule.WITHIN_TOLERANCE
+    else:
+        replicas, rule = ceil_to_int32(ieee_divide(float(usage_milli), float(target_milli))), Rule.USAGE_PER_REPLICA
+    return replicas, SingleValueDetails(usage_milli, target_milli, ratio, rule, replicas=current)
 
 
-def _ceiling(value: float) -> int:
-    whole = int(value)
-    return whole + 1 if value > whole else whole
+def average_per_replica(usage_milli: int, replicas: int, *, is_external: bool) -> int:
+    """Return the average for the status, rounded up. It is 0 for no replicas, where upstream's is undefined."""
+    if is_external and float(usage_milli) >= float(INT64_MAX):
+        return INT64_MAX
+    return min(math.ceil(float(usage_milli) / float(replicas)), INT64_MAX) if replicas else 0
 
 
-def sum_of_series(values_milli: Iterable[int]) -> int:
-    """The sum of External Value series; on overflow it stays at the largest or the smallest int64 (§7, §7.3)."""
+def get_resource_utilization_ratio(
+    values_milli: Mapping[str, int], requests_milli: Mapping[str, int], target_percent: int
+) -> Usage:
+    """Compare the pods' total usage with their total requests. Samples of unknown pods are skipped.
+
+    Raises:
+        MetricError: The requests of the sampled pods add up to zero.
+    """
+    names = values_milli.keys() & requests_milli.keys()
+    total_milli = sum(values_milli[name] for name in names)
+    requested_milli = sum(requests_milli[name] for name in names)
+    if requested_milli == 0:
+        raise MetricError("no metrics returned matched known pods")
+    percent = max(-REPLICAS_MAX, min(truncating_divide(total_milli * 100, requested_milli), REPLICAS_MAX))
+    ratio = ieee_divide(float(percent), float(target_percent))
+    return Usage(total_milli, len(names), truncating_divide(total_milli, len(names)), ratio, requested_milli, percent)
+
+
+def get_metric_usage_ratio(values_milli: Mapping[str, int], target_milli: int) -> Usage:
+    """Compare the average of at least one value with the target."""
+    total_milli = sum(values_milli.values())
+    average_milli = truncating_divide(total_milli, len(values_milli))
+    return Usage(total_milli, len(values_milli), average_milli, ieee_divide(float(average_milli), float(target_milli)))
+
+
+def sum_series(values_milli: Iterable[int], *, is_average: bool) -> int:
+    """Sum the series of an External metric, saturating at the first int64 overflow."""
     total = 0
-    for value_milli in values_milli:
-        total += value_milli
-        if not INT64_MIN <= total <= INT64_MAX:
-            return INT64_MIN if total < 0 else INT64_MAX
-    return total
-
-
-def sum_of_series_per_pod(values_milli: Iterable[int]) -> int:
-    """The sum of External AverageValue series: a running sum that turns negative saturates, too (§7.4)."""
-    total = 0
-    for value_milli in values_milli:
-        total += value_milli
-        if total > INT64_MAX or total < 0:
+    for total in accumulate(values_milli):
+        # For AverageValue targets, upstream treats any negative running sum as an overflow.
+        if is_average and total < 0:
             return INT64_MAX
-    return total
+        if not INT64_MIN <= total <= INT64_MAX:
+            break
+    return saturate(total)
+
+
+def ieee_divide(dividend: float, divisor: float) -> float:
+    """Divide like Go's float64: a zero divisor gives an infinity or NaN."""
+    if divisor != 0:
+        return dividend / divisor
+    return math.nan if dividend == 0 or math.isnan(dividend) else math.copysign(math.inf, dividend)
+
+
+def truncating_divide(dividend: int, divisor: int) -> int:
+    """Divide like Go's integers, rounding towards zero."""
+    quotient = abs(dividend) // abs(divisor)
+    return quotient if (dividend < 0) == (divisor < 0) else -quotient
+
+
+def ceil_to_int32(count: float) -> int:
+    """Round up and clamp to ±`REPLICAS_MAX`. NaN becomes 0."""
+    return 0 if math.isnan(count) else math.ceil(max(-REPLICAS_MAX, min(count, REPLICAS_MAX)))

@@ -1,43 +1,43 @@
-"""How each pod counts for a metric (§8)."""
+"""Pod readiness, usage and resource requests, as the replica calculation counts them."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from controller.algorithm.details import GROUPS, Grouping, GroupReason, PodGroup
-from controller.api.observed import Pod, Sample
+from controller.api.observed import Container, Pod, PodRequests, PodUsage, Sample
+from controller.api.quantity import nano_to_milli, saturate
 from controller.api.spec import Settings
 from controller.util.timestamps import Now
 
 
-def group(pods: Iterable[Pod], samples: Mapping[str, Sample], resource: str, settings: Settings, now: Now) -> Grouping:
-    """Every pod in its group (§8.1). `resource` is empty for metrics to which CPU readiness does not apply (§7.2)."""
-    verdicts: dict[str, GroupReason] = {}
-    ready = 0
-    others: list[tuple[str, PodGroup]] = []
-    for pod in pods:
-        verdict = verdicts[pod.name] = _verdict(pod, samples.get(pod.name), resource, settings, now)
-        if verdict is GroupReason.READY:
-            ready += 1
-        else:
-            others.append((pod.name, GROUPS[verdict]))
+class MetricError(Exception):
+    """A metric cannot be evaluated. `compute_replicas_for_metric` turns this into a `MetricFailure`."""
+
+    grouping: Grouping | None = None
+
+
+def group_pods(
+    pods: Iterable[Pod], samples: Mapping[str, Sample], resource: str, settings: Settings, now: Now
+) -> Grouping:
+    """Sort pods into ready, unready, missing and ignored, like upstream's `groupPods`.
+
+    The startup rules apply only if `resource` is `cpu`. It is empty for Pods metrics.
+    """
+    reasons = {pod.name: _classify(pod, samples.get(pod.name), resource, settings, now) for pod in pods}
+    names: defaultdict[PodGroup, list[str]] = defaultdict(list)
+    for name, reason in reasons.items():
+        if reason is not GroupReason.READY:
+            names[GROUPS[reason]].append(name)
     return Grouping(
-        reasons=verdicts,
-        ready=ready,
-        unready=_names(others, PodGroup.UNREADY),
-        missing=_names(others, PodGroup.MISSING),
-        ignored=_names(others, PodGroup.IGNORED),
+        reasons,
+        ready=len(reasons) - sum(map(len, names.values())),
+        unready=tuple(names[PodGroup.UNREADY]),
+        missing=tuple(names[PodGroup.MISSING]),
+        ignored=tuple(names[PodGroup.IGNORED]),
     )
 
 
-def _names(others: list[tuple[str, PodGroup]], wanted: PodGroup) -> tuple[str, ...]:
-    return tuple([name for name, found in others if found is wanted]) if others else ()
-
-
-def count_ready(pods: Iterable[Pod]) -> int:
-    """Pods that run and are ready; those being deleted still count (§7.3)."""
-    return sum(1 for pod in pods if pod.phase == "Running" and pod.ready is not None and pod.ready.status == "True")
-
-
-def _verdict(pod: Pod, sample: Sample | None, resource: str, settings: Settings, now: Now) -> GroupReason:
+def _classify(pod: Pod, sample: Sample | None, resource: str, settings: Settings, now: Now) -> GroupReason:
     if pod.deleted:
         return GroupReason.DELETED
     if pod.phase == "Failed":
@@ -46,13 +46,11 @@ def _verdict(pod: Pod, sample: Sample | None, resource: str, settings: Settings,
         return GroupReason.PENDING
     if sample is None:
         return GroupReason.NO_SAMPLE
-    if resource == "cpu":
-        return _cpu_verdict(pod, sample, settings, now)
-    return GroupReason.READY
+    return _classify_for_cpu(pod, sample, settings, now) if resource == "cpu" else GroupReason.READY
 
 
-def _cpu_verdict(pod: Pod, sample: Sample, settings: Settings, now: Now) -> GroupReason:
-    """§8.2: a pod that is still starting says little about the load."""
+def _classify_for_cpu(pod: Pod, sample: Sample, settings: Settings, now: Now) -> GroupReason:
+    """Treat starting pods as unready, because their CPU usage does not reflect the load."""
     ready, started_ns = pod.ready, pod.started_ns
     if ready is None:
         return GroupReason.NO_READY_CONDITION
@@ -66,3 +64,94 @@ def _cpu_verdict(pod: Pod, sample: Sample, settings: Settings, now: Now) -> Grou
     elif ready.status == "False" and started_ns + settings.initial_readiness_delay_ns > ready.since_ns:
         return GroupReason.NEVER_READY
     return GroupReason.READY
+
+
+def get_ready_pods_count(pods: Iterable[Pod]) -> int:
+    """Count the running, ready pods. Terminating pods count too, as they do upstream."""
+    return sum(pod.phase == "Running" and pod.ready is not None and pod.ready.status == "True" for pod in pods)
+
+
+def get_pod_metrics(items: Iterable[PodUsage], resource: str, container: str) -> dict[str, Sample]:
+    """Return each pod's usage of a resource, for one container or, if `container` is empty, for all.
+
+    A pod has no sample unless every selected container reports the resource.
+    """
+    samples = {}
+    for item in items:
+        selected = [usage for usage in item.containers if usage.name == container][:1] if container else item.containers
+        values_milli = [usage.usage_milli[resource] for usage in selected if resource in usage.usage_milli]
+        if selected and len(values_milli) == len(selected):
+            samples[item.pod] = Sample(saturate(sum(values_milli)), item.timestamp_ns, item.window_ns)
+    return samples
+
+
+def calculate_requests(pods: Iterable[Pod], resource: str, container: str, *, pod_level: bool) -> dict[str, int]:
+    """Return the request of every pod in milli-units, by pod name.
+
+    An empty `container` selects the whole pod. `pod_level` is the PodLevelResources gate.
+
+    Raises:
+        MetricError: A pod lacks the container or the request, whatever the pod's phase.
+    """
+    by_pod: dict[str, int] = {}
+    by_template: dict[int, int] = {}
+    for pod in pods:
+        template = id(pod.requests)
+        if template not in by_template:
+            by_template[template] = _calculate_pod_request(pod, resource, container, pod_level=pod_level)
+        by_pod[pod.name] = by_template[template]
+    return by_pod
+
+
+def _calculate_pod_request(pod: Pod, resource: str, container_name: str, *, pod_level: bool) -> int:
+    containers = _containers_and_sidecars(pod.requests)
+    if container_name:
+        containers = [container for container in containers if container.name == container_name][:1]
+        if not containers:
+            raise MetricError(f"container {container_name} not found in Pod {pod.name}")
+    elif pod_level and has_pod_level(pod.requests):
+        total_nano = effective_nano(pod.requests, resource)
+        if total_nano is None:
+            raise MetricError(f"missing pod-level request for {resource} in Pod {pod.name}")
+        return nano_to_milli(total_nano)
+    for container in containers:
+        if resource not in container.requests_nano:
+            raise MetricError(f"missing request for {resource} in container {container.name} of Pod {pod.name}")
+    return sum(nano_to_milli(container.requests_nano[resource]) for container in containers)
+
+
+def has_pod_level(requests: PodRequests) -> bool:
+    """Return whether `spec.resources.requests` sets any resource that is supported at pod level."""
+    return any(map(_is_supported_at_pod_level, requests.pod_level_nano))
+
+
+def effective_nano(requests: PodRequests, resource: str) -> int | None:
+    """Return the pod's effective request in nano-units, including overhead, or None if there is no request."""
+    overhead_nano = requests.overhead_nano.get(resource)
+    if resource in requests.pod_level_nano and _is_supported_at_pod_level(resource):
+        total_nano: int | None = requests.pod_level_nano[resource]
+    else:
+        total_nano = _aggregate_container_requests(requests, resource)
+    return overhead_nano if total_nano is None else total_nano + (overhead_nano or 0)
+
+
+def _aggregate_container_requests(requests: PodRequests, resource: str) -> int | None:
+    """Return the larger of the running pod's request and the peak during initialization, in nano-units."""
+    if not any(resource in container.requests_nano for container in (*requests.containers, *requests.init_containers)):
+        return None
+    total_nano = sum(container.requests_nano.get(resource, 0) for container in _containers_and_sidecars(requests))
+    sidecars_nano = peak_nano = 0
+    for container in requests.init_containers:
+        request_nano = container.requests_nano.get(resource, 0)
+        peak_nano = max(peak_nano, sidecars_nano + request_nano)
+        if container.restartable:
+            sidecars_nano += request_nano
+    return max(total_nano, peak_nano)
+
+
+def _containers_and_sidecars(requests: PodRequests) -> list[Container]:
+    return [*requests.containers, *(container for container in requests.init_containers if container.restartable)]
+
+
+def _is_supported_at_pod_level(resource: str) -> bool:
+    return resource in ("cpu", "memory") or resource.startswith("hugepages-")

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from controller.algorithm.replica_calculator.requests import effective_nano, has_pod_level
+from controller.algorithm.replica_calculator.pods import effective_nano, has_pod_level
 from controller.analysis.explain.top import Row
 from controller.api.observed import PodRequests
 from controller.api.selectors import Selector

@@ -14,7 +14,7 @@ from controller.algorithm.details import (
     SingleValueDetails,
     Usage,
 )
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX, ieee_divide
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX, ieee_divide
 from controller.algorithm.result import Decision, MetricFailure, Proposal
 from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.explain.formatting import format_amount, format_amounts, metric_name, resource_name

@@ -20,7 +20,7 @@ _POD_FIXES: Final[_Remedies] = (
     ),
     (("not found in Pod",), lambda *_: "correct the container name in the metric"),
     (
-        ("the selector of the target matches no pods",),
+        ("no pods returned by selector of the scale target",),
         lambda *_: "check the target's events for pod creation errors, and check its selector",
     ),
 )

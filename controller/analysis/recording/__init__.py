@@ -1,4 +1,5 @@
-"""Recordings: what one HPA's controller saw and decided, sync by sync, read and replayed through the decision code.
+"""Write, read and replay recordings of a controller's inputs and decisions. Upstream has no counterpart.
 
-The format is described in docs/recording-format.md.
+`format_v1` files come from the upstream controller and are replayed by `replay`. `format_v2` files come from `run
+--record` and are replayed by `live`. `source` provides one interface to both.
 """

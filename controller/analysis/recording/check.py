@@ -1,25 +1,34 @@
-"""Recordings held against what is decided now (`replay --check`)."""
+"""Compare recorded outcomes with replayed outcomes, for `replay --check`."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any, Final
 
 import msgspec
 
-from controller.algorithm.result import Decision
-from controller.analysis.recording.compare import differences, open_quantities
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.source import ReplaySource, group_recordings
 from controller.analysis.recording.timeline import format_reasons, format_time
 from controller.analysis.recording.variants import AS_RECORDED, Variant
+from controller.util.timestamps import parse_rfc3339
 
-DIFFERING_TICKS_SHOWN = 3
+DIFFERING_TICKS_SHOWN: Final = 3
+UNDEFINED_AVERAGE: Final = "-9223372036854775808m"
+"""The average that upstream reports for zero replicas. It matches any value."""
+
+_TIME: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T")
 
 
 class CheckResult(msgspec.Struct):
-    """What came of one recording: ticks compared, ticks that differ, and lines that show where.
+    """The result of checking one recording.
 
-    `notes` say what is missing of it; `damaged`: whether lines of it could not be used; `inputs_only`: ticks that say
-    nothing of what was decided.
+    Attributes:
+        compared, differing: The number of ticks compared, and the number that differ.
+        lines: A report of the first few differences.
+        notes: Warnings about the recording, such as missing data.
+        damaged: Whether malformed lines were skipped.
+        inputs_only: The number of ticks without a recorded outcome.
     """
 
     name: str
@@ -32,67 +41,72 @@ class CheckResult(msgspec.Struct):
 
 
 def check_file(path: Path, variant: Variant = AS_RECORDED) -> CheckResult:
-    """Replay a file of either version and compare every outcome it holds; the first few differences are shown.
-
-    A version 2 file that was cut off is compared as far as it goes.
-
-    Raises:
-        RecordingError: the recording cannot be read, or is malformed.
-    """
-    [opened] = group_recordings([path])
-    return check_source(opened(), variant)
+    """Open a recording of either format and check it with `check_source`."""
+    [open_source] = group_recordings([path])
+    return check_source(open_source(), variant)
 
 
-def check_source(course: ReplaySource, variant: Variant) -> CheckResult:
-    """The same for a recording that has been opened.
+def check_source(source: ReplaySource, variant: Variant) -> CheckResult:
+    """Replay a recording and compare every recorded outcome.
 
     Raises:
-        RecordingError: it is malformed.
+        RecordingError: The recording is unreadable or malformed.
     """
-    comparison = _Comparison(course.name)
-    for frame in course.frames((variant,)):
-        [moment] = frame.syncs
-        if moment.outcome is not None:
-            named = "" if course.hpa else f"{frame.hpa} "
-            comparison.take(named, frame.t, frame.recorded, moment.outcome, moment.decision)
-    result = comparison.result()
-    result.notes, result.damaged = course.notes, bool(course.skipped_lines)
+    result = CheckResult(source.name)
+    had_undefined_average: dict[str, bool] = {}
+    for frame in source.frames((variant,)):
+        [sync] = frame.syncs
+        if sync.outcome is None:
+            continue
+        if frame.recorded is None:
+            result.inputs_only += 1
+            continue
+        result.compared += 1
+        # When the undefined average appears or disappears, only upstream's status is sure to change.
+        is_undefined = UNDEFINED_AVERAGE in str(frame.recorded.status)
+        compare_writes = had_undefined_average.get(frame.hpa, False) == is_undefined
+        had_undefined_average[frame.hpa] = is_undefined
+        differences = diff_outcomes(frame.recorded, sync.outcome, compare_writes=compare_writes)
+        result.differing += bool(differences)
+        if differences and result.differing <= DIFFERING_TICKS_SHOWN:
+            hpa = "" if source.hpa else f"{frame.hpa} "
+            result.lines.append(f"  {hpa}t={format_time(frame.t).removesuffix(' s')}: {format_reasons(sync.decision)}")
+            result.lines.extend(f"    {difference}" for difference in differences)
+    if (more := result.differing - DIFFERING_TICKS_SHOWN) > 0:
+        result.lines.append(f"  and {more} more {'tick' if more == 1 else 'ticks'}")
+    result.notes, result.damaged = source.notes, bool(source.skipped_lines)
     return result
 
 
-class _Comparison:
-    """Ticks compared one after the other."""
-
-    def __init__(self, name: str) -> None:
-        self._result = CheckResult(name)
-        self._previous: dict[str, Outcome] = {}
-
-    def take(self, named: str, t_s: float, recorded: Outcome | None, decided: Outcome, decision: Decision) -> None:
-        result = self._result
-        if recorded is None:
-            result.inputs_only += 1
-            return
-        result.compared += 1
-        # A tick in which the open quantity comes or goes may or may not have needed a status write.
-        compare_writes = bool(open_quantities(self._previous.get(named))) == bool(open_quantities(recorded))
-        self._previous[named] = recorded
-        found = differences(recorded, decided, compare_writes=compare_writes)
-        if found:
-            result.differing += 1
-            if result.differing <= DIFFERING_TICKS_SHOWN:
-                result.lines.extend(
-                    _shown(f"{named}t={format_time(t_s).removesuffix(' s')}", found, format_reasons(decision))
-                )
-
-    def result(self) -> CheckResult:
-        result = self._result
-        if result.differing > DIFFERING_TICKS_SHOWN:
-            more = result.differing - DIFFERING_TICKS_SHOWN
-            result.lines.append(f"  and {more} more {'tick' if more == 1 else 'ticks'}")
-        return result
+def diff_outcomes(recorded: Outcome, decided: Outcome, *, compare_writes: bool = True) -> list[str]:
+    """Return one line per differing field. `statusWrites` is compared only if `compare_writes` is set."""
+    fields: list[tuple[str, Any, Any]] = [("scaledTo", recorded.scaled_to, decided.scaled_to)]
+    if compare_writes:
+        fields.append(("statusWrites", recorded.status_writes, decided.status_writes))
+    fields.append(("events", list(map(" ".join, recorded.events)), list(map(" ".join, decided.events))))
+    fields.extend(_diff_json("status", recorded.status, decided.status))
+    return [f"{path}: recorded {left!r}, decided {right!r}" for path, left, right in fields if left != right]
 
 
-def _shown(which: str, found: list[str], reasons: str) -> Iterator[str]:
-    yield f"  {which}: {reasons}"
-    for difference in found:
-        yield f"    {difference}"
+def _diff_json(path: str, recorded: Any, decided: Any) -> Iterator[tuple[str, Any, Any]]:
+    if recorded in (decided, UNDEFINED_AVERAGE):
+        return
+    if isinstance(recorded, dict) and isinstance(decided, dict):
+        for key in recorded | decided:
+            yield from _diff_json(f"{path}.{key}", recorded.get(key), decided.get(key))
+    elif isinstance(recorded, list) and isinstance(decided, list) and len(recorded) == len(decided):
+        for index, (left, right) in enumerate(zip(recorded, decided, strict=True)):
+            yield from _diff_json(f"{path}[{index}]", left, right)
+    # An observedGeneration of 0 differs from an absent field.
+    elif path.endswith(".observedGeneration") or _normalize(recorded) != _normalize(decided):
+        yield path, recorded, decided
+
+
+def _normalize(value: Any) -> Any:
+    """Convert timestamps to nanoseconds and Go zero values to None."""
+    if isinstance(value, str) and _TIME.match(value):
+        try:
+            return parse_rfc3339(value)
+        except ValueError:
+            return value
+    return value or None

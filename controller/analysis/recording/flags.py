@@ -1,4 +1,4 @@
-"""The flags of `run` that recordings need."""
+"""The recording flags of `hpa-controller run`."""
 
 import argparse
 from collections.abc import Mapping
@@ -10,53 +10,51 @@ import msgspec
 from controller.api.quantity import QuantityError, parse
 
 BYTES_MAX_DEFAULT: Final = "1Gi"
-BYTES_MAX_LEAST: Final = 1024 * 1024
+_SMALLEST_LIMIT_BYTES: Final = 1024 * 1024
 
 
 class RecordSettings(msgspec.Struct, frozen=True):
-    """Where recordings go, and how many bytes of them are kept."""
+    """The directory for recordings and the limit on their total size."""
 
     directory: Path
     bytes_max: int
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """`--record` and its bound."""
+    """Add `--record` and `--record-max-bytes`."""
     group = parser.add_argument_group("recording")
     group.add_argument(
         "--record",
-        type=_folder,
+        type=_parse_directory,
         metavar="DIR",
-        help="write every sync with all that it saw and decided into files in this folder, for `hpa-controller replay` "
-        "(default: none)",
+        help="record every sync's inputs and decision in this directory, for `hpa-controller replay` (default: off)",
     )
     group.add_argument(
         "--record-max-bytes",
-        type=_bytes,
-        default=_bytes(BYTES_MAX_DEFAULT),
+        type=_parse_size,
+        default=_parse_size(BYTES_MAX_DEFAULT),
         metavar="QUANTITY",
-        help="how large the recordings in that folder may be together; the oldest are deleted "
-        f"(default {BYTES_MAX_DEFAULT})",
+        help=f"maximum total size of the recordings; the oldest files are deleted first (default {BYTES_MAX_DEFAULT})",
     )
 
 
-def from_flags(given: Mapping[str, Any]) -> RecordSettings | None:
-    """What the parsed flags stand for; None: nothing is recorded."""
-    folder: Path | None = given["record"]
-    return None if folder is None else RecordSettings(folder, given["record_max_bytes"])
+def from_flags(flags: Mapping[str, Any]) -> RecordSettings | None:
+    """Build the settings from parsed flags, or return None if recording is off."""
+    directory: Path | None = flags["record"]
+    return None if directory is None else RecordSettings(directory, flags["record_max_bytes"])
 
 
-def _folder(text: str) -> Path:
+def _parse_directory(text: str) -> Path:
     if not text:
-        raise argparse.ArgumentTypeError("it is empty; name a folder")
+        raise argparse.ArgumentTypeError("expected a directory, got an empty string")
     return Path(text)
 
 
-def _bytes(text: str) -> int:
+def _parse_size(text: str) -> int:
     try:
         amount = parse(text).milli() // 1000
     except QuantityError as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number of bytes such as 500Mi or 2Gi") from error
-    if amount < BYTES_MAX_LEAST:
-        raise argparse.ArgumentTypeError(f"{text!r} is too little; give at least 1Mi")
+        raise argparse.ArgumentTypeError(f"invalid size {text!r}: expected a quantity such as 500Mi or 2Gi") from error
+    if amount < _SMALLEST_LIMIT_BYTES:
+        raise argparse.ArgumentTypeError(f"invalid size {text!r}: expected at least 1Mi")
     return amount

@@ -1,4 +1,4 @@
-"""The recording format `hpa-recording/1` (docs/recording-format.md)."""
+"""The schema and reader of `hpa-recording/1`, which holds the syncs of one HPA under the upstream controller."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +18,7 @@ from controller.api.codec.schemas import Int32
 
 
 class Settings(msgspec.Struct, rename="camel"):
-    """The header's `settings`; durations in seconds, the tolerance a ratio."""
+    """The recorded controller's flags. Durations are in seconds."""
 
     sync_period: int = 15
     tolerance: float = 0.1
@@ -29,18 +29,19 @@ class Settings(msgspec.Struct, rename="camel"):
 
 
 class Header(msgspec.Struct):
-    """The first line. `hpa` is the HorizontalPodAutoscaler as JSON."""
+    """The first line of a file. `hpa` is an autoscaling/v2 object and `kubernetes` is the controller's version."""
 
     format: str
     name: str
     start: str
     hpa: dict[str, Any]
     about: str = ""
+    kubernetes: str = "1.36.3"
     settings: Settings = msgspec.field(default_factory=Settings)
 
 
 class Scale(msgspec.Struct, rename="camel"):
-    """A tick's scale: counts and selector, or `error`."""
+    """The scale subresource, or the error from reading it. `update_errors` are the results of successive writes."""
 
     spec: Int32 = 0
     status: Int32 = 0
@@ -50,7 +51,7 @@ class Scale(msgspec.Struct, rename="camel"):
 
 
 class Ready(msgspec.Struct):
-    """The Ready condition; `since` in seconds from the start."""
+    """A pod's Ready condition. `since` is its lastTransitionTime, in seconds since the recording started."""
 
     status: str
     since: int
@@ -65,7 +66,7 @@ class Container(msgspec.Struct, rename="camel"):
 
 
 class Pod(msgspec.Struct, rename="camel"):
-    """A pod; times in seconds from the start, None for not set."""
+    """A pod. Times are in seconds since the recording started."""
 
     phase: str = ""
     labels: dict[str, str] | None = None
@@ -78,45 +79,45 @@ class Pod(msgspec.Struct, rename="camel"):
 
 
 class PodUsage(msgspec.Struct):
-    """An item of metrics.k8s.io: end of the window and its length in seconds, usage by container and resource."""
+    """A PodMetrics item: usage by container and resource, over `window` seconds ending at `t`."""
 
     t: int
     window: int
     usage: dict[str, dict[str, str]]
 
 
-class ResourceAnswer(msgspec.Struct):
-    """The answer of metrics.k8s.io; None and no pods are an empty list."""
+class ResourceResponse(msgspec.Struct):
+    """A metrics.k8s.io response. Absent `pods` means an empty list."""
 
     error: str | None = None
     pods: dict[str, PodUsage] | None = None
 
 
 class PodSample(msgspec.Struct):
-    """A custom metric's sample of a pod."""
+    """One pod's value of a custom metric."""
 
     t: int
     value: str
     window: int | None = None
 
 
-class PodsAnswer(msgspec.Struct):
-    """The answer of custom.metrics.k8s.io for pods."""
+class PodsResponse(msgspec.Struct):
+    """A custom.metrics.k8s.io response for pods."""
 
     error: str | None = None
     pods: dict[str, PodSample] | None = None
 
 
-class ObjectAnswer(msgspec.Struct):
-    """The answer of custom.metrics.k8s.io for one object."""
+class ObjectResponse(msgspec.Struct):
+    """A custom.metrics.k8s.io response for one object."""
 
     t: int = 0
     value: str | None = None
     error: str | None = None
 
 
-class ExternalAnswer(msgspec.Struct):
-    """The answer of external.metrics.k8s.io."""
+class ExternalResponse(msgspec.Struct):
+    """An external.metrics.k8s.io response."""
 
     t: int = 0
     values: list[str] | None = None
@@ -124,16 +125,16 @@ class ExternalAnswer(msgspec.Struct):
 
 
 class Metrics(msgspec.Struct):
-    """Every answer available at a sync."""
+    """The metrics API responses of one sync, by metric name (`Kind/name/metric` for objects)."""
 
-    resource: ResourceAnswer | None = None
-    pods: dict[str, PodsAnswer] | None = None
-    object: dict[str, ObjectAnswer] | None = None
-    external: dict[str, ExternalAnswer] | None = None
+    resource: ResourceResponse | None = None
+    pods: dict[str, PodsResponse] | None = None
+    object: dict[str, ObjectResponse] | None = None
+    external: dict[str, ExternalResponse] | None = None
 
 
 class Outcome(msgspec.Struct, rename="camel"):
-    """What a sync decided: `status` as JSON without condition messages, `events` as [type, reason]."""
+    """The result of a sync. `status` omits condition messages, and each event is a (type, reason) pair."""
 
     scaled_to: int | None
     status: dict[str, Any]
@@ -142,7 +143,7 @@ class Outcome(msgspec.Struct, rename="camel"):
 
 
 class Tick(msgspec.Struct, rename="camel"):
-    """One sync, `t` seconds after the start."""
+    """One sync, `t` seconds after the start. `pods`, `hpa_spec` and `hpa_generation` hold only changes."""
 
     t: int
     scale: Scale
@@ -150,37 +151,32 @@ class Tick(msgspec.Struct, rename="camel"):
     hpa_spec: dict[str, Any] | None = None
     pods: dict[str, Pod | None] | None = None
     outcome: Outcome | None = None
+    hpa_generation: int | None = None
 
 
 class Recording:
-    """One file: its header, and its ticks read one at a time."""
+    """A streaming reader for one file."""
 
     def __init__(self, path: Path) -> None:
-        """Open the file and read the header.
-
-        Raises:
-            RecordingError: the file cannot be read, is empty, or its first line is no header of a format we know.
-        """
+        """Read the header. Raises `RecordingError` if the file is unreadable or has another format."""
         self.path = path
         self._lines = read_lines(path)
         first = first_line(path, self._lines)
-        # Before anything else of it: another version may have other fields.
+        # Check the format first, because other formats have different header fields.
         check_format(path, *first, (FORMAT_V1,))
         self.header: Header = decode_line(path, *first, _HEADER)
 
     def ticks(self) -> Iterator[tuple[int, Tick]]:
-        """Line number and tick, once, in order.
+        """Yield each tick with its line number.
 
         Raises:
-            RecordingError: a line is malformed, cut off, or earlier than the one before.
+            RecordingError: A line is malformed, truncated or out of order.
         """
         previous: int | None = None
         for number, line in self._lines:
             tick = decode_line(self.path, number, line, _TICK)
             if previous is not None and tick.t <= previous:
-                raise RecordingError(
-                    f"{self.path}:{number}: t is {tick.t}, after {previous} on the tick before; ticks must be in order"
-                )
+                raise RecordingError(f"{self.path}:{number}: t={tick.t} follows t={previous}; ticks must be in order")
             previous = tick.t
             yield number, tick
 

@@ -1,39 +1,47 @@
-"""The recording format `hpa-recording/2`: syncs of a running controller, one self-contained line each.
+"""The schema and encoder of `hpa-recording/2`, which `run --record` writes.
 
-A line holds the values that a sync was decided on, exact, so that it can be decided again without the lines before it.
-See docs/recording-format.md and docs/decisions/0012-recordings-of-live-runs.md.
+Each line holds all inputs of one sync, so it can be replayed without the preceding lines. Field names, including the
+names in the embedded `api` types, are part of the format.
 """
 
-import sys
-from typing import Any, Final
-
-import msgspec
-from msgspec.structs import replace
-
 from controller.algorithm.history import History
-from controller.algorithm.result import SyncResult, Write
+from controller.algorithm.result import SyncResult
+from controller.algorithm.result import Write
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.lines import FORMAT_V2
 from controller.api.codec.status import serialize_status
-from controller.api.observed import Observation, Pod, PodRequests, Readiness, Reading, Scale, ScaleFailure
-from controller.api.spec import Rules, Settings, Spec
+from controller.api.observed import Observation
+from controller.api.observed import Pod
+from controller.api.observed import PodRequests
+from controller.api.observed import Readiness
+from controller.api.observed import Reading
+from controller.api.observed import Scale
+from controller.api.observed import ScaleFailure
+from controller.api.spec import Rules
+from controller.api.spec import Settings
+from controller.api.spec import Spec
 from controller.api.status import Status
-from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
+from controller.util.timestamps import NANOSECONDS
+from controller.util.timestamps import Now
+from controller.util.timestamps import format_rfc3339_ms
+from msgspec.structs import replace
+from typing import Any
+from typing import Final
+import msgspec
+import sys
 
 
 class Header(msgspec.Struct, omit_defaults=True, kw_only=True):
     """The first line of a file.
 
     Attributes:
-        format: `hpa-recording/2`.
-        program: name and version of what recorded.
-        start: when recording began, for people (RFC 3339).
-        began: the same instant on both clocks; `t` of the ticks is counted from its monotonic one.
-        settings: what was decided under.
-        sync_period_ns: how often every HPA is synced.
-        run: the same in all files of one process.
-        part: counts the files of a run from 1.
-        hpa: `namespace/name` when the file holds one HPA only.
+        program: The name and version of the recording program.
+        start: The start of the recording in RFC 3339, for display.
+        began: The same time on the wall and monotonic clocks.
+        settings: The flags, feature gates and emulated Kubernetes version.
+        run: An ID shared by all files of one process.
+        part: The file's number within the run, starting at 1.
+        hpa: The HPA's `namespace/name` if the file holds only one HPA.
     """
 
     format: str
@@ -48,7 +56,7 @@ class Header(msgspec.Struct, omit_defaults=True, kw_only=True):
 
 
 class RecordedPod(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A pod; its requests are `templates[template]` of the tick. Labels are left out: only matching pods are here."""
+    """A selected pod, without its labels. `template` is the index of its requests in `Tick.templates`."""
 
     name: str
     phase: str
@@ -59,10 +67,13 @@ class RecordedPod(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Tick(msgspec.Struct, omit_defaults=True):
-    """One sync; see Sync in controller/algorithm/record.py for the values. `t` is in seconds from the header's `began`.
+    """The stored form of a `SyncRecord`.
 
-    `withheld` is a label that says why nothing was written, empty where writing was allowed. `taken_up`: the history is
-    what an earlier term of leadership had left, and does not go on from the tick before.
+    Attributes:
+        t: Seconds since the header's `began`.
+        withheld: The reason that writes were blocked, or empty.
+        taken_up: Whether the history was restored from a checkpoint.
+        generation: The HPA's `metadata.generation`.
     """
 
     t: float
@@ -83,13 +94,10 @@ class Tick(msgspec.Struct, omit_defaults=True):
     taken_up: bool = False
     scale_read_ns: int | None = None
     outcome: Outcome | None = None
+    generation: int = 0
 
     def observation(self) -> Observation:
-        """What the sync saw.
-
-        Raises:
-            IndexError: a pod names a template that is not there.
-        """
+        """Rebuild the sync's observation. Raises `IndexError` if a pod's template index is out of range."""
         pods = tuple(
             Pod(pod.name, {}, pod.phase, self.templates[pod.template], pod.deleted, pod.started_ns, pod.ready)
             for pod in self.pods
@@ -100,17 +108,17 @@ class Tick(msgspec.Struct, omit_defaults=True):
 def encode_header(
     *, program: str, began: Now, settings: Settings, sync_period_ns: int, run: str, part: int = 1, hpa: str = ""
 ) -> bytes:
-    """A header's line; see Header."""
-    start = _instant(began.wall_ns)
-    tolerance = _finite(settings.tolerance)
-    shown = replace(settings, tolerance=settings.tolerance if tolerance is None else tolerance)
-    return _line(
+    """Encode a `Header` as a JSON line."""
+    start = _format_time(began.wall_ns)
+    tolerance = _clamp(settings.tolerance)
+    clamped = replace(settings, tolerance=settings.tolerance if tolerance is None else tolerance)
+    return _encode_line(
         Header(
             format=FORMAT_V2,
             program=program,
             start=start,
             began=began,
-            settings=shown,
+            settings=clamped,
             sync_period_ns=sync_period_ns,
             run=run,
             part=part,
@@ -132,12 +140,9 @@ def encode_tick(
     began: Now,
     blocked: str = "",
     restored: bool = False,
+    generation: int = 0,
 ) -> bytes:
-    """A sync's line.
-
-    Raises:
-        ValueError: a text in it is not Unicode.
-    """
+    """Encode one sync as a JSON line. Raises `ValueError` if a string contains a lone surrogate."""
     templates: dict[int, int] = {}
     requests: list[PodRequests] = []
     pods = []
@@ -147,14 +152,14 @@ def encode_tick(
             requests.append(pod.requests)
         pods.append(RecordedPod(pod.name, pod.phase, index, pod.deleted, pod.started_ns, pod.ready))
     scale = observation.scale
-    return _line(
+    return _encode_line(
         Tick(
             t=round((now.monotonic_ns - began.monotonic_ns) / NANOSECONDS, 6),
-            time=_instant(now.wall_ns),
+            time=_format_time(now.wall_ns),
             hpa=key,
             now=now,
             concluded=concluded,
-            spec=_printable(spec),
+            spec=_clamp_tolerances(spec),
             scale=Scale(scale.replicas, scale.status_replicas, scale.selector) if isinstance(scale, Scale) else scale,
             status=observation.status,
             history=history,
@@ -166,27 +171,28 @@ def encode_tick(
             withheld=blocked,
             taken_up=restored,
             scale_read_ns=observation.scale_read_ns,
+            generation=generation,
             outcome=build_outcome(result),
         )
     )
 
 
-def build_outcome(conclusion: SyncResult) -> Outcome | None:
-    """What a sync came to, as version 1 has it; None when a time of the status is beyond what can be printed."""
-    status = status_without_messages(conclusion.status)
+def build_outcome(result: SyncResult) -> Outcome | None:
+    """Convert a sync's result to its recorded form, or return None if a timestamp is out of range."""
+    status = status_without_messages(result.status)
     if status is None:
         return None
-    events = (*conclusion.events, *conclusion.events_after_status)
+    events = (*result.events, *result.events_after_status)
     return Outcome(
-        scaled_to=conclusion.scaled_to,
+        scaled_to=result.scaled_to,
         status=status,
-        status_writes=int(conclusion.status_changed),
+        status_writes=int(result.status_changed),
         events=[(event.type, event.reason) for event in events],
     )
 
 
 def status_without_messages(status: Status) -> dict[str, Any] | None:
-    """A status as an outcome holds it: JSON without the messages of conditions; None when a time has no date."""
+    """Serialize a status without condition messages, or return None if a timestamp is out of range."""
     try:
         body = serialize_status(status)
     except ValueError:
@@ -199,34 +205,30 @@ def status_without_messages(status: Status) -> dict[str, Any] | None:
 _ENCODER: Final = msgspec.json.Encoder()
 
 
-def _line(value: Header | Tick) -> bytes:
+def _encode_line(value: Header | Tick) -> bytes:
     return _ENCODER.encode(value) + b"\n"
 
 
-def _instant(wall_ns: int) -> str:
-    """RFC 3339 with milliseconds, for people; empty where there is no such date."""
+def _format_time(wall_ns: int) -> str:
     try:
         return format_rfc3339_ms(wall_ns)
     except ValueError:
         return ""
 
 
-def _printable(spec: Spec) -> Spec:
-    """The spec with tolerances that JSON can hold."""
+def _clamp_tolerances(spec: Spec) -> Spec:
+    """Replace infinite tolerances, which JSON cannot represent."""
     behavior = spec.behavior
-    if behavior is None or (_holds(behavior.scale_up) and _holds(behavior.scale_down)):
+    if behavior is None:
         return spec
-    up = replace(behavior.scale_up, tolerance=_finite(behavior.scale_up.tolerance))
-    down = replace(behavior.scale_down, tolerance=_finite(behavior.scale_down.tolerance))
+    up = replace(behavior.scale_up, tolerance=_clamp(behavior.scale_up.tolerance))
+    down = replace(behavior.scale_down, tolerance=_clamp(behavior.scale_down.tolerance))
     return replace(spec, behavior=replace(behavior, scale_up=up, scale_down=down))
 
 
-def _holds(rules: Rules) -> bool:
-    return rules.tolerance == _finite(rules.tolerance)
 
 
-def _finite(number: float | None) -> float | None:
-    """The number, or the largest of all for one without an end: no ratio is beyond either."""
+def _clamp(number: float | None) -> float | None:
     if number is None:
         return None
     return min(max(number, -sys.float_info.max), sys.float_info.max)

@@ -1,4 +1,4 @@
-"""Lines of recordings, whatever their version: files are found, opened, and told by their header."""
+"""Find recording files, read their lines and detect their format."""
 
 import gzip
 import zlib
@@ -14,58 +14,56 @@ from controller.util.files import describe_error, is_directory
 FORMAT_V1: Final = "hpa-recording/1"
 FORMAT_V2: Final = "hpa-recording/2"
 FORMATS: Final = (FORMAT_V1, FORMAT_V2)
-# A tick with thousands of pods has a few megabytes; beyond this a line is no recording but an accident.
+# A tick with thousands of pods takes a few megabytes, so a longer line means that the file is not a recording.
 LINE_BYTES_MAX: Final = 256 * 1024 * 1024
 _GZIP: Final = b"\x1f\x8b"
-_NO_RECORDING: Final = f'it is no recording: one begins with a header line such as {{"format":"{FORMATS[-1]}", …}}'
+_NO_RECORDING: Final = f'not a recording: expected a header line such as {{"format":"{FORMATS[-1]}", …}}'
 
 
 class RecordingError(ValueError):
-    """A file is no readable recording; the message begins with file and, where there is one, line."""
+    """A recording is unreadable or malformed. The message starts with the file name and, if known, the line."""
 
 
-class CutOffError(RecordingError):
-    """A file ends in the middle of something; the lines before are fine."""
+class TruncatedError(RecordingError):
+    """A recording ends unexpectedly. The preceding lines are valid."""
 
 
 def find(paths: list[Path]) -> list[Path]:
-    """The recordings among files and folders: files as given, folders searched for `*.jsonl` and `*.jsonl.gz`, sorted.
-
-    A folder's files that do not begin with a recording's header (other JSON lines) are left out.
+    """Expand each directory into the sorted `*.jsonl` and `*.jsonl.gz` files below it that have a recording header.
 
     Raises:
-        RecordingError: a path does not exist or cannot be looked at, or a folder holds no recording.
+        RecordingError: A path is missing or unreadable, or a directory has no recordings.
     """
     found: list[Path] = []
     for path in paths:
         try:
-            folder = is_directory(path)
-            if folder:
-                next(path.iterdir(), None)  # `rglob` passes over what may not be read
-            candidates = sorted((*path.rglob("*.jsonl"), *path.rglob("*.jsonl.gz"))) if folder else []
+            is_dir = is_directory(path)
+            if is_dir:
+                next(path.iterdir(), None)  # `rglob` hides permission errors.
+            candidates = sorted((*path.rglob("*.jsonl"), *path.rglob("*.jsonl.gz"))) if is_dir else []
         except FileNotFoundError as error:
-            piped = "; standard input is not read, store it in a file first" if str(path) == "-" else ""
-            raise RecordingError(f"{path}: no such file or folder{piped}") from error
+            hint = "; standard input is not supported, save the recording to a file" if str(path) == "-" else ""
+            raise RecordingError(f"{path}: no such file or directory{hint}") from error
         except OSError as error:
             raise RecordingError(f"{path}: {describe_error(error)}") from error
-        if folder:
-            recordings = [each for each in candidates if each.is_file() and _looks_like_recording(each)]
+        if is_dir:
+            recordings = [file for file in candidates if file.is_file() and _looks_like_recording(file)]
             if not recordings:
-                raise RecordingError(f"{path}: no recordings (*.jsonl, *.jsonl.gz) in this folder")
+                raise RecordingError(f"{path}: no recordings (*.jsonl, *.jsonl.gz) in this directory")
             found.extend(recordings)
         elif path.is_file():
             found.append(path)
         else:
-            raise RecordingError(f"{path}: not a file; what comes from a pipe has to be stored first")
+            raise RecordingError(f"{path}: not a regular file; save the recording to a file")
     return found
 
 
 def read_lines(path: Path) -> Generator[tuple[int, bytes], None, None]:
-    """Line numbers and lines, blank ones left out.
+    """Yield each non-blank line with its number, decompressing `.gz` files.
 
     Raises:
-        CutOffError: the file ends in the middle of compressed data.
-        RecordingError: it cannot be read, or its compressed data is damaged.
+        TruncatedError: The gzip stream is incomplete.
+        RecordingError: The file is unreadable or corrupt.
     """
     number = 0
     try:
@@ -77,68 +75,56 @@ def read_lines(path: Path) -> Generator[tuple[int, bytes], None, None]:
                 if line.strip():
                     yield number, line
     except EOFError as error:
-        raise CutOffError(
-            f"{path}:{number + 1}: the file ends here or later, in the middle of compressed data"
-        ) from error
+        raise TruncatedError(f"{path}:{number + 1}: the file is truncated in the middle of compressed data") from error
     except (zlib.error, gzip.BadGzipFile) as error:
-        raise RecordingError(f"{path}:{number + 1}: it is not gzip, or damaged here or later: {error}") from error
+        raise RecordingError(f"{path}:{number + 1}: invalid gzip data at or after this line: {error}") from error
     except OSError as error:
         raise RecordingError(f"{path}: {describe_error(error)}") from error
 
 
 def first_line(path: Path, lines: Iterator[tuple[int, bytes]]) -> tuple[int, bytes]:
-    """The header's line.
-
-    Raises:
-        RecordingError: there is none.
-    """
+    """Return the header line and its number. Raises `RecordingError` if the file is empty."""
     first = next(lines, None)
     if first is None:
-        raise RecordingError(f"{path}: it is empty; a recording begins with a header line")
+        raise RecordingError(f"{path}: the file is empty; expected a header line")
     return first
 
 
 def check_format(path: Path, number: int, line: bytes, known: tuple[str, ...]) -> str:
-    """The format that a header line names, one of those known.
-
-    Raises:
-        RecordingError: it is no header, or one of another format.
-    """
+    """Return the format named in a header line. Raises `RecordingError` unless the format is in `known`."""
     if line.startswith(_GZIP) and path.suffix == ".gz":
-        raise RecordingError(f"{path}:{number}: it is compressed twice; decompress it once")
+        raise RecordingError(f"{path}:{number}: the file is compressed twice; decompress it once")
     if line.startswith(_GZIP):
-        raise RecordingError(f"{path}:{number}: it is compressed; give it a name that ends in .gz")
+        raise RecordingError(f"{path}:{number}: the file is compressed; add .gz to its name")
     if not line.lstrip().startswith(b"{"):
         raise RecordingError(f"{path}:{number}: {_NO_RECORDING}")
     try:
         found: str = decode_line(path, number, line, _VERSION).format
-    except CutOffError:
+    except TruncatedError:
         raise
     except RecordingError as error:
         raise RecordingError(f"{error}; {_NO_RECORDING}") from error
     if found not in known:
-        newer = "" if found in FORMATS else ", a newer hpa-controller may read it"
-        versions = " and ".join(map(repr, known if not newer else FORMATS))
-        named = printable(repr(found), 80)
-        raise RecordingError(f"{path}:{number}: its format is {named}; this version reads {versions}{newer}")
+        hint = "" if found in FORMATS else "; try a newer hpa-controller"
+        expected = " or ".join(map(repr, FORMATS if hint else known))
+        raise RecordingError(f"{path}:{number}: unsupported format {found!r:.80}: expected {expected}{hint}")
     return found
 
 
 def decode_line(path: Path, number: int, line: bytes, decoder: Any) -> Any:
-    """What the decoder makes of a line.
+    """Decode one line with a msgspec decoder.
 
     Raises:
-        CutOffError: the line has no end.
-        RecordingError: it is not what it should be.
+        TruncatedError: The line is incomplete.
+        RecordingError: The line is malformed.
     """
     try:
         return decoder.decode(line)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        # Of a line that is cut off, msgspec finds the end too early before it finds anything else.
+        # Truncation causes a syntax error, never a validation error.
         if line.endswith(b"\n") or isinstance(error, msgspec.ValidationError):
             raise RecordingError(f"{path}:{number}: {printable(str(error))}") from error
-        cut = "the line is cut off, the lines before it are fine"
-        raise CutOffError(f"{path}:{number}: {printable(str(error))}; {cut}") from error
+        raise TruncatedError(f"{path}:{number}: the last line is truncated: {printable(str(error))}") from error
 
 
 class _Version(msgspec.Struct):

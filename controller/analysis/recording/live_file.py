@@ -1,4 +1,4 @@
-"""Files of `hpa-recording/2`, read line by line: what is damaged is passed over, and told of."""
+"""Read `hpa-recording/2` files, tolerating truncation and malformed lines."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -10,8 +10,8 @@ import msgspec
 from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.lines import (
     FORMAT_V2,
-    CutOffError,
     RecordingError,
+    TruncatedError,
     check_format,
     decode_line,
     first_line,
@@ -25,78 +25,66 @@ _TICK: Final = msgspec.json.Decoder(Tick)
 
 
 class LiveRecording:
-    """One file of version 2: its header, and its ticks read one at a time.
+    """A streaming reader for one file.
 
     Attributes:
-        notes: what is missing or damaged, a sentence each that begins with file and line; grows while ticks are read.
-        passed_over: how many lines could not be used.
+        notes: Warnings about truncated or malformed lines, collected while `ticks` runs.
+        skipped_lines: The number of malformed lines so far.
     """
 
     def __init__(self, path: Path) -> None:
-        """Open the file and read the header.
-
-        Raises:
-            RecordingError: the file cannot be read, is empty, or its first line is no header of this version.
-        """
+        """Read the header. Raises `RecordingError` if the file is unreadable or has another format."""
         self.path = path
         self.notes: list[str] = []
         self.skipped_lines = 0
         self._lines = read_lines(path)
-        self.header = _header_of(path, self._lines)
+        self.header = _decode_header(path, self._lines)
 
     def ticks(self) -> Iterator[tuple[int, Tick]]:
-        """Line number and tick, once, in order.
-
-        Every line stands for itself, so a damaged one is passed over, and a file that was cut off gives what it has;
-        `notes` say so.
+        """Yield each valid tick with its line number.
 
         Raises:
-            RecordingError: an HPA's tick is earlier than its one before, or the file is damaged from some line on.
+            RecordingError: An HPA's ticks are out of order, or the compressed data is corrupt.
         """
         previous: dict[str, int] = {}
         used = 0
         try:
             for number, line in self._lines:
                 try:
-                    found: Tick = decode_line(self.path, number, line, _TICK)
-                except CutOffError:
+                    decoded: Tick = decode_line(self.path, number, line, _TICK)
+                except TruncatedError:
                     raise
                 except RecordingError as error:
-                    self._pass_over(number, str(error))
+                    self._skip_line(number, str(error))
                     continue
-                before, monotonic_ns = previous.get(found.hpa), found.now.monotonic_ns
+                before, monotonic_ns = previous.get(decoded.hpa), decoded.now.monotonic_ns
                 if before is not None and monotonic_ns <= before:
                     raise RecordingError(
-                        f"{self.path}:{number}: {printable(found.hpa)} is synced at {monotonic_ns} ns, "
-                        f"after {before} ns on its tick before; ticks must be in order"
+                        f"{self.path}:{number}: the sync of {printable(decoded.hpa)} at {monotonic_ns} ns "
+                        f"follows a sync at {before} ns; ticks must be in order"
                     )
-                previous[found.hpa] = monotonic_ns
+                previous[decoded.hpa] = monotonic_ns
                 used += 1
-                yield number, found
-        except CutOffError as error:
-            rest = "sync before is" if used == 1 else f"{used} syncs before are"
-            self.notes.append(f"{error}; partial: the {rest} used")
+                yield number, decoded
+        except TruncatedError as error:
+            self.notes.append(f"{error}; partial: replaying {used} complete {'sync' if used == 1 else 'syncs'}")
 
-    def _pass_over(self, number: int, problem: str) -> None:
+    def _skip_line(self, number: int, problem: str) -> None:
         self.skipped_lines += 1
         if self.skipped_lines <= DAMAGED_LINES_SHOWN:
-            self.notes.append(f"{problem}; partial: this line is passed over")
+            self.notes.append(f"{problem}; partial: skipping this line")
         elif self.skipped_lines == DAMAGED_LINES_SHOWN + 1:
-            self.notes.append(f"{self.path}:{number}: partial: this and all further damaged lines are passed over")
+            self.notes.append(f"{self.path}:{number}: partial: skipping this and all further malformed lines")
 
 
 def header_of(path: Path) -> Header:
-    """The header of a file, without keeping it open.
-
-    Raises:
-        RecordingError: the file cannot be read, or is no recording of this version.
-    """
+    """Read only the header. Raises `RecordingError` if the file is unreadable or has another format."""
     with closing(read_lines(path)) as lines:
-        return _header_of(path, lines)
+        return _decode_header(path, lines)
 
 
-def _header_of(path: Path, lines: Iterator[tuple[int, bytes]]) -> Header:
+def _decode_header(path: Path, lines: Iterator[tuple[int, bytes]]) -> Header:
     first = first_line(path, lines)
     check_format(path, *first, (FORMAT_V2,))
-    found: Header = decode_line(path, *first, _HEADER)
-    return found
+    decoded: Header = decode_line(path, *first, _HEADER)
+    return decoded

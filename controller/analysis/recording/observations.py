@@ -1,9 +1,9 @@
-"""Recorded pods and metric answers as the values that decisions are made from."""
+"""Convert the pods and metrics of `hpa-recording/1` into the algorithm's input types."""
 
 from collections.abc import Mapping
 from functools import partial
 
-from controller.analysis.recording import format_v1 as form
+from controller.analysis.recording import format_v1
 from controller.api.codec.errors import convert_field, raises_decode_error
 from controller.api.observed import (
     Container,
@@ -35,67 +35,61 @@ from controller.util.timestamps import NANOSECONDS
 DEFAULT_LABELS = {"app": "web"}
 DEFAULT_WINDOW_S = 60
 
-_NOT_LISTED = ReadFailure("the recording has no answer for this metric")
+NOT_RECORDED = ReadFailure("the recording has no data for this metric")
 
 
 class RecordedPods:
-    """The pods of a recording, kept up to date tick by tick."""
+    """The current pods of a recording, whose ticks store only changes."""
 
     def __init__(self, start_ns: int) -> None:
         self._start_ns = start_ns
         self._pods: dict[str, Pod] = {}
 
     @raises_decode_error
-    def update(self, changes: Mapping[str, form.Pod | None]) -> None:
-        """Take in a tick's changes; None removes a pod.
-
-        Raises:
-            DecodeError: a request is no quantity.
-        """
+    def update(self, changes: Mapping[str, format_v1.Pod | None]) -> None:
+        """Apply a tick's changes, where None deletes a pod. Raises `DecodeError` for an invalid quantity."""
         for name, pod in changes.items():
             if pod is None:
                 self._pods.pop(name, None)
             else:
-                self._pods[name] = convert_field(f"pods.{name}", partial(_pod, name, self._start_ns), pod)
+                self._pods[name] = convert_field(f"pods.{name}", partial(_convert_pod, name, self._start_ns), pod)
 
     def matching(self, selector: Selector) -> tuple[Pod, ...]:
-        """The pods that the selector matches, in name order."""
+        """Return the matching pods, sorted by name."""
         return tuple(pod for _, pod in sorted(self._pods.items()) if selector.matches(pod.labels))
 
 
 @raises_decode_error
-def readings(metrics: tuple[MetricSpec, ...], answers: form.Metrics, start_ns: int) -> tuple[Reading, ...]:
-    """One reading per metric of the spec.
-
-    Raises:
-        DecodeError: an answer holds what is no quantity.
-    """
-    return tuple(_reading(metric, answers, start_ns) for metric in metrics)
+def build_readings(metrics: tuple[MetricSpec, ...], responses: format_v1.Metrics, start_ns: int) -> tuple[Reading, ...]:
+    """Return one reading per metric. Raises `DecodeError` for an invalid quantity."""
+    return tuple(_build_reading(metric, responses, start_ns) for metric in metrics)
 
 
-def _reading(metric: MetricSpec, answers: form.Metrics, start_ns: int) -> Reading:
+def _build_reading(metric: MetricSpec, responses: format_v1.Metrics, start_ns: int) -> Reading:
     match metric:
         case ResourceMetric() | ContainerResourceMetric():
-            answer = answers.resource or form.ResourceAnswer()
-            return convert_field("metrics.resource", partial(_resource, start_ns), answer)
+            response = responses.resource or format_v1.ResourceResponse()
+            return convert_field("metrics.resource", partial(_convert_resource, start_ns), response)
         case PodsMetric():
             name = metric.metric.name
-            return convert_field(f"metrics.pods.{name}", partial(_pods, start_ns), (answers.pods or {}).get(name))
+            return convert_field(f"metrics.pods.{name}", partial(_pods, start_ns), (responses.pods or {}).get(name))
         case ObjectMetric():
             key = f"{metric.described.kind}/{metric.described.name}/{metric.metric.name}"
-            return convert_field(f"metrics.object.{key}", partial(_object, start_ns), (answers.object or {}).get(key))
+            return convert_field(
+                f"metrics.object.{key}", partial(_convert_object, start_ns), (responses.object or {}).get(key)
+            )
         case ExternalMetric():
             name = metric.metric.name
             return convert_field(
-                f"metrics.external.{name}", partial(_external, start_ns), (answers.external or {}).get(name)
+                f"metrics.external.{name}", partial(_convert_external, start_ns), (responses.external or {}).get(name)
             )
         case _:
-            return _NOT_LISTED
+            return NOT_RECORDED
 
 
-def _resource(start_ns: int, answer: form.ResourceAnswer) -> Reading:
-    if answer.error is not None:
-        return ReadFailure(answer.error)
+def _convert_resource(start_ns: int, response: format_v1.ResourceResponse) -> Reading:
+    if response.error is not None:
+        return ReadFailure(response.error)
     return ResourceReading(
         tuple(
             PodUsage(
@@ -107,16 +101,16 @@ def _resource(start_ns: int, answer: form.ResourceAnswer) -> Reading:
                     for container, usage in item.usage.items()
                 ),
             )
-            for name, item in sorted((answer.pods or {}).items())
+            for name, item in sorted((response.pods or {}).items())
         )
     )
 
 
-def _pods(start_ns: int, answer: form.PodsAnswer | None) -> Reading:
-    if answer is None:
-        return _NOT_LISTED
-    if answer.error is not None:
-        return ReadFailure(answer.error)
+def _pods(start_ns: int, response: format_v1.PodsResponse | None) -> Reading:
+    if response is None:
+        return NOT_RECORDED
+    if response.error is not None:
+        return ReadFailure(response.error)
     return PodsReading(
         {
             name: Sample(
@@ -124,37 +118,37 @@ def _pods(start_ns: int, answer: form.PodsAnswer | None) -> Reading:
                 start_ns + sample.t * NANOSECONDS,
                 (DEFAULT_WINDOW_S if sample.window is None else sample.window) * NANOSECONDS,
             )
-            for name, sample in (answer.pods or {}).items()
+            for name, sample in (response.pods or {}).items()
         }
     )
 
 
-def _object(start_ns: int, answer: form.ObjectAnswer | None) -> Reading:
-    if answer is None:
-        return _NOT_LISTED
-    if answer.error is not None or answer.value is None:
-        return ReadFailure(answer.error or "the answer has no value")
-    return ObjectReading(milli(answer.value), start_ns + answer.t * NANOSECONDS)
+def _convert_object(start_ns: int, response: format_v1.ObjectResponse | None) -> Reading:
+    if response is None:
+        return NOT_RECORDED
+    if response.error is not None or response.value is None:
+        return ReadFailure(response.error or "the response has no value")
+    return ObjectReading(milli(response.value), start_ns + response.t * NANOSECONDS)
 
 
-def _external(start_ns: int, answer: form.ExternalAnswer | None) -> Reading:
-    if answer is None:
-        return _NOT_LISTED
-    if answer.error is not None:
-        return ReadFailure(answer.error)
-    return ExternalReading(tuple(map(milli, answer.values or ())), start_ns + answer.t * NANOSECONDS)
+def _convert_external(start_ns: int, response: format_v1.ExternalResponse | None) -> Reading:
+    if response is None:
+        return NOT_RECORDED
+    if response.error is not None:
+        return ReadFailure(response.error)
+    return ExternalReading(tuple(map(milli, response.values or ())), start_ns + response.t * NANOSECONDS)
 
 
-def _pod(name: str, start_ns: int, pod: form.Pod) -> Pod:
+def _convert_pod(name: str, start_ns: int, pod: format_v1.Pod) -> Pod:
     ready = pod.ready
     return Pod(
         name=name,
         labels=DEFAULT_LABELS if pod.labels is None else pod.labels,
         phase=pod.phase,
         requests=PodRequests(
-            tuple(map(_container, pod.containers or ())),
-            tuple(map(_container, pod.init_containers or ())),
-            _nano(pod.pod_requests),
+            tuple(map(_convert_container, pod.containers or ())),
+            tuple(map(_convert_container, pod.init_containers or ())),
+            _parse_requests(pod.pod_requests),
         ),
         deleted=pod.deleted is not None,
         started_ns=None if pod.start is None else start_ns + pod.start * NANOSECONDS,
@@ -162,9 +156,9 @@ def _pod(name: str, start_ns: int, pod: form.Pod) -> Pod:
     )
 
 
-def _container(container: form.Container) -> Container:
-    return Container(container.name, _nano(container.requests), container.restart_policy == "Always")
+def _convert_container(container: format_v1.Container) -> Container:
+    return Container(container.name, _parse_requests(container.requests), container.restart_policy == "Always")
 
 
-def _nano(requests: Mapping[str, str] | None) -> dict[str, int]:
+def _parse_requests(requests: Mapping[str, str] | None) -> dict[str, int]:
     return {resource: parse(text).nano() for resource, text in (requests or {}).items()}

@@ -1,75 +1,75 @@
-"""Recordings through the decision code, in virtual time."""
+"""Replay an `hpa-recording/1` file through the algorithm in virtual time."""
 
 from typing import Any, Final
 
+import msgspec
+from msgspec.structs import replace
+
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed, Written
-from controller.analysis.recording import format_v1 as form
-from controller.analysis.recording.observations import RecordedPods, readings
+from controller.algorithm.result import Decision, Write, WriteFailed, Written
+from controller.analysis.recording import format_v1
+from controller.analysis.recording.format_v2 import build_outcome
+from controller.analysis.recording.observations import RecordedPods, build_readings
 from controller.api import selectors
 from controller.api.codec.autoscalers import parse_spec, parse_status
-from controller.api.codec.errors import DecodeError, convert_field
-from controller.api.codec.status import serialize_status
-from controller.api.gates import resolve_gates
+from controller.api.codec.errors import DecodeError, convert_field, raises_decode_error
+from controller.api.gates import closest_version, resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, Settings
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339, parse_rfc3339
 
 WRITE_ATTEMPTS: Final = 5
-"""How often a scale write is tried when it conflicts (§13.1)."""
+"""The number of times upstream attempts a scale write that conflicts."""
 
 
 class Replay:
-    """One recording's controller: feed it ticks in order."""
+    """The state of the recorded HPA. Call `step` for each tick, in order."""
 
-    def __init__(self, header: form.Header, settings: Settings | None = None, spec: object = None) -> None:
-        """Start where the recording starts.
-
-        `settings` and `spec` (JSON of an autoscaling/v2 spec) replace the recorded ones: what would have been decided?
+    def __init__(self, header: format_v1.Header, settings: Settings | None = None, spec: object = None) -> None:
+        """Start a replay, optionally overriding the settings or the spec (autoscaling/v2 JSON).
 
         Raises:
-            DecodeError: the header's HPA or start is malformed.
+            DecodeError: The header's HPA or start time is malformed.
         """
-        metadata = convert_field("hpa.metadata", _metadata, header.hpa.get("metadata"))
-        self._spec_replaced = spec is not None
+        metadata = convert_field("hpa.metadata", _parse_metadata, header.hpa.get("metadata"))
+        self._has_spec_override = spec is not None
         self._autoscaler = Autoscaler(
-            str(metadata.get("namespace") or "default"),
-            str(metadata.get("name") or header.name),
+            metadata.namespace or "default",
+            metadata.name or header.name,
             parse_spec(spec) if spec is not None else convert_field("hpa.spec", parse_spec, header.hpa.get("spec")),
-            settings or settings_of(header.settings),
+            settings or build_settings(header),
+            metadata.generation or 0,
         )
         self._start_ns = convert_field("start", parse_rfc3339, header.start)
         self._status = convert_field("hpa.status", parse_status, header.hpa.get("status"))
         self._history = History()
         self._pods = RecordedPods(self._start_ns)
 
-    def step(self, tick: form.Tick) -> tuple[form.Outcome, Decision]:
-        """What is decided at a tick, and all of its reasons.
+    def step(self, tick: format_v1.Tick) -> tuple[format_v1.Outcome, Decision]:
+        """Run one sync.
 
         Raises:
-            DecodeError: a quantity, the time or the spec of the tick is malformed.
+            DecodeError: The tick has a malformed quantity, time or spec.
         """
-        if tick.hpa_spec is not None and not self._spec_replaced:
-            self._autoscaler = Autoscaler(
-                self._autoscaler.namespace,
-                self._autoscaler.name,
-                convert_field("hpaSpec", parse_spec, tick.hpa_spec),
-                self._autoscaler.settings,
-            )
+        if tick.hpa_spec is not None and not self._has_spec_override:
+            self._autoscaler = replace(self._autoscaler, spec=convert_field("hpaSpec", parse_spec, tick.hpa_spec))
+        if tick.hpa_generation is not None:
+            self._autoscaler = replace(self._autoscaler, generation=tick.hpa_generation)
         self._pods.update(tick.pods or {})
-        instant_ns = self._start_ns + tick.t * NANOSECONDS
-        # A status holds times of this sync, so they have to be printable.
-        convert_field("t", format_rfc3339, instant_ns)
-        now = Now(instant_ns, instant_ns)
-        observation = self._observe(tick)
-        decision = decide(self._autoscaler, observation, self._history, now)
-        write = _write(tick.scale.update_errors or []) if decision.rescales else None
-        conclusion = conclude(self._autoscaler, self._status, decision, write, now)
-        self._history, self._status = conclusion.history, conclusion.status
-        return self._outcome(conclusion), decision
+        now_ns = self._start_ns + tick.t * NANOSECONDS
+        convert_field("t", format_rfc3339, now_ns)  # Reject a time that the status could not store.
+        now = Now(now_ns, now_ns)
+        decision = decide(self._autoscaler, self._observe(tick), self._history, now)
+        write = _simulate_write(tick.scale.update_errors or []) if decision.rescales else None
+        result = conclude(self._autoscaler, self._status, decision, write, now)
+        self._history, self._status = result.history, result.status
+        outcome = build_outcome(result)
+        if outcome is None:
+            raise DecodeError("a timestamp is out of range", "hpa.status")
+        return outcome, decision
 
-    def _observe(self, tick: form.Tick) -> Observation:
+    def _observe(self, tick: format_v1.Tick) -> Observation:
         if tick.scale.error is not None:
             return Observation(ScaleFailure(tick.scale.error), self._status)
         scale = Scale(tick.scale.spec, tick.scale.status, tick.scale.selector)
@@ -77,43 +77,35 @@ class Replay:
             pods = self._pods.matching(selectors.parse(scale.selector))
         except selectors.SelectorError:
             pods = ()
-        answers = readings(self._autoscaler.metrics, tick.metrics, self._start_ns)
-        return Observation(scale, self._status, pods, answers, (self._autoscaler.key,) if pods else ())
-
-    def _outcome(self, conclusion: SyncResult) -> form.Outcome:
-        events = (*conclusion.events, *conclusion.events_after_status)
-        status = serialize_status(self._status)
-        for condition in status.get("conditions", ()):
-            condition.pop("message", None)
-        return form.Outcome(
-            scaled_to=conclusion.scaled_to,
-            status=status,
-            status_writes=int(conclusion.status_changed),
-            events=[(event.type, event.reason) for event in events],
-        )
+        readings = build_readings(self._autoscaler.metrics, tick.metrics, self._start_ns)
+        return Observation(scale, self._status, pods, readings, (self._autoscaler.key,) if pods else ())
 
 
-def _metadata(value: Any) -> dict[str, Any]:
-    if value is None:
-        return {}
-    if not isinstance(value, dict):
-        raise DecodeError(f"Expected `object`, got {value!r:.60}")
-    return value
-
-
-def settings_of(recorded: form.Settings) -> Settings:
-    """The controller's settings as a recording states them; unknown gates are passed over."""
+def build_settings(header: format_v1.Header) -> Settings:
+    """Return the recorded controller's settings, including its Kubernetes version. Unknown gates are ignored."""
+    recorded = header.settings
     return Settings(
         tolerance=recorded.tolerance,
         downscale_stabilization_ns=recorded.downscale_stabilization * NANOSECONDS,
         cpu_initialization_period_ns=recorded.cpu_initialization_period * NANOSECONDS,
         initial_readiness_delay_ns=recorded.initial_readiness_delay * NANOSECONDS,
-        gates=resolve_gates("1.36", recorded.feature_gates or {}),
+        gates=resolve_gates(closest_version(header.kubernetes), recorded.feature_gates),
     )
 
 
-def _write(errors: list[str]) -> Write:
-    """What becomes of a scale write when successive attempts answer so (§13.1)."""
+class _Metadata(msgspec.Struct):
+    name: str | None = None
+    namespace: str | None = None
+    generation: int | None = None
+
+
+@raises_decode_error
+def _parse_metadata(value: Any) -> _Metadata:
+    return _Metadata() if value is None else msgspec.convert(value, _Metadata)
+
+
+def _simulate_write(errors: list[str]) -> Write:
+    """Return the result of a scale write whose successive attempts fail with `errors`. Only conflicts are retried."""
     for error in errors[:WRITE_ATTEMPTS]:
         if error != "conflict":
             return WriteFailed(error)

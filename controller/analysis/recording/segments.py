@@ -1,4 +1,4 @@
-"""Lines appended to files of a folder that is never larger than it may be."""
+"""Write rotating gzip files within a size limit for their directory."""
 
 import contextlib
 import errno
@@ -11,7 +11,7 @@ from typing import IO, Final
 
 FILE_BYTES_MAX: Final = 64 * 1024 * 1024
 FILES_MIN: Final = 8
-"""Into so many files a folder is divided at least, so that deleting the oldest one loses little."""
+"""The size limit is split across at least this many files, so that deleting the oldest file loses little data."""
 
 _NAME: Final = re.compile(r"hpa-[0-9A-Za-z]+-[0-9a-f]+-[0-9]{6,}\.jsonl\.gz")
 _GZIP: Final = 31
@@ -20,24 +20,26 @@ _TRAILER_BYTES: Final = 32
 
 
 class SegmentWriter:
-    """Files of one run, gzip-compressed, the next one begun when one is full, the oldest of the folder deleted.
+    """A writer that rotates files and deletes the oldest recordings in the directory. Not thread-safe.
 
-    What has been appended can be read at once, and after a crash: the compressor is flushed after every batch. Where a
-    batch cannot be written, nothing of it is kept and the file is as it was before. Where somebody has deleted the
-    file, be it another process that makes room in the same folder, the next one is begun. Methods may be called from
-    any thread, one at a time.
+    Each batch is flushed, so it is readable immediately and after a crash. A failed batch is rolled back. If the
+    current file is deleted, the next batch starts a new file.
 
     Attributes:
-        path: the file that is being written, None between two.
-        bytes_written: of all files of this run, compressed.
+        path: The open file, or None.
+        bytes_written: The total compressed bytes written.
     """
 
-    def __init__(self, folder: Path, stem: str, *, header: Callable[[int], bytes], bytes_max: int) -> None:
-        """`stem`: of the files' names, `hpa-TIME-RUN`. `header` gives the first line of a part.
+    def __init__(self, directory: Path, stem: str, *, header: Callable[[int], bytes], bytes_max: int) -> None:
+        """Prepare the writer without opening a file.
 
-        `bytes_max` is for all files in the folder that are called as ours are, those of earlier runs included.
+        Args:
+            directory: The output directory.
+            stem: The file name prefix, `hpa-TIME-RUN`.
+            header: A function from the part number to the file's first line.
+            bytes_max: The limit for all recordings in the directory, including earlier runs.
         """
-        self._folder = folder
+        self._directory = directory
         self._stem = stem
         self._header = header
         self._bytes_max = bytes_max
@@ -46,33 +48,25 @@ class SegmentWriter:
         self._file: IO[bytes] | None = None
         self._compressor = zlib.compressobj(_FAST, zlib.DEFLATED, _GZIP)
         self._size = 0
-        self._holds_lines = False
+        self._has_lines = False
         self.path: Path | None = None
         self.bytes_written = 0
 
     def open(self) -> None:
-        """Make the folder if need be and begin the first file, unless that has been done.
-
-        Raises:
-            OSError: it cannot be done.
-        """
+        """Create the directory and start a file, unless a file is open. Raises `OSError` on failure."""
         if self._file is None:
-            self._folder.mkdir(mode=0o700, exist_ok=True)
-            self._begin()
+            self._directory.mkdir(mode=0o700, exist_ok=True)
+            self._start_file()
 
     def append(self, lines: Sequence[bytes]) -> None:
-        """Write whole lines, each with its newline.
-
-        Raises:
-            OSError: they could not be written; none of them was.
-        """
+        """Append newline-terminated lines. If this raises `OSError`, none of the lines were written."""
         if self._file is not None and not os.fstat(self._file.fileno()).st_nlink:
             self.close()
         self.open()
         batch = b"".join(lines)
         after = self._compressor.copy()
         data = after.compress(batch) + after.flush(zlib.Z_SYNC_FLUSH)
-        if self._holds_lines and self._size + len(data) + _TRAILER_BYTES > self._file_bytes_max:
+        if self._has_lines and self._size + len(data) + _TRAILER_BYTES > self._file_bytes_max:
             self.close()
             self.open()
             after = self._compressor.copy()
@@ -82,14 +76,10 @@ class SegmentWriter:
             self._make_room(size)
         self._write(data)
         self._compressor = after
-        self._holds_lines = True
+        self._has_lines = True
 
     def close(self) -> None:
-        """End the file; the next append begins another one.
-
-        Raises:
-            OSError: what was written may not have reached the disk.
-        """
+        """Finish and fsync the current file. The next `append` starts a new file. Raises `OSError` on failure."""
         if self._file is None:
             return
         file, self._file, self.path = self._file, None, None
@@ -97,13 +87,13 @@ class SegmentWriter:
             file.write(self._compressor.flush(zlib.Z_FINISH))
             os.fsync(file.fileno())
 
-    def _begin(self) -> None:
+    def _start_file(self) -> None:
         part = self._part + 1
-        path = self._folder / f"{self._stem}-{part:06}.jsonl.gz"
+        path = self._directory / f"{self._stem}-{part:06}.jsonl.gz"
         self._make_room(self._file_bytes_max)
         path.touch(mode=0o600, exist_ok=False)
         file = path.open("wb", buffering=0)
-        self._file, self._size, self._holds_lines = file, 0, False
+        self._file, self._size, self._has_lines = file, 0, False
         compressor = zlib.compressobj(_FAST, zlib.DEFLATED, _GZIP)
         try:
             self._write(compressor.compress(self._header(part)) + compressor.flush(zlib.Z_SYNC_FLUSH))
@@ -115,31 +105,26 @@ class SegmentWriter:
         self._compressor, self._part, self.path = compressor, part, path
 
     def _make_room(self, file_bytes: int) -> None:
-        """Delete the oldest files until ours may have so many bytes.
-
-        Raises:
-            OSError: it may not, or they cannot be deleted.
-        """
+        """Delete the oldest recordings until the current file can grow to `file_bytes`."""
         room = self._bytes_max - file_bytes
         if room < 0:
-            raise OSError(errno.EFBIG, f"larger than all recordings together may be, {self._bytes_max} bytes")
-        found = sorted(one for one in _recordings(self._folder) if one[2] != self.path)
-        total = sum(size for _, size, _ in found)
-        for _, size, path in found:
+            raise OSError(errno.EFBIG, f"the batch exceeds --record-max-bytes ({self._bytes_max} bytes)")
+        files = sorted(file for file in _list_recordings(self._directory) if file[2] != self.path)
+        total = sum(size for _, size, _ in files)
+        for _, size, path in files:
             if total <= room:
                 return
             path.unlink(missing_ok=True)
             total -= size
 
     def _write(self, data: bytes) -> None:
-        """All of the data, or an OSError and nothing of it."""
-        assert self._file is not None  # noqa: S101 - the callers have opened it
+        assert self._file is not None  # noqa: S101  # Callers open the file first.
         rest = memoryview(data)
         try:
             while rest:
                 rest = rest[self._file.write(rest) :]
         except OSError:
-            # A full disk takes a part; what would come after it could not be read.
+            # Roll back a partial write, which would corrupt the rest of the gzip stream.
             try:
                 self._file.truncate(self._size)
                 self._file.seek(self._size)
@@ -151,9 +136,9 @@ class SegmentWriter:
         self.bytes_written += len(data)
 
 
-def _recordings(folder: Path) -> Iterator[tuple[int, int, Path]]:
-    """Age (modification time), size and path of every file that is called as ours are."""
-    with os.scandir(folder) as entries:
+def _list_recordings(directory: Path) -> Iterator[tuple[int, int, Path]]:
+    """Yield the modification time, size and path of each recording."""
+    with os.scandir(directory) as entries:
         for entry in entries:
             if _NAME.fullmatch(entry.name):
                 with contextlib.suppress(FileNotFoundError):

@@ -1,4 +1,4 @@
-"""What recordings of either version hold, sync by sync, decided again under any number of variants at once."""
+"""Replay recordings of either format under one or more variants."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
@@ -14,7 +14,7 @@ from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.lines import FORMAT_V2, FORMATS, RecordingError, check_format, first_line, read_lines
 from controller.analysis.recording.live import WhatIf, replay_tick
 from controller.analysis.recording.live_file import LiveRecording, header_of
-from controller.analysis.recording.replay import Replay, settings_of
+from controller.analysis.recording.replay import Replay, build_settings
 from controller.analysis.recording.variants import AS_RECORDED, Variant, override_settings
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.codec.errors import DecodeError
@@ -22,14 +22,14 @@ from controller.api.spec import Settings, Spec
 
 
 class ReplayedSync(msgspec.Struct, frozen=True):
-    """A sync under one variant; `outcome` None: it cannot be told."""
+    """The result of one sync under one variant. `outcome` is None if the status cannot be serialized."""
 
     outcome: Outcome | None
     decision: Decision
 
 
 class Frame(msgspec.Struct, frozen=True):
-    """A sync under all variants, in their order; `t` in seconds since the start of the recording."""
+    """One recorded sync and its replay under each variant. `t` is in seconds since the recording started."""
 
     hpa: str
     t: float
@@ -38,14 +38,14 @@ class Frame(msgspec.Struct, frozen=True):
 
 
 class ReplaySource(Protocol):
-    """A recording, or the files of one run, whose syncs can be gone through once.
+    """A recording that can be replayed once. It may span several files of the same run.
 
     Attributes:
-        name, about: for people.
-        hpa: the only HPA in it, empty if there may be several.
-        settings: what was decided under.
-        notes: what is missing or damaged; grows while frames are read.
-        passed_over: how many lines could not be used; grows as well.
+        name, about: The display name and description.
+        hpa: The key of the only HPA, or empty if the recording can contain several.
+        settings: The controller's settings when the recording started.
+        notes: Warnings about the recording, collected while `frames` runs.
+        skipped_lines: The number of malformed lines so far.
     """
 
     name: str
@@ -56,34 +56,35 @@ class ReplaySource(Protocol):
     skipped_lines: int
 
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
-        """Every sync.
+        """Yield every sync in order.
 
         Raises:
-            RecordingError: it is malformed, or one of its files is; nothing comes after it.
+            RecordingError: A file is malformed.
         """
         ...
 
 
 class V1Source:
-    """A recording of version 1; see Course."""
+    """The `ReplaySource` for an `hpa-recording/1` file."""
 
     def __init__(self, path: Path) -> None:
-        """Open it.
-
-        Raises:
-            RecordingError: it cannot be read.
-        """
+        """Read the header. Raises `RecordingError` if the file is unreadable."""
         self._recording = Recording(path)
         header = self._recording.header
-        self.name, self.about, self.settings = header.name, header.about, settings_of(header.settings)
+        self.name, self.about, self.settings = header.name, header.about, build_settings(header)
         metadata = header.hpa.get("metadata")
         found = metadata if isinstance(metadata, dict) else {}
         self.hpa = f"{found.get('namespace') or 'default'}/{found.get('name') or header.name}"
         self.notes: list[str] = []
+        version = self.settings.gates.version
+        if not f"{header.kubernetes.removeprefix('v')}.".startswith(f"{version}."):
+            self.notes.append(
+                f"{path}: unsupported Kubernetes version {header.kubernetes!r:.40}; replaying as {version}"
+            )
         self.skipped_lines = 0
 
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
-        """See Course."""
+        """Yield every sync, stopping at the first malformed line."""
         path, header = self._recording.path, self._recording.header
         try:
             replays = [
@@ -94,24 +95,24 @@ class V1Source:
             raise RecordingError(f"{path}:1: {error}") from error
         for number, tick in self._recording.ticks():
             try:
-                moments = tuple(ReplayedSync(*replay.step(tick)) for replay in replays)
+                syncs = tuple(ReplayedSync(*replay.step(tick)) for replay in replays)
             except DecodeError as error:
                 raise RecordingError(f"{path}:{number}: {error}") from error
-            yield Frame(self.hpa, tick.t, tick.outcome, moments)
+            yield Frame(self.hpa, tick.t, tick.outcome, syncs)
 
 
 class V2Source:
-    """The files of one run, in order; see Course."""
+    """The `ReplaySource` for the `hpa-recording/2` files of one run."""
 
     def __init__(self, parts: Sequence[tuple[Path, Header]]) -> None:
-        """`parts`: paths and headers, at least one, all of the same run."""
+        """Sort the run's files, given as at least one (path, header) pair."""
         self.notes: list[str] = []
         self.skipped_lines = 0
         by_number: dict[int, tuple[Path, Header]] = {}
         for path, header in parts:
             known, _ = by_number.setdefault(header.part, (path, header))
             if known != path:
-                self.notes.append(f"{path}: left out: it is part {header.part} of run {header.run}, as is {known}")
+                self.notes.append(f"{path}: skipped: duplicate of {known} (part {header.part} of run {header.run})")
         self._parts = [by_number[number] for number in sorted(by_number)]
         (first_path, first), (_, last) = self._parts[0], self._parts[-1]
         self.name = first.run
@@ -119,23 +120,27 @@ class V2Source:
         self.about = f"{first.program} since {first.start}{files}"
         self.hpa, self.settings = first.hpa, first.settings
         if last.part - first.part + 1 != len(self._parts):
-            self.notes.append(f"{first_path.parent}: partial: files of run {self.name} between others are missing")
+            self.notes.append(f"{first_path.parent}: partial: some files of run {self.name} are missing")
 
     def frames(self, variants: Sequence[Variant]) -> Iterator[Frame]:
-        """See Course. A file that is damaged, or has gone since, does not stop those after it."""
+        """Yield every sync. An unreadable file raises its error only after the remaining files are replayed."""
         what_ifs = [
             None
             if variant == AS_RECORDED
-            else WhatIf(override_settings(self.settings, variant.assignments), _spec(variant))
+            else WhatIf(override_settings(self.settings, variant.assignments), _parse_variant_spec(variant))
             for variant in variants
         ]
         failed: RecordingError | None = None
-        for path, _ in self._parts:
+        for path, header in self._parts:
+            # The emulated version changes between files if the cluster was upgraded during the run.
+            for variant, what_if in zip(variants, what_ifs, strict=True):
+                if what_if is not None:
+                    what_if.settings = override_settings(header.settings, variant.assignments)
             recording: LiveRecording | None = None
             try:
                 recording = LiveRecording(path)
                 for number, tick in recording.ticks():
-                    yield _frame(recording, number, tick, what_ifs)
+                    yield _build_frame(recording, number, tick, what_ifs)
             except RecordingError as error:
                 if failed is not None:
                     self.notes.append(str(failed))
@@ -148,59 +153,58 @@ class V2Source:
             raise failed
 
 
-def _frame(recording: LiveRecording, number: int, tick: Tick, what_ifs: Sequence[WhatIf | None]) -> Frame:
+def _build_frame(recording: LiveRecording, number: int, tick: Tick, what_ifs: Sequence[WhatIf | None]) -> Frame:
     settings = recording.header.settings
     try:
-        moments = tuple(
+        syncs = tuple(
             ReplayedSync(*(replay_tick(tick, settings) if what_if is None else what_if.step(tick)))
             for what_if in what_ifs
         )
     except IndexError as error:
-        raise RecordingError(f"{recording.path}:{number}: a pod's template is not among the templates") from error
+        raise RecordingError(f"{recording.path}:{number}: a pod's template index is out of range") from error
     except ArithmeticError as error:
-        raise RecordingError(f"{recording.path}:{number}: a number is beyond all bounds: {error}") from error
-    return Frame(tick.hpa, tick.t, tick.outcome, moments)
+        raise RecordingError(f"{recording.path}:{number}: a number is out of range: {error}") from error
+    return Frame(tick.hpa, tick.t, tick.outcome, syncs)
 
 
 def group_recordings(paths: Sequence[Path]) -> Iterator[Callable[[], ReplaySource]]:
-    """Recordings as they are to be shown: the files of one run together, at the place of the first one.
+    """Group files by run and yield a function that opens each group, in order of first appearance.
 
-    Calling one opens it and raises RecordingError where it cannot be read.
+    Those functions raise `RecordingError` if the recording is unreadable.
     """
     runs: dict[str, list[tuple[Path, Header]]] = {}
-    shown: list[tuple[Path, str | None]] = []
+    ordered: list[tuple[Path, str | None]] = []
     for path in paths:
         run = None
         try:
-            header = _live_header(path)
+            header = _read_v2_header(path)
         except RecordingError:
-            header = None  # said when it is opened
+            header = None  # The error is raised again when the caller opens the file.
         if header is not None:
-            # What was streamed of one HPA is a run of its own: its file has no other parts.
+            # A single-HPA stream is complete in one file, even if it shares a run ID.
             run = str(path) if header.hpa else header.run
             runs.setdefault(run, []).append((path, header))
-        shown.append((path, run))
-    for path, run in shown:
+        ordered.append((path, run))
+    for path, run in ordered:
         if run is None:
-            yield partial(_opened, path)
+            yield partial(_open, path)
         elif (parts := runs.pop(run, None)) is not None:
             yield partial(V2Source, parts)
 
 
-def _live_header(path: Path) -> Header | None:
-    """The header of a version 2 file, None for another version."""
+def _read_v2_header(path: Path) -> Header | None:
+    """Read a format 2 header, or return None for format 1."""
     with closing(read_lines(path)) as lines:
         found = check_format(path, *first_line(path, lines), FORMATS)
     return header_of(path) if found == FORMAT_V2 else None
 
 
-def _opened(path: Path) -> ReplaySource:
-    """A file of version 1, or one that cannot be read."""
-    header = _live_header(path)
+def _open(path: Path) -> ReplaySource:
+    header = _read_v2_header(path)
     return V1Source(path) if header is None else V2Source([(path, header)])
 
 
-def _spec(variant: Variant) -> Spec | None:
+def _parse_variant_spec(variant: Variant) -> Spec | None:
     if variant.spec is None:
         return None
     try:

@@ -1,23 +1,20 @@
-"""Where variants decide differently from what was recorded, and by how much."""
+"""Compare the desired replicas of variants with the recorded decisions."""
 
 import msgspec
 
 from controller.algorithm.result import Decision, MetricFailure
-from controller.analysis.recording.live import NOT_RECORDED
+from controller.analysis.recording.observations import NOT_RECORDED
 from controller.analysis.recording.source import Frame, ReplayedSync
 from controller.analysis.recording.timeline import format_reasons
 
 CAVEAT = (
     "Recorded replicas, pods and load do not react to changed decisions: "
-    "each sync says what would have been decided at that moment, no more."
+    "each sync shows only the decision for the recorded inputs."
 )
 
 
 class VariantDecision(msgspec.Struct, frozen=True):
-    """What a variant would have the replicas be at a sync.
-
-    `by` is the difference to what was recorded, None where one of the two did not decide; `differs` when the counts do.
-    """
+    """A variant's desired replicas at one sync. `delta` is relative to the recording, or None without both counts."""
 
     desired: int | None
     delta: int | None
@@ -26,7 +23,7 @@ class VariantDecision(msgspec.Struct, frozen=True):
 
 
 class Row(msgspec.Struct, frozen=True):
-    """A sync: the replicas that were there, what was desired as recorded, and each variant's wish."""
+    """The current replicas, the recorded desired replicas and each variant's decision at one sync."""
 
     hpa: str
     t: float
@@ -36,12 +33,12 @@ class Row(msgspec.Struct, frozen=True):
 
     @property
     def differs(self) -> bool:
-        """Whether any variant does."""
-        return any(wish.differs for wish in self.variants)
+        """Whether any variant differs from the recording."""
+        return any(variant.differs for variant in self.variants)
 
 
 def compare_variants(frame: Frame) -> Row:
-    """A frame whose first moment is the recorded one, compared with the others."""
+    """Compare a frame's variants with its first entry, which must be the recorded configuration."""
     recorded, *others = frame.syncs
     desired = recorded.decision.desired
     return Row(
@@ -49,29 +46,29 @@ def compare_variants(frame: Frame) -> Row:
         frame.t,
         recorded.decision.replicas,
         desired,
-        tuple(_wish(desired, moment) for moment in others),
+        tuple(_compare(desired, sync) for sync in others),
     )
 
 
-def _wish(recorded: int | None, moment: ReplayedSync) -> VariantDecision:
-    wanted = moment.decision.desired
-    by = None if wanted is None or recorded is None else wanted - recorded
-    return VariantDecision(wanted, by, wanted != recorded, format_reasons(moment.decision))
+def _compare(recorded: int | None, sync: ReplayedSync) -> VariantDecision:
+    desired = sync.decision.desired
+    delta = None if desired is None or recorded is None else desired - recorded
+    return VariantDecision(desired, delta, desired != recorded, format_reasons(sync.decision))
 
 
 class VariantStats:
-    """What has been seen of one variant.
+    """Running totals of one variant's differences from the recording.
 
     Attributes:
-        syncs, differing: how many there were, and how many of them differ.
-        unanswered: syncs in which it asked for a metric that was not recorded.
-        compared: syncs in which both it and what was recorded decided, so that the difference can be told.
-        first: the first row that differs.
-        least, most, total: of the differences in replicas, where there are any; least and most None: nowhere.
+        syncs, differing: The number of syncs, and the number that differ.
+        missing_metrics: The number of syncs that needed a metric that was not recorded.
+        compared: The number of syncs in which both sides computed a replica count.
+        first: The first differing row.
+        least, most, total: The minimum, maximum and sum of the non-zero differences, in replicas.
     """
 
     def __init__(self, index: int) -> None:
-        """`index`: of the variant among the wishes."""
+        """Track the variant at `index` in `Row.variants`."""
         self._index = index
         self.syncs = self.differing = self.missing_metrics = self.compared = self.total = 0
         self.first: Row | None = None
@@ -79,43 +76,43 @@ class VariantStats:
         self.most: int | None = None
 
     def add(self, row: Row, decision: Decision) -> None:
-        """Count a row; `decision` is the variant's."""
+        """Count one sync, given this variant's decision."""
         self.syncs += 1
-        self.missing_metrics += _unanswered(decision)
-        wish = row.variants[self._index]
-        self.compared += wish.delta is not None
-        if not wish.differs:
+        self.missing_metrics += _needs_missing_metric(decision)
+        variant = row.variants[self._index]
+        self.compared += variant.delta is not None
+        if not variant.differs:
             return
         self.differing += 1
         self.first = self.first or row
-        if wish.delta is not None:
-            self.least = wish.delta if self.least is None else min(self.least, wish.delta)
-            self.most = wish.delta if self.most is None else max(self.most, wish.delta)
-            self.total += wish.delta
+        if variant.delta is not None:
+            self.least = variant.delta if self.least is None else min(self.least, variant.delta)
+            self.most = variant.delta if self.most is None else max(self.most, variant.delta)
+            self.total += variant.delta
 
     def describe_agreement(self) -> str:
-        """What is said where it does not differ."""
+        """Summarize a variant that never differs."""
         if self.syncs and not self.compared:
-            return f"whether it differs cannot be told: in none of {self.syncs} syncs is there a number of replicas"
-        return f"the same replicas in {self._over()}"
+            return f"cannot compare: none of the {self.syncs} syncs computed a replica count"
+        return f"the same replicas in {self._describe_scope()}"
 
     def describe_range(self) -> str:
-        """From the least to the most difference in replicas, of the syncs that differ; the average over all."""
+        """Summarize the range of the differences and their average over all comparable syncs."""
         if self.least is None or self.most is None:
-            return "by how many replicas cannot be told"
+            return "only one side computed a replica count"
         span = f"{self.least:+d}" if self.least == self.most else f"{self.least:+d} to {self.most:+d}"
-        return f"by {span} replicas, {self.total / self.compared:+.2f} on average over {self._over()}"
+        return f"by {span} replicas, {self.total / self.compared:+.2f} on average over {self._describe_scope()}"
 
-    def _over(self) -> str:
+    def _describe_scope(self) -> str:
         if self.compared == self.syncs:
             return f"all {self.syncs} syncs" if self.syncs != 1 else "the only sync"
-        return f"the syncs that can be compared, {self.compared} of {self.syncs}"
+        return f"the comparable syncs ({self.compared} of {self.syncs})"
 
     def first_decision(self) -> VariantDecision | None:
-        """The wish of the first row that differs."""
+        """Return the variant's first differing decision, if any."""
         return None if self.first is None else self.first.variants[self._index]
 
 
-def _unanswered(decision: Decision) -> bool:
+def _needs_missing_metric(decision: Decision) -> bool:
     results = () if decision.evaluation is None else decision.evaluation.results
     return any(isinstance(result, MetricFailure) and NOT_RECORDED.message in result.error for result in results)

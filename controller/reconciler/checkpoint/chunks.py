@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Meta
 
 from controller.algorithm.history import History, Recommendation, ScaleEvent
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.reconciler.checkpoint.records import Record
 
 FORMAT: Final = 1

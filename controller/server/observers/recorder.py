@@ -77,6 +77,7 @@ class Source:
         return format_v2.encode_tick(
             key=sync.autoscaler.key,
             spec=sync.autoscaler.spec,
+            generation=sync.autoscaler.generation,
             observation=sync.observation,
             history=sync.history,
             now=sync.now,

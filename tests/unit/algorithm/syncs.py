@@ -5,8 +5,8 @@ from typing import Final
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
-from controller.algorithm.replica_calculator.context import MetricContext
-from controller.algorithm.replica_calculator.replicas import propose
+from controller.algorithm.replica_calculator.arithmetic import MetricContext
+from controller.algorithm.replica_calculator.metrics import compute_replicas_for_metric
 from controller.algorithm.result import Decision, MetricFailure, Proposal, SyncResult, Write, Written
 from controller.api.observed import Observation, Pod, Reading
 from controller.api.spec import Autoscaler, MetricSpec, Settings, Tolerance
@@ -33,7 +33,9 @@ def proposed(
     """What one metric asks for; `tolerance` is (down, up), and all pods are ready if none are listed."""
     listed = pods(replicas) if listed is None else listed
     seen = scale(replicas, status=status_replicas)
-    return propose(metric, reading, MetricContext(seen, listed, settings, Tolerance(*tolerance), now()))
+    return compute_replicas_for_metric(
+        metric, reading, MetricContext("default", seen, listed, settings, Tolerance(*tolerance), now())
+    )
 
 
 def proposal(

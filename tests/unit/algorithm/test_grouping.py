@@ -3,7 +3,7 @@
 import pytest
 
 from controller.algorithm.details import GROUPS, GroupReason, PodGroup
-from controller.algorithm.replica_calculator.pods import count_ready, group
+from controller.algorithm.replica_calculator.pods import get_ready_pods_count, group_pods
 from controller.api.observed import Pod, Sample
 from controller.api.spec import Settings
 from tests.support.builders import now, pod, pods, samples, settings
@@ -18,7 +18,7 @@ def sample(*, at_s: float = 0, window_s: float = 60) -> Sample:
 
 def verdict(listed: Pod, read: Sample | None, resource: str = "cpu", under: Settings = UPSTREAM) -> GroupReason:
     """One pod's verdict; that it is also in the group it says is checked on the way."""
-    grouping = group((listed,), {} if read is None else {listed.name: read}, resource, under, now())
+    grouping = group_pods((listed,), {} if read is None else {listed.name: read}, resource, under, now())
     found = grouping.reasons[listed.name]
     names = {
         PodGroup.READY: grouping.ready,
@@ -186,7 +186,7 @@ def test_settings_move_the_edges() -> None:
 
 def test_groups_keep_the_order_of_the_pods() -> None:
     listed = (*pods(2, phase="Pending"), *pods(2, first=2), *pods(2, first=4, deleted=True), *pods(2, first=6))
-    grouping = group(listed, {"web-6": sample(), "ghost": sample()}, "cpu", settings(), now())
+    grouping = group_pods(listed, {"web-6": sample(), "ghost": sample()}, "cpu", settings(), now())
     assert grouping.unready == ("web-0", "web-1")
     assert grouping.missing == ("web-2", "web-3", "web-7")
     assert grouping.ignored == ("web-4", "web-5")
@@ -210,4 +210,4 @@ def test_groups_keep_the_order_of_the_pods() -> None:
 )
 def test_pods_that_count_for_value_targets(listed: tuple[Pod, ...], ready: int) -> None:
     """§7.3: Running and Ready; those being deleted still count."""
-    assert count_ready(listed) == ready
+    assert get_ready_pods_count(listed) == ready

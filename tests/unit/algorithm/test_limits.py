@@ -25,7 +25,7 @@ def limited(
 ) -> Limit:
     asked, given = hpa(replicas_min=replicas_min, replicas_max=replicas_max), behavior(up=up, down=down)
     past = history(ups=ups, downs=downs)
-    return limits.limit_with_behavior(wanted, replicas, past, asked, given, monotonic_ns())
+    return limits.convert_desired_replicas_with_behavior_rate(wanted, replicas, past, asked, given, monotonic_ns())
 
 
 def events(*changes: int, within_s: float = 120) -> tuple[ScaleEvent, ...]:
@@ -191,7 +191,9 @@ def test_bounds_are_int32_downwards(policy: Policy, ups: tuple[ScaleEvent, ...],
 def test_without_behavior(
     replicas: int, wanted: int, replicas_min: int | None, replicas_max: int, expected: int, reason: str
 ) -> None:
-    result = limits.limit_without_behavior(wanted, replicas, hpa(replicas_min=replicas_min, replicas_max=replicas_max))
+    result = limits.convert_desired_replicas_with_rules(
+        wanted, replicas, hpa(replicas_min=replicas_min, replicas_max=replicas_max)
+    )
     assert (result.limited, result.reason) == (expected, reason)
 
 
@@ -200,4 +202,4 @@ def test_without_behavior(
     [((), 0), ((by_pods(1, 15),), 15), ((by_pods(1, 15), by_percent(5, 1800), by_pods(9, 60)), 1800)],
 )
 def test_longest_period(policies: tuple[Policy, ...], longest_s: int) -> None:
-    assert limits.longest_period_s(rules(*policies)) == longest_s
+    assert limits.get_longest_policy_period(rules(*policies)) == longest_s

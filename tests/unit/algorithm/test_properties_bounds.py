@@ -18,7 +18,7 @@ def decided(world: World) -> Decision:
     return decide(world.autoscaler, world.observation, world.history, now())
 
 
-def replicas_of(world: World) -> int:
+def ceil_to_int32(world: World) -> int:
     assert isinstance(world.observation.scale, Scale)
     return world.observation.scale.replicas
 
@@ -67,7 +67,7 @@ def furthest(rules: Rules, past: History, replicas: int, *, upwards: bool) -> in
 @given(orderly_worlds(BEHAVIORS))
 def test_policies_are_obeyed_where_metrics_decide(world: World) -> None:
     """§11.4 clamps the stabilized count to what §11.5 allows; only the lift from zero is not held to it (§4.8)."""
-    decision, replicas = decided(world), replicas_of(world)
+    decision, replicas = decided(world), ceil_to_int32(world)
     assume(decision.path is Path.METRICS and not decision.lifted_to_min)
     assert decision.desired is not None
     given_behavior = world.autoscaler.spec.behavior
@@ -81,7 +81,7 @@ def test_policies_are_obeyed_where_metrics_decide(world: World) -> None:
 @given(orderly_worlds(st.none()))
 def test_without_behavior_down_is_not_limited(world: World) -> None:
     """§10.5: there is no rate limit downwards, only the window and the minimum; upwards there is a factor (§10.3)."""
-    decision, replicas = decided(world), replicas_of(world)
+    decision, replicas = decided(world), ceil_to_int32(world)
     assume(decision.path is Path.METRICS and decision.stabilization is not None and not decision.lifted_to_min)
     assert decision.desired is not None
     assert decision.stabilization is not None

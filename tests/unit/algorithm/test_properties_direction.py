@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from controller.algorithm.behavior import stabilize_with_behavior, stabilize_without_behavior
+from controller.algorithm.behavior import stabilize_recommendation, stabilize_recommendation_with_behaviors
 from controller.algorithm.decision import decide
 from controller.algorithm.history import History
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.algorithm.result import MetricFailure, Path
 from controller.api.observed import Reading, Scale
 from controller.api.spec import Behavior, MetricSpec
@@ -43,7 +43,9 @@ def test_stabilization_never_moves_against_the_proposal(
     replicas: int, wanted: int, past: History, given_behavior: Behavior
 ) -> None:
     """§11.2: the windows only hold the count between where it is and where metrics want it."""
-    result, _ = stabilize_with_behavior(wanted, replicas, past, given_behavior, DEFAULTS, monotonic_ns())
+    result, _ = stabilize_recommendation_with_behaviors(
+        wanted, replicas, past, given_behavior, DEFAULTS, monotonic_ns()
+    )
     assert min(replicas, wanted) <= result.stabilized <= max(replicas, wanted)
 
 
@@ -51,7 +53,7 @@ def test_stabilization_never_moves_against_the_proposal(
 @given(COUNTS, HISTORIES)
 def test_without_behavior_stabilization_only_raises(wanted: int, past: History) -> None:
     """§10.1 takes a maximum, which may even be above the current count (§10.5)."""
-    result, _ = stabilize_without_behavior(wanted, past, DEFAULTS, monotonic_ns())
+    result, _ = stabilize_recommendation(wanted, past, DEFAULTS, monotonic_ns())
     assert result.stabilized >= wanted
 
 

@@ -1,11 +1,12 @@
-"""The double arithmetic of the original, rounding for rounding (§7.5, §11.5, §28.1, §28.3)."""
+"""Go's rounding, overflow and division by zero."""
 
 import math
 
 import pytest
 
-from controller.algorithm.replica_calculator import ratio
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
+from controller.algorithm.replica_calculator import arithmetic
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
+from controller.algorithm.replica_calculator.pods import MetricError
 from controller.api.spec import Tolerance
 
 INFINITE, NAN = math.inf, math.nan
@@ -21,11 +22,11 @@ INFINITE, NAN = math.inf, math.nan
         (float(2**63 - 1), 1.0, 2.0**63),
     ],
 )
-def test_ratio(usage: float, target: float, expected: float) -> None:
-    assert ratio.ieee_divide(usage, target) == expected
+def test_ieee_divide(usage: float, target: float, expected: float) -> None:
+    assert arithmetic.ieee_divide(usage, target) == expected
 
 
-def test_nothing_over_nothing_is_no_number() -> None:
+def test_zero_divided_by_zero_is_nan() -> None:
     assert math.isnan(ratio.ieee_divide(0.0, 0.0))
     assert math.isnan(ratio.ieee_divide(NAN, 0.0))
 
@@ -47,7 +48,7 @@ def test_nothing_over_nothing_is_no_number() -> None:
     ],
 )
 def test_replicas_are_rounded_up_and_capped(count: float, replicas: int) -> None:
-    assert ratio.replicas_of(count) == replicas
+    assert arithmetic.ceil_to_int32(count) == replicas
 
 
 @pytest.mark.parametrize(
@@ -55,32 +56,33 @@ def test_replicas_are_rounded_up_and_capped(count: float, replicas: int) -> None
     [(7, 2, 3), (-7, 2, -3), (7, -2, -3), (7, -1, -7), (-7, -2, 3), (0, 5, 0), (-1, 3, 0), (2**63 - 1, 1, 2**63 - 1)],
 )
 def test_integers_are_divided_towards_zero(dividend: int, divisor: int, quotient: int) -> None:
-    assert ratio.truncated_quotient(dividend, divisor) == quotient
+    assert arithmetic.truncating_divide(dividend, divisor) == quotient
 
 
 def test_utilization_counts_pods_with_a_request() -> None:
-    usage = ratio.utilization({"a": 100, "b": 201, "ghost": 9000}, {"a": 300, "b": 300, "idle": 9000}, 50)
-    assert usage is not None
+    usage = arithmetic.get_resource_utilization_ratio(
+        {"a": 100, "b": 201, "ghost": 9000}, {"a": 300, "b": 300, "idle": 9000}, 50
+    )
     assert (usage.total_milli, usage.requested_milli, usage.counted) == (301, 600, 2)
     assert (usage.utilization, usage.average_milli, usage.ratio) == (50, 150, 1.0)
 
 
-@pytest.mark.parametrize("requests", [{}, {"b": 5}, {"a": 0}], ids=["none", "of others", "of nothing"])
-def test_no_utilization_without_requests(requests: dict[str, int]) -> None:
-    assert ratio.utilization({"a": 5}, requests, 50) is None
+@pytest.mark.parametrize("requests", [{}, {"b": 5}, {"a": 0}], ids=["empty", "other pod", "zero"])
+def test_utilization_needs_requests(requests: dict[str, int]) -> None:
+    with pytest.raises(MetricError):
+        arithmetic.get_resource_utilization_ratio({"a": 5}, requests, 50)
 
 
 @pytest.mark.parametrize(("used_milli", "percent"), [(2**63 - 1, REPLICAS_MAX), (-(2**63), -REPLICAS_MAX)])
 def test_utilization_is_capped(used_milli: int, percent: int) -> None:
-    usage = ratio.utilization({"a": used_milli}, {"a": 1}, 50)
-    assert usage is not None
+    usage = arithmetic.get_resource_utilization_ratio({"a": used_milli}, {"a": 1}, 50)
     assert usage.utilization == percent
 
 
 @pytest.mark.parametrize(
     ("down", "up", "value", "within"),
     [
-        # §1.3: both ends included; 1.1 is within 0.1 although 1.1 - 1 is not.
+        # 1.1 is within a tolerance of 0.1, although 1.1 - 1 > 0.1 in floating point.
         (0.1, 0.1, 1.1, True),
         (0.1, 0.1, 1.1000000000000003, False),
         (0.1, 0.1, 0.9, True),
@@ -95,5 +97,5 @@ def test_utilization_is_capped(used_milli: int, percent: int) -> None:
         (NAN, NAN, 1.0, False),
     ],
 )
-def test_tolerance(down: float, up: float, value: float, within: bool) -> None:  # noqa: FBT001 - a table's column
+def test_tolerance_includes_both_ends(down: float, up: float, value: float, *, within: bool) -> None:
     assert Tolerance(down, up).is_within(value) is within

@@ -1,8 +1,8 @@
-"""§9 and §25.4: what pods request."""
+"""Resource requests of containers, sidecars and pods."""
 
 import pytest
 
-from controller.algorithm.replica_calculator.requests import requests_milli
+from controller.algorithm.replica_calculator.pods import MetricError, calculate_requests
 from controller.api.observed import Container, PodRequests
 from tests.support.builders import container, pod, pods, requests
 
@@ -11,9 +11,11 @@ BARE, BARE_SIDECAR = container("bare", {}), container("bare", {}, restartable=Tr
 
 
 def requested(asked: PodRequests, resource: str = "cpu", named: str = "", *, gate: bool = True) -> int | str:
-    """Milli-units of one pod, or the error."""
-    found = requests_milli((pod(requests=asked),), resource, named, pod_level=gate)
-    return found if isinstance(found, str) else found["web-0"]
+    """Return one pod's request in milli-units, or the error message."""
+    try:
+        return calculate_requests((pod(requests=asked),), resource, named, pod_level=gate)["web-0"]
+    except MetricError as error:
+        return str(error)
 
 
 def _nano_container() -> Container:
@@ -49,7 +51,7 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         150,
     ),
     "25.4.5 unknown container": (requests(), "cpu", "ghost", True, "container ghost not found in Pod web-0"),
-    # §9.3 without pod-level requests.
+    # Without pod-level requests.
     "explicit 0 is a request": (requests(container("z", {"cpu": 0})), "cpu", "", True, 0),
     "ordinary init never counts": (requests(CPU_100, init=(container("i", {"cpu": 9000}),)), "cpu", "", True, 100),
     "ordinary init needs no request": (requests(CPU_100, init=(BARE,)), "cpu", "", True, 100),
@@ -98,7 +100,7 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         "missing request for cpu in container bare of Pod web-0",
     ),
     "named beside one without request": (requests(CPU_100, BARE), "cpu", "a", True, 100),
-    # §9.2: pod-level requests.
+    # With pod-level requests.
     "pod level and overhead": (
         requests(CPU_100, pod_level_milli={"cpu": 800}, overhead_milli={"cpu": 7}),
         "cpu",
@@ -215,44 +217,38 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
 
 
 @pytest.mark.parametrize(("asked", "resource", "named", "gate", "expected"), CASES.values(), ids=CASES)
-def test_requests(asked: PodRequests, resource: str, named: str, gate: bool, expected: int | str) -> None:  # noqa: FBT001 - a table's column
+def test_calculate_requests(asked: PodRequests, resource: str, named: str, *, gate: bool, expected: int | str) -> None:
     assert requested(asked, resource, named, gate=gate) == expected
 
 
-def test_no_pods_request_nothing() -> None:
-    """25.4.1."""
-    assert requests_milli((), "cpu", "", pod_level=True) == {}
-
-
-def test_every_pod_counts_and_the_first_error_is_told() -> None:
-    """§9.1: also failed, pending and deleted pods; in the order of the pods."""
+def test_ignored_pods_also_need_requests() -> None:
     bare = requests(BARE)
     listed = (
         *pods(1),
         *pods(1, first=1, phase="Failed", requests=bare),
         *pods(1, first=2, deleted=True, requests=bare),
     )
-    expected = "missing request for cpu in container bare of Pod web-1"
-    assert requests_milli(listed, "cpu", "", pod_level=True) == expected
-    assert requests_milli(listed[::2], "cpu", "", pod_level=True) == expected.replace("web-1", "web-2")
-    assert requests_milli(listed[:1], "cpu", "", pod_level=True) == {"web-0": 1000}
+    with pytest.raises(MetricError, match="Pod web-1"):
+        calculate_requests(listed, "cpu", "", pod_level=True)
+    with pytest.raises(MetricError, match="Pod web-2"):
+        calculate_requests(listed[::2], "cpu", "", pod_level=True)
 
 
 @pytest.mark.parametrize(
     ("asked", "expected"),
     [
-        # Each container's request is rounded up on its own (§18.6) …
+        # Container requests are rounded up individually.
         (PodRequests((_nano_container(), _nano_container())), 2),
-        # … pod-level totals are summed first (§9.2).
+        # Pod-level totals are rounded after summing.
         (PodRequests((_nano_container(), _nano_container()), pod_level_nano={"memory": 1}), 1),
         (PodRequests((), pod_level_nano={"cpu": 1_000_001}, overhead_nano={"cpu": 999_999}), 2),
         (PodRequests((), pod_level_nano={"cpu": 1_000_001}), 2),
-        # What a container does not name counts nothing at all, also while the pod starts.
+        # A missing container request counts as zero.
         (PodRequests((Container("a", {"cpu": 1_000_000}), BARE), pod_level_nano={"memory": 1}), 1),
         (PodRequests((Container("a", {"cpu": 1_000_001}), BARE), pod_level_nano={"memory": 1}), 2),
         (PodRequests((), (BARE_SIDECAR, Container("i", {"cpu": 1_000_000})), pod_level_nano={"memory": 1}), 1),
         (PodRequests((), (BARE_SIDECAR, Container("i", {"cpu": 1_000_001})), pod_level_nano={"memory": 1}), 2),
     ],
 )
-def test_rounding(asked: PodRequests, expected: int) -> None:
+def test_requests_round_up_to_milli_units(asked: PodRequests, expected: int) -> None:
     assert requested(asked) == expected

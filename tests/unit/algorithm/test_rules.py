@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from controller.algorithm.details import PerPodDetails, Rule, SingleValueDetails
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.api.observed import Pod, Reading
 from controller.api.quantity import INT64_MAX, INT64_MIN, from_milli
 from controller.api.spec import MetricSpec
@@ -278,7 +278,7 @@ def test_every_rule_is_in_a_table() -> None:
     assert {case.rule for case in PER_POD.values()} | {case.rule for case in TOTALS.values()} == set(Rule)
 
 
-NO_PODS = "the selector of the target matches no pods"
+NO_PODS = "no pods returned by selector of the scale target"
 NO_USABLE = "did not receive metrics for targeted pods (pods might be unready)"
 NO_KNOWN = "no metrics returned matched known pods"
 

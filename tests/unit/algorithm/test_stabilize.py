@@ -40,7 +40,9 @@ WITH: dict[str, tuple[int, int, Past, int, int, int, tuple[int, ...]]] = {
 def test_with_behavior(name: str) -> None:
     up_s, down_s, past, replicas, wanted, expected, stored = WITH[name]
     given = behavior(up=rules(window_s=up_s), down=rules(window_s=down_s))
-    result, after = stabilize.stabilize_with_behavior(wanted, replicas, history(*past), given, DEFAULTS, monotonic_ns())
+    result, after = stabilize.stabilize_recommendation_with_behaviors(
+        wanted, replicas, history(*past), given, DEFAULTS, monotonic_ns()
+    )
     assert (result.desired, result.stabilized) == (wanted, expected)
     assert after.recommendations is not None
     assert tuple(entry.replicas for entry in after.recommendations) == stored
@@ -67,7 +69,7 @@ WITHOUT: dict[str, tuple[Past, int, int, tuple[int, ...]]] = {
 @pytest.mark.parametrize("name", WITHOUT)
 def test_without_behavior(name: str) -> None:
     past, wanted, expected, stored = WITHOUT[name]
-    result, after = stabilize.stabilize_without_behavior(wanted, history(*past), UNTIL_60, monotonic_ns())
+    result, after = stabilize.stabilize_recommendation(wanted, history(*past), UNTIL_60, monotonic_ns())
     assert (result.desired, result.stabilized) == (wanted, expected)
     assert after.recommendations is not None
     assert tuple(entry.replicas for entry in after.recommendations) == stored
@@ -75,10 +77,10 @@ def test_without_behavior(name: str) -> None:
 
 
 def test_25_8_15_with_the_default_window() -> None:
-    result, after = stabilize.stabilize_without_behavior(3, history((4, -120), (5, -60)), DEFAULTS, monotonic_ns())
+    result, after = stabilize.stabilize_recommendation(3, history((4, -120), (5, -60)), DEFAULTS, monotonic_ns())
     assert result.stabilized == 5
     assert after == history((4, -120), (5, -60), (3, 0))
-    result, after = stabilize.stabilize_without_behavior(3, history((10, -600), (9, -540)), DEFAULTS, monotonic_ns())
+    result, after = stabilize.stabilize_recommendation(3, history((10, -600), (9, -540)), DEFAULTS, monotonic_ns())
     assert result.stabilized == 3
     assert after == history((10, -600), (3, 0))
 
@@ -87,12 +89,12 @@ def test_the_recommendation_that_binds_is_told() -> None:
     """The first of the highest and the first of the lowest; none where only the new one counts."""
     past = history((9, -50), (9, -40), (1, -30), (1, -20))
     both = behavior(up=rules(window_s=60), down=rules(window_s=60))
-    result, _ = stabilize.stabilize_with_behavior(5, 5, past, both, DEFAULTS, monotonic_ns())
+    result, _ = stabilize.stabilize_recommendation_with_behaviors(5, 5, past, both, DEFAULTS, monotonic_ns())
     assert past.recommendations is not None
     assert (result.highest, result.lowest) == (past.recommendations[0], past.recommendations[2])
-    result, _ = stabilize.stabilize_without_behavior(5, past, UNTIL_60, monotonic_ns())
+    result, _ = stabilize.stabilize_recommendation(5, past, UNTIL_60, monotonic_ns())
     assert (result.highest, result.lowest) == (past.recommendations[0], None)
-    result, _ = stabilize.stabilize_without_behavior(9, past, UNTIL_60, monotonic_ns())
+    result, _ = stabilize.stabilize_recommendation(9, past, UNTIL_60, monotonic_ns())
     assert result.highest is None
 
 
@@ -117,8 +119,10 @@ def test_windows(up_s: int | None, down_s: int | None, flag_s: float, expected_s
 def test_the_flag_is_not_truncated_without_behavior() -> None:
     """§10.1."""
     exact = settings(downscale_stabilization_s=90.9)
-    result, _ = stabilize.stabilize_without_behavior(1, history((9, -90.5)), exact, monotonic_ns())
+    result, _ = stabilize.stabilize_recommendation(1, history((9, -90.5)), exact, monotonic_ns())
     assert result.stabilized == 9
     given = behavior(down=rules(window_s=None))
-    result, _ = stabilize.stabilize_with_behavior(1, 9, history((9, -90.5)), given, exact, monotonic_ns())
+    result, _ = stabilize.stabilize_recommendation_with_behaviors(
+        1, 9, history((9, -90.5)), given, exact, monotonic_ns()
+    )
     assert result.stabilized == 1

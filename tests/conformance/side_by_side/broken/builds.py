@@ -18,7 +18,7 @@ from controller.algorithm import decision
 from controller.algorithm.details import GroupReason
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator import arithmetic, pods
-from controller.algorithm.replica_calculator import single_value as one_number
+
 from controller.algorithm.result import MetricFailure, Proposal
 from controller.analysis import compare as judgement
 from controller.api.spec import Tolerance
@@ -108,51 +108,51 @@ BUILDS: tuple[Build, ...] = (
     Build(
         "no-stabilization",
         stabilize,
-        "with_behavior",
+        "stabilize_recommendation_with_behaviors",
         _forget_recommendations,
         ("scale-down-window", "scale-up-window"),
     ),
-    Build("no-flag-window", stabilize, "without_behavior", _forget_recommendations, ("flag-window",)),
+    Build("no-flag-window", stabilize, "stabilize_recommendation", _forget_recommendations, ("flag-window",)),
     Build(
         "wide-tolerance",
         decision,
-        "tolerance_of",
+        "tolerances_for_hpa",
         lambda _original, _autoscaler: Tolerance(0.2, 0.2),
         ("tolerance", "cpu-utilization"),
     ),
-    Build("missing-unfilled", arithmetic, "_filled", lambda *_: {}, ("missing-pods", "unready-pods")),
-    Build("unready-counted", pods, "_cpu_verdict", lambda *_: GroupReason.READY, ("unready-pods",)),
-    Build("unready-counted-when-stuck", pods, "_cpu_verdict", lambda *_: GroupReason.READY, ("stuck-rollout",)),
-    Build("young-counted", pods, "_cpu_verdict", _young_is_ready, ("young-pods",)),
+    Build("missing-unfilled", arithmetic, "_fill_missing", lambda *_: {}, ("missing-pods", "unready-pods")),
+    Build("unready-counted", pods, "_classify_for_cpu", lambda *_: GroupReason.READY, ("unready-pods",)),
+    Build("unready-counted-when-stuck", pods, "_classify_for_cpu", lambda *_: GroupReason.READY, ("stuck-rollout",)),
+    Build("young-counted", pods, "_classify_for_cpu", _young_is_ready, ("young-pods",)),
     Build(
         "windows-a-second-longer",
         stabilize,
-        "with_behavior",
+        "stabilize_recommendation_with_behaviors",
         _a_second_longer,
         ("no-window-down", "no-window-up"),
     ),
-    Build("last-metric-wins", decision, "evaluate", _last_wins, ("largest-wins",)),
-    Build("shrinks-on-failure", decision, "evaluate", _shrink_on_failure, ("partial-failure",)),
+    Build("last-metric-wins", decision, "compute_replicas_for_metrics", _last_wins, ("largest-wins",)),
+    Build("shrinks-on-failure", decision, "compute_replicas_for_metrics", _shrink_on_failure, ("partial-failure",)),
     Build(
         "rivals-ignored",
         decision,
-        "selector_problem",
+        "validate_selector",
         lambda original, scale, _overlapping: original(scale, ()),
         ("ambiguous-selector",),
     ),
-    Build("smallest-is-largest", limits, "_selected", _smallest_is_largest, ("smallest-policy",)),
+    Build("smallest-is-largest", limits, "_select_policy", _smallest_is_largest, ("smallest-policy",)),
     Build("percent-cut-off", limits, "_bound_up", _percent_cut_off, ("percent-policies",)),
     Build(
         "every-pod-ready",
-        one_number,
-        "count_ready",
+        arithmetic,
+        "get_ready_pods_count",
         lambda _original, present: len(present),
         ("object-counts-ready-pods",),
     ),
     Build(
         "rescales-forgotten",
         decision,
-        "rescaled",
+        "store_scale_event",
         lambda _original, _autoscaler, history, *_: history,
         ("pods-policies",),
     ),
@@ -163,7 +163,7 @@ BUILDS: tuple[Build, ...] = (
         _never_paused,
         ("paused-at-zero",),
     ),
-    Build("no-resource-version", scale, "scale_to", _unversioned, ("pods-policies",), namespace_at=2),
+    Build("no-resource-version", scale, "serialize_scale", _unversioned, ("pods-policies",), namespace_at=2),
 )
 """Played with the feature gates as they are by default."""
 

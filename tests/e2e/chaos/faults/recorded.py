@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from controller.analysis.recording.lines import CutOffError, read_lines
+from controller.analysis.recording.lines import TruncatedError, read_lines
 from tests.e2e.chaos.faults.invariants import Violation
 from tests.unit.analysis.recording.replaying import ReplayDiffersError, check_recordings
 
@@ -52,5 +52,5 @@ def ticks(path: Path) -> Iterator[dict[str, Any]]:
         for number, line in read_lines(path):
             if number > 1 and line.endswith(b"\n"):  # the first is the header, the last may be half a line
                 yield json.loads(line)
-    except CutOffError:
+    except TruncatedError:
         return

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from controller.analysis.recording.check import UNDEFINED_AVERAGE, diff_outcomes
 from msgspec.structs import replace
 
-from controller.analysis.recording.compare import OPEN_QUANTITY, differences, open_quantities
 from controller.analysis.recording.format_v1 import Outcome, Recording, Tick
 from tests.unit.analysis.recording.recorded import check, paths
 
@@ -45,14 +45,14 @@ EQUAL: dict[str, tuple[Outcome, Outcome]] = {
     "absent and null": (with_status(conditions=None), without("conditions")),
     "absent and zero": (with_status(currentReplicas=0), without("currentReplicas")),
     "absent and empty text": (OUTCOME, with_status(conditions=[CONDITION | {"message": ""}])),
-    "open quantity, another one": (reporting(OPEN_QUANTITY), reporting("5")),
-    "open quantity, none": (reporting(OPEN_QUANTITY), reporting(None)),
+    "open quantity, another one": (reporting(UNDEFINED_AVERAGE), reporting("5")),
+    "open quantity, none": (reporting(UNDEFINED_AVERAGE), reporting(None)),
 }
 
 
 @pytest.mark.parametrize(("recorded", "decided"), EQUAL.values(), ids=EQUAL)
 def test_equal(recorded: Outcome, decided: Outcome) -> None:
-    assert differences(recorded, decided) == []
+    assert diff_outcomes(recorded, decided) == []
 
 
 DIFFERENT: dict[str, tuple[Outcome, Outcome, list[str]]] = {
@@ -82,8 +82,8 @@ DIFFERENT: dict[str, tuple[Outcome, Outcome, list[str]]] = {
     ),
     "open quantity decided": (
         reporting("5"),
-        reporting(OPEN_QUANTITY),
-        [f"status.currentMetrics[0].pods.current.averageValue: recorded '5', decided '{OPEN_QUANTITY}'"],
+        reporting(UNDEFINED_AVERAGE),
+        [f"status.currentMetrics[0].pods.current.averageValue: recorded '5', decided '{UNDEFINED_AVERAGE}'"],
     ),
     "empty metric entry": (
         OUTCOME,
@@ -120,14 +120,14 @@ DIFFERENT: dict[str, tuple[Outcome, Outcome, list[str]]] = {
 
 @pytest.mark.parametrize(("recorded", "decided", "lines"), DIFFERENT.values(), ids=DIFFERENT)
 def test_different(recorded: Outcome, decided: Outcome, lines: list[str]) -> None:
-    assert differences(recorded, decided) == lines
+    assert diff_outcomes(recorded, decided) == lines
 
 
 def test_writes_may_be_left_out() -> None:
-    assert differences(OUTCOME, replace(OUTCOME, status_writes=0), compare_writes=False) == []
+    assert diff_outcomes(OUTCOME, replace(OUTCOME, status_writes=0), compare_writes=False) == []
 
 
-@pytest.mark.parametrize(("outcome", "count"), [(None, 0), (OUTCOME, 0), (reporting(OPEN_QUANTITY), 1)])
+@pytest.mark.parametrize(("outcome", "count"), [(None, 0), (OUTCOME, 0), (reporting(UNDEFINED_AVERAGE), 1)])
 def test_open_quantities(outcome: Outcome | None, count: int) -> None:
     assert open_quantities(outcome) == count
 

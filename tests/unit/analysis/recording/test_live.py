@@ -6,10 +6,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from controller.analysis.recording.check import UNDEFINED_AVERAGE
 
 from controller.algorithm.result import WriteFailed
 from controller.analysis.recording.check import check_file
-from controller.analysis.recording.compare import OPEN_QUANTITY
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
@@ -85,7 +85,7 @@ def test_writes_are_not_compared_where_the_open_quantity_comes_or_goes(tmp_path:
         outcome = msgspec.json.decode(line)["outcome"]
         outcome["statusWrites"] = 1 - outcome["statusWrites"]
         if number in {1, 2}:
-            outcome["status"]["currentMetrics"][0]["pods"]["current"]["averageValue"] = OPEN_QUANTITY
+            outcome["status"]["currentMetrics"][0]["pods"]["current"]["averageValue"] = UNDEFINED_AVERAGE
         lines.append(altered(line, outcome=outcome))
     result = check_file(written(tmp_path / "open.jsonl", b"".join((header(asked), *lines))))
     assert (result.compared, result.differing) == (4, 2)

@@ -14,7 +14,7 @@ from controller.algorithm.details import (
     SingleValueDetails,
     Stabilization,
 )
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.algorithm.result import Decision, Evaluation, MetricFailure, Path, Proposal
 from controller.analysis.recording.observations import RecordedPods
 from controller.api import selectors

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from controller.algorithm.history import History
 from controller.analysis.recording import variants
 from controller.analysis.recording.check import check_file
-from controller.analysis.recording.format_v1 import Pod, Ready, Recording, ResourceAnswer, Tick
-from controller.analysis.recording.replay import Replay, settings_of
+from controller.analysis.recording.format_v1 import Pod, Ready, Recording, ResourceResponse, Tick
+from controller.analysis.recording.replay import Replay, build_settings
 from tests.unit.analysis.recording.recorded import AlteredHistory, AlteredTicks, caught_by, paths
 
 
@@ -50,7 +50,7 @@ def test_every_tick_is_decided_as_recorded() -> None:
 def test_another_setting_is_noticed(setting: str) -> None:
     def begin(recording: Recording) -> Replay:
         header = recording.header
-        return Replay(header, variants.override_settings(settings_of(header.settings), [setting]))
+        return Replay(header, variants.override_settings(build_settings(header), [setting]))
 
     assert caught_by(begin) is not None
 
@@ -78,7 +78,7 @@ def windowless(tick: Tick) -> Tick:
     if answer is None or answer.pods is None:
         return tick
     shortened = {name: replace(item, window=0) for name, item in answer.pods.items()}
-    return replace(tick, metrics=replace(tick.metrics, resource=ResourceAnswer(pods=shortened)))
+    return replace(tick, metrics=replace(tick.metrics, resource=ResourceResponse(pods=shortened)))
 
 
 def without_conflicts(tick: Tick) -> Tick:

@@ -7,7 +7,7 @@ from controller.algorithm.decision import decide
 from controller.algorithm.result import Decision
 from controller.analysis.recording import timeline, variants
 from controller.analysis.recording.format_v1 import Settings
-from controller.analysis.recording.replay import settings_of
+from controller.analysis.recording.replay import build_settings
 from controller.api.observed import Observation, ScaleFailure
 from controller.api.spec import Autoscaler, Gates
 from controller.api.spec import Settings as Decided
@@ -85,9 +85,9 @@ def test_refused(assignment: str) -> None:
     assert str(raised.value).startswith(REFUSED[assignment])
 
 
-def test_settings_of_a_recording() -> None:
-    assert settings_of(Settings()) == settings()
-    assert settings_of(Settings(15, 0.2, 60, 30, 10, {"HPAScaleToZero": True, "Other": True})) == settings(
+def test_build_settings_a_recording() -> None:
+    assert build_settings(Settings()) == settings()
+    assert build_settings(Settings(15, 0.2, 60, 30, 10, {"HPAScaleToZero": True, "Other": True})) == settings(
         tolerance=0.2,
         downscale_stabilization_s=60,
         cpu_initialization_period_s=30,
@@ -95,7 +95,7 @@ def test_settings_of_a_recording() -> None:
         scale_to_zero=True,
     )
     off = Settings(feature_gates={"PodLevelResources": False, "HPAConfigurableTolerance": False})
-    assert settings_of(off) == settings(pod_level_resources=False, configurable_tolerance=False)
+    assert build_settings(off) == settings(pod_level_resources=False, configurable_tolerance=False)
 
 
 def decided(asked: Autoscaler, seen: Observation, *past: tuple[int, float]) -> Decision:

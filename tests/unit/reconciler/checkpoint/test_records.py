@@ -38,8 +38,12 @@ def elsewhere(after_s: float = 0) -> Now:
 
 def decided(past: History, behavior: Behavior, replicas: int, desired: int, at_ns: int) -> tuple[int, int]:
     autoscaler = hpa(cpu(50), replicas_max=2**31 - 1, behavior=behavior)
-    stabilized, _ = stabilize.stabilize_with_behavior(desired, replicas, past, behavior, autoscaler.settings, at_ns)
-    limit = limits.limit_with_behavior(stabilized.stabilized, replicas, past, autoscaler, behavior, at_ns)
+    stabilized, _ = stabilize.stabilize_recommendation_with_behaviors(
+        desired, replicas, past, behavior, autoscaler.settings, at_ns
+    )
+    limit = limits.convert_desired_replicas_with_behavior_rate(
+        stabilized.stabilized, replicas, past, autoscaler, behavior, at_ns
+    )
     return stabilized.stabilized, limit.limited
 
 
@@ -59,8 +63,8 @@ def test_the_same_without_behavior(past: History, window_s: int, desired: int, l
     flags = settings(downscale_stabilization_s=window_s)
     kept = relevant(past, monotonic_ns(), WINDOW_NS)
     at_ns = monotonic_ns(later_s)
-    expected, _ = stabilize.stabilize_without_behavior(desired, past, flags, at_ns)
-    found, _ = stabilize.stabilize_without_behavior(desired, kept, flags, at_ns)
+    expected, _ = stabilize.stabilize_recommendation(desired, past, flags, at_ns)
+    found, _ = stabilize.stabilize_recommendation(desired, kept, flags, at_ns)
     assert found.stabilized == expected.stabilized
 
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from controller.algorithm.history import History, Recommendation, ScaleEvent
-from controller.algorithm.replica_calculator.ratio import REPLICAS_MAX
+from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.reconciler.checkpoint import chunks as shards
 from controller.reconciler.checkpoint.chunks import (
     Chunk,
