@@ -4,31 +4,21 @@ Each line holds all inputs of one sync, so it can be replayed without the preced
 names in the embedded `api` types, are part of the format.
 """
 
+import sys
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
 from controller.algorithm.history import History
-from controller.algorithm.result import SyncResult
-from controller.algorithm.result import Write
+from controller.algorithm.result import SyncResult, Write
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.lines import FORMAT_V2
 from controller.api.codec.status import serialize_status
-from controller.api.observed import Observation
-from controller.api.observed import Pod
-from controller.api.observed import PodRequests
-from controller.api.observed import Readiness
-from controller.api.observed import Reading
-from controller.api.observed import Scale
-from controller.api.observed import ScaleFailure
-from controller.api.spec import Rules
-from controller.api.spec import Settings
-from controller.api.spec import Spec
+from controller.api.observed import Observation, Pod, PodRequests, Readiness, Reading, Scale, ScaleFailure
+from controller.api.spec import Rules, Settings, Spec
 from controller.api.status import Status
-from controller.util.timestamps import NANOSECONDS
-from controller.util.timestamps import Now
-from controller.util.timestamps import format_rfc3339_ms
-from msgspec.structs import replace
-from typing import Any
-from typing import Final
-import msgspec
-import sys
+from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
 
 
 class Header(msgspec.Struct, omit_defaults=True, kw_only=True):
@@ -224,8 +214,6 @@ def _clamp_tolerances(spec: Spec) -> Spec:
     up = replace(behavior.scale_up, tolerance=_clamp(behavior.scale_up.tolerance))
     down = replace(behavior.scale_down, tolerance=_clamp(behavior.scale_down.tolerance))
     return replace(spec, behavior=replace(behavior, scale_up=up, scale_down=down))
-
-
 
 
 def _clamp(number: float | None) -> float | None:

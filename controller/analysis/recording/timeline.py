@@ -1,14 +1,12 @@
 """Format a replayed or simulated sync as one line."""
 
-from collections.abc import Mapping
-from controller.algorithm.details import PerPodDetails
-from controller.algorithm.result import Decision
-from controller.algorithm.result import MetricFailure
-from controller.algorithm.result import Path
-from controller.algorithm.result import Proposal
-from controller.api.selectors import debug_text
-from typing import Final
 import math
+from collections.abc import Mapping
+from typing import Final
+
+from controller.algorithm.details import PerPodDetails
+from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
+from controller.api.selectors import debug_text
 
 BAR_MAX: Final = 24
 """The width of the replica bar, at one character per replica."""
@@ -18,7 +16,9 @@ def format_line(t_s: float, scaled_to: int | None, decision: Decision, hpa: str 
     """Format the time, optional HPA name, replica change, optional bar and reasons."""
     name_column = f"{hpa:<24} " if hpa else ""
     bar = f"{format_bar(decision.replicas or 0, scaled_to):<{BAR_MAX}} " if bars else ""
-    return f"{format_time(t_s):>9}  {name_column}{format_change(scaled_to, decision):<13} {bar}{format_reasons(decision)}"
+    return (
+        f"{format_time(t_s):>9}  {name_column}{format_change(scaled_to, decision):<13} {bar}{format_reasons(decision)}"
+    )
 
 
 def format_bar(replicas: int, scaled_to: int | None) -> str:
@@ -73,7 +73,9 @@ def ratios(decision: Decision) -> Mapping[str, float]:
     for result in () if decision.evaluation is None else decision.evaluation.results:
         if isinstance(result, Proposal):
             details = result.details
-            by_name[_format_metric_name(result)] = details.usage.ratio if isinstance(details, PerPodDetails) else details.ratio
+            by_name[_format_metric_name(result)] = (
+                details.usage.ratio if isinstance(details, PerPodDetails) else details.ratio
+            )
     return by_name
 
 

@@ -18,7 +18,6 @@ from controller.algorithm import decision
 from controller.algorithm.details import GroupReason
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator import arithmetic, pods
-
 from controller.algorithm.result import MetricFailure, Proposal
 from controller.analysis import compare as judgement
 from controller.api.spec import Tolerance

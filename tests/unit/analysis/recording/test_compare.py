@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from controller.analysis.recording.check import UNDEFINED_AVERAGE, diff_outcomes
 from msgspec.structs import replace
 
+from controller.analysis.recording.check import UNDEFINED_AVERAGE, diff_outcomes
 from controller.analysis.recording.format_v1 import Outcome, Recording, Tick
 from tests.unit.analysis.recording.recorded import check, paths
 

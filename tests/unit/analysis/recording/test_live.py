@@ -6,10 +6,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from controller.analysis.recording.check import UNDEFINED_AVERAGE
 
 from controller.algorithm.result import WriteFailed
-from controller.analysis.recording.check import check_file
+from controller.analysis.recording.check import UNDEFINED_AVERAGE, check_file
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
