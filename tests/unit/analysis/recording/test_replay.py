@@ -7,7 +7,7 @@ import pytest
 
 from controller.algorithm.result import Decision, Path
 from controller.analysis.recording.format_v1 import Header, Metrics, Outcome, Tick
-from controller.analysis.recording.observations import RecordedPods, readings
+from controller.analysis.recording.observations import RecordedPods, build_readings
 from controller.analysis.recording.replay import Replay
 from controller.api.observed import (
     Container,
@@ -254,14 +254,14 @@ READ: dict[str, tuple[MetricSpec, Reading]] = {
     ],
 )
 def test_readings_where_there_are_no_answers(metric: MetricSpec, expected: Reading) -> None:
-    assert readings((metric,), Metrics(), START_NS) == (expected,)
+    assert build_readings((metric,), Metrics(), START_NS) == (expected,)
 
 
 def test_an_error_of_the_resource_metrics_is_that_of_each_metric() -> None:
     answered = msgspec.convert({"resource": {"error": "timeout", "pods": {}}}, Metrics)
-    assert readings((cpu(50), container_metric("app", 50)), answered, START_NS) == (TIMEOUT, TIMEOUT)
+    assert build_readings((cpu(50), container_metric("app", 50)), answered, START_NS) == (TIMEOUT, TIMEOUT)
 
 
 @pytest.mark.parametrize(("metric", "expected"), READ.values(), ids=READ)
 def test_readings(metric: MetricSpec, expected: Reading) -> None:
-    assert readings((metric,), ANSWERS, START_NS) == (expected,)
+    assert build_readings((metric,), ANSWERS, START_NS) == (expected,)
