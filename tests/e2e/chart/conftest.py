@@ -1,4 +1,4 @@
-"""Helm on the control plane of the session, with the kinds of prometheus-operator."""
+"""Fixtures for installing the chart on the shared control plane."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ _GROUP = "monitoring.coreos.com"
 
 @pytest.fixture(scope="session")
 def helm(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Helm:
-    """Helm as the admin."""
+    """Return Helm 4 with cluster-admin credentials."""
     return Helm(control_plane.admin_kubeconfig, tmp_path_factory.mktemp("helm"))
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
-async def operator_kinds(control_plane: ControlPlane) -> None:
-    """The custom kinds that the chart makes objects of; their content is looked at by Prometheus' own tools."""
+async def monitoring_crds(control_plane: ControlPlane) -> None:
+    """Install schemaless stand-ins for the Prometheus Operator's CRDs."""
     admin = control_plane.admin
     for plural, kind in _MONITORING.items():
-        anything = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+        open_schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
         version: dict[str, Any] = {"name": "v1", "served": True, "storage": True}
         manifest = {
             "apiVersion": "apiextensions.k8s.io/v1",
@@ -39,15 +39,15 @@ async def operator_kinds(control_plane: ControlPlane) -> None:
                 "group": _GROUP,
                 "scope": "Namespaced",
                 "names": {"plural": plural, "singular": kind.lower(), "kind": kind, "listKind": f"{kind}List"},
-                "versions": [version | {"schema": {"openAPIV3Schema": anything}}],
+                "versions": [version | {"schema": {"openAPIV3Schema": open_schema}}],
             },
         }
         path = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{plural}.{_GROUP}?fieldManager=e2e"
         await admin.patch(path, manifest, APPLY_PATCH)
     for plural in _MONITORING:
 
-        async def served(plural: str = plural) -> bool:
+        async def is_served(plural: str = plural) -> bool:
             await admin.get(f"/apis/{_GROUP}/v1/{plural}")
             return True
 
-        await wait_until(served, f"{plural} to be served", ignoring=(ApiError,))
+        await wait_until(is_served, f"{plural} to be served", ignoring=(ApiError,))

@@ -1,4 +1,4 @@
-"""The identity that a release gives to the controller: running with it, and taking rights away from it."""
+"""Run the controller with a release's ServiceAccount, and revoke its permissions one at a time."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import re
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e.chart.releases import flags_of
+from tests.e2e.chart.releases import controller_flags
 from tests.support.cluster import roles
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
 
 RELEASE = "hpa-controller"
-# Given up again by the flags of a test, so that several controllers can be at work one after the other.
-_CHOSEN_BY_TESTS = ("--metrics-bind-address", "--health-probe-bind-address")
-# Each start has a log of its own.
+# Tests use free loopback ports instead of the chart's fixed ports.
+_PORT_FLAGS = ("--metrics-bind-address", "--health-probe-bind-address")
+# Gives each controller process a unique log file.
 _COUNT = itertools.count()
 _RBAC = "/apis/rbac.authorization.k8s.io/v1"
 
 
 @dataclasses.dataclass(frozen=True)
-class Installed:
-    """A release: its namespace, the flags of its Deployment, and the identity of its pods."""
+class Release:
+    """An installed release, with its controller flags and ServiceAccount credentials."""
 
     namespace: str
     flags: tuple[str, ...]
@@ -42,8 +42,10 @@ class Installed:
     token: str = dataclasses.field(repr=False)
 
     @asynccontextmanager
-    async def running(self, plane: ControlPlane, *flags: str, **options: Any) -> AsyncIterator[ControllerProcess]:
-        """The controller as its pod would run it, but on free ports of loopback and with the tests' short periods."""
+    async def run_controller(
+        self, plane: ControlPlane, *flags: str, **options: Any
+    ) -> AsyncIterator[ControllerProcess]:
+        """Run the controller like the release's pod, but on free loopback ports and with short periods."""
         start = ControllerProcess.start(
             plane,
             f"chart-identity-{next(_COUNT)}",
@@ -58,8 +60,8 @@ class Installed:
 
 
 @asynccontextmanager
-async def release(plane: ControlPlane, helm: Helm, values: Mapping[str, Any]) -> AsyncIterator[Installed]:
-    """A release in a namespace of its own, and what the kubelet would give to its pods."""
+async def install_release(plane: ControlPlane, helm: Helm, values: Mapping[str, Any]) -> AsyncIterator[Release]:
+    """Install the chart in a new namespace, and uninstall it on exit."""
     namespace = await create_namespace(plane.admin, "chart")
     await helm.apply("install", RELEASE, namespace, values)
     deployment = await plane.admin.get(f"/apis/apps/v1/namespaces/{namespace}/deployments/{RELEASE}")
@@ -69,7 +71,7 @@ async def release(plane: ControlPlane, helm: Helm, values: Mapping[str, Any]) ->
     path = plane.files.state / f"token-{namespace}"
     path.touch(mode=0o600)
     path.write_text(token)
-    flags = tuple(flag for flag in flags_of(deployment) if not flag.startswith(_CHOSEN_BY_TESTS))
+    flags = tuple(flag for flag in controller_flags(deployment) if not flag.startswith(_PORT_FLAGS))
     kubeconfig = plane.kubeconfig({"tokenFile": str(path)})
     subject = roles.service_account(namespace, account)
     if not values.get("shadow"):
@@ -77,24 +79,24 @@ async def release(plane: ControlPlane, helm: Helm, values: Mapping[str, Any]) ->
     for watched in values.get("namespaces", [None]):
         await roles.wait_allowed(plane.admin, subject, "watch", "pods", watched)
     try:
-        yield Installed(namespace, flags, f"system:serviceaccount:{namespace}:{account}", kubeconfig, token)
+        yield Release(namespace, flags, f"system:serviceaccount:{namespace}:{account}", kubeconfig, token)
     finally:
         await helm.run("uninstall", RELEASE, "--namespace", namespace)
         await delete_namespace(plane.admin, namespace)
 
 
-def lease_path(installed: Installed) -> str:
-    """Where the release's Lease is."""
+def lease_path(installed: Release) -> str:
+    """Return the API path of the release's Lease."""
     return f"/apis/coordination.k8s.io/v1/namespaces/{installed.namespace}/leases/{RELEASE}"
 
 
-def said(controller: ControllerProcess) -> list[str]:
-    """All errors of the log."""
+def logged_errors(controller: ControllerProcess) -> list[str]:
+    """Return the `error` fields of the controller's log."""
     return [str(line["error"]) for line in controller.logs() if "error" in line]
 
 
-def uses(request: AuditedRequest, verb: str, rule: Mapping[str, Any]) -> bool:
-    """Whether a request needed this verb of the rule."""
+def uses_rule(request: AuditedRequest, verb: str, rule: Mapping[str, Any]) -> bool:
+    """Return whether a request relies on one verb of an RBAC rule."""
 
     def matches(names: Sequence[str], actual: str) -> bool:
         return any(fnmatch.fnmatchcase(actual, name) for name in names)
@@ -106,8 +108,8 @@ def uses(request: AuditedRequest, verb: str, rule: Mapping[str, Any]) -> bool:
     )
 
 
-def complains_about(text: str, rule: Mapping[str, Any]) -> bool:
-    """Whether a message names one of the rule's verbs together with one of its resources and groups."""
+def reports_denial(text: str, rule: Mapping[str, Any]) -> bool:
+    """Return whether an error message reports a permission that the rule would grant."""
 
     def any_of(names: Sequence[str]) -> str:
         return "|".join(re.escape(name).replace(r"\*", '[^"]*') for name in names)
@@ -117,43 +119,47 @@ def complains_about(text: str, rule: Mapping[str, Any]) -> bool:
 
 
 @asynccontextmanager
-async def without(
-    plane: ControlPlane, installed: Installed, section: str, rule: Mapping[str, Any]
+async def revoke_rule(
+    plane: ControlPlane, installed: Release, section: str, rule: Mapping[str, Any]
 ) -> AsyncIterator[None]:
-    """The release's role lacks a rule inside of the context."""
-    admin, at = plane.admin, installed.namespace
+    """Temporarily remove a rule from the release's role."""
+    admin, namespace = plane.admin, installed.namespace
     if section != "own":
-        path = f"{_RBAC}/clusterroles/{at}-{RELEASE}"
+        path = f"{_RBAC}/clusterroles/{namespace}-{RELEASE}"
     else:
-        path = f"{_RBAC}/namespaces/{at}/roles/{RELEASE}-own"
+        path = f"{_RBAC}/namespaces/{namespace}/roles/{RELEASE}-own"
     role = await admin.get(path)
-    kept = [
-        each for each in role["rules"] if any(each[key] != rule[key] for key in ("apiGroups", "resources", "verbs"))
+    remaining = [
+        candidate
+        for candidate in role["rules"]
+        if any(candidate[key] != rule[key] for key in ("apiGroups", "resources", "verbs"))
     ]
-    assert len(kept) == len(role["rules"]) - 1
-    await admin.patch(path, {"rules": kept})
-    await allowed(plane, installed, rule, expected=False)
+    assert len(remaining) == len(role["rules"]) - 1
+    await admin.patch(path, {"rules": remaining})
+    await wait_for_authorization(plane, installed, rule, expected=False)
     try:
         yield
     finally:
         await admin.patch(path, {"rules": role["rules"]})
-        await allowed(plane, installed, rule, expected=True)
+        await wait_for_authorization(plane, installed, rule, expected=True)
 
 
-async def may_get(plane: ControlPlane, user: str, path: str) -> None:
-    """Returns when the API server lets a user get a non-resource URL."""
+async def wait_for_url_access(plane: ControlPlane, user: str, path: str) -> None:
+    """Wait until a user is allowed to get a non-resource URL."""
     review = {"spec": {"user": user, "nonResourceAttributes": {"path": path, "verb": "get"}}}
 
-    async def reviewed() -> bool:
-        answer = await plane.admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-        return bool(answer["status"].get("allowed"))
+    async def is_effective() -> bool:
+        response = await plane.admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
+        return bool(response["status"].get("allowed"))
 
-    await wait_until(reviewed, f"{user} to be allowed to get {path}")
+    await wait_until(is_effective, f"{user} to be allowed to get {path}")
 
 
-async def allowed(plane: ControlPlane, installed: Installed, rule: Mapping[str, Any], *, expected: bool) -> None:
-    """Returns when the API server goes by the changed role."""
-    # Any resource, and any subresource of it, stands for all.
+async def wait_for_authorization(
+    plane: ControlPlane, installed: Release, rule: Mapping[str, Any], *, expected: bool
+) -> None:
+    """Wait until the authorizer allows or denies the rule, according to `expected`."""
+    # An arbitrary resource name stands in for a wildcard.
     resource, _, subresource = rule["resources"][0].replace("*", "anythings").partition("/")
     attributes = {
         "verb": rule["verbs"][0],
@@ -167,8 +173,8 @@ async def allowed(plane: ControlPlane, installed: Installed, rule: Mapping[str, 
     }
     review = {"spec": {"user": installed.user, "resourceAttributes": attributes}}
 
-    async def reviewed() -> bool:
-        answer = await plane.admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-        return bool(answer["status"].get("allowed")) is expected
+    async def is_effective() -> bool:
+        response = await plane.admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
+        return bool(response["status"].get("allowed")) is expected
 
-    await wait_until(reviewed, f"the role to {'have' if expected else 'lack'} {rule['resources']}")
+    await wait_until(is_effective, f"the role to {'have' if expected else 'lack'} {rule['resources']}")

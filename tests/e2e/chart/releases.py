@@ -1,4 +1,4 @@
-"""Helm, and what a release of the chart has made in a cluster."""
+"""A Helm client, and helpers for inspecting a release."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from tests.support.cluster.programs import find_program
+from tests.support.chart import CHART
+from tests.support.cluster.install_helm import find_helm
 from tests.support.cluster.server_process import run_process
 
 if TYPE_CHECKING:
@@ -17,9 +18,9 @@ if TYPE_CHECKING:
 
     from tests.support.cluster.api_client import ApiClient
 
-CHART = Path(__file__).parents[3] / "charts" / "hpa-controller"
+KUBE_VERSION = "--kube-version=1.37.3"
 
-# Every collection in which the chart may make something.
+# All resources that the chart can create.
 NAMESPACED = (
     "/apis/apps/v1/{}/deployments",
     "/api/v1/{}/services",
@@ -41,14 +42,14 @@ CLUSTER_WIDE = (
 
 
 class HelmError(Exception):
-    """Helm said no; the text is what it wrote to standard error."""
+    """Helm failed or printed a warning. The message is its output."""
 
 
 class Helm:
-    """Helm with a home of its own, acting as the admin of a kubeconfig."""
+    """The Helm CLI of one major version, with an isolated home directory."""
 
-    def __init__(self, kubeconfig: Path, home: Path) -> None:
-        self._program = find_program("helm")
+    def __init__(self, kubeconfig: Path, home: Path, major: int = 4) -> None:
+        self._program = find_helm(major)
         self._home = home
         self._environment = {
             "PATH": os.environ.get("PATH", ""),
@@ -60,41 +61,41 @@ class Helm:
         }
 
     async def run(self, *arguments: str | Path, timeout_s: float = 60.0) -> str:
-        """What it writes to standard output.
+        """Run Helm and return its standard output. Raises HelmError on failures and warnings."""
+        result = await run_process(self._program, *arguments, environment=self._environment, timeout_s=timeout_s)
+        stderr = result.errors
+        # Helm relays API server warnings, such as Pod Security violations.
+        if result.status != 0 or "Warning:" in stderr or "WARNING:" in stderr:
+            raise HelmError(f"{stderr.strip()}\n{result.output}".strip())
+        return result.output
 
-        Raises HelmError when it fails or warns, TimeoutError after timeout_s.
-        """
-        ended = await run_process(self._program, *arguments, environment=self._environment, timeout_s=timeout_s)
-        said = ended.errors
-        # The API server's warnings, about what Pod Security would refuse for instance, come this way.
-        if ended.status != 0 or "Warning:" in said or "WARNING:" in said:
-            raise HelmError(f"{said.strip()}\n{ended.output}".strip())
-        return ended.output
-
-    def values(self, values: Mapping[str, Any]) -> Path:
-        """A file with these values."""
+    def write_values(self, values: Mapping[str, Any]) -> Path:
+        """Write a values file and return its path."""
         path = self._home / f"values-{len(list(self._home.glob('values-*')))}.yaml"
         path.write_text(json.dumps(values))
         return path
 
     async def apply(self, verb: str, release: str, namespace: str, values: Mapping[str, Any]) -> str:
-        """Installs (verb ``install``) or upgrades a release of the chart. Raises HelmError."""
-        return await self.run(verb, release, CHART, "--namespace", namespace, "--values", self.values(values))
+        """Run `helm install` or `helm upgrade`, depending on `verb`, and return the output."""
+        return await self.run(verb, release, CHART, "--namespace", namespace, "--values", self.write_values(values))
 
-    async def manifests(self, release: str, namespace: str) -> list[dict[str, Any]]:
-        """What the release consists of, as Helm remembers it."""
-        text = await self.run("get", "manifest", release, "--namespace", namespace)
-        return [document for document in yaml.safe_load_all(text) if document]
+    async def template(
+        self, values: Mapping[str, Any], *options: str | Path, release: str = "test", chart: Path = CHART
+    ) -> list[dict[str, Any]]:
+        """Render the chart and return its manifests."""
+        values_file = ("--values", self.write_values(values)) if values else ()
+        output = await self.run("template", release, chart, KUBE_VERSION, *values_file, *options)
+        return [manifest for manifest in yaml.load_all(output, yaml.CSafeLoader) if manifest]
 
 
-async def objects_of(admin: ApiClient, release: str, namespace: str) -> dict[str, Any]:
-    """What there is of a release in the cluster, as ``kind/name``."""
+async def list_release_objects(admin: ApiClient, release: str, namespace: str) -> dict[str, Any]:
+    """Return the release's objects in the cluster, keyed by `Kind/name`."""
     query = {"labelSelector": f"app.kubernetes.io/instance={release}"}
     found: dict[str, Any] = {}
     for path in (*(path.format(f"namespaces/{namespace}") for path in NAMESPACED), *CLUSTER_WIDE):
-        answer = await admin.get(path, query)
-        kind = str(answer["kind"]).removesuffix("List")
-        for item in answer["items"]:
+        response = await admin.get(path, query)
+        kind = str(response["kind"]).removesuffix("List")
+        for item in response["items"]:
             # Another namespace may have a release of the same name.
             owner = item["metadata"].get("annotations", {}).get("meta.helm.sh/release-namespace")
             if owner == namespace:
@@ -102,8 +103,8 @@ async def objects_of(admin: ApiClient, release: str, namespace: str) -> dict[str
     return found
 
 
-def flags_of(deployment: Mapping[str, Any]) -> list[str]:
-    """The flags that a release's Deployment runs the controller with."""
+def controller_flags(deployment: Mapping[str, Any]) -> list[str]:
+    """Return the arguments that a Deployment passes to `hpa-controller run`."""
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     command, *flags = container["args"]
     assert command == "run"

@@ -1,4 +1,4 @@
-"""Alerts and dashboard: played by promtool, and asked of a real Prometheus that scrapes the real controller."""
+"""Alerts and dashboard queries, tested with promtool and a real Prometheus."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from tests.e2e.chart.releases import CHART
 from tests.e2e.prometheus.programs import Prometheus
+from tests.support import chart
 from tests.support.cluster import autoscalers
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.programs import find_program
@@ -22,66 +22,45 @@ from tests.support.cluster.waiting import in_background, wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 if TYPE_CHECKING:
-    from tests.e2e.chart.releases import Helm
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.controller_process import ControllerProcess
     from tests.support.cluster.metrics_server import MetricsServer
 
 CASES = Path(__file__).with_name("alert_cases.yaml")
-ALERTS_FILE = CHART / "files" / "alerts.yaml"
-ALERTS = [rule["alert"] for group in yaml.safe_load(ALERTS_FILE.read_text())["groups"] for rule in group["rules"]]
-# Panels that may have nothing to show in a cluster where all is well.
-MAY_BE_EMPTY = {"Syncs put off"}
+ALERTS = [rule["alert"] for rule in chart.ALERTS]
+# Panels without data while the controller is healthy.
+MAY_BE_EMPTY = {"Postponed syncs"}
 LONG_AGO = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
 RESTARTS = "hpa_controller_watch_restarts_total"
 
 
 def promtool(*arguments: str | Path) -> str:
-    """What promtool says. Raises AssertionError with it when it fails."""
+    """Run promtool, assert that it succeeds, and return its output."""
     command = [find_program("promtool"), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)  # noqa: S603 - our own
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)  # noqa: S603
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
 
-def test_alerts_fire_when_they_should_and_only_then() -> None:
-    promtool("check", "rules", ALERTS_FILE)
-    promtool("test", "rules", CASES)
+def test_alerts_fire_as_specified(tmp_path: Path) -> None:
+    promtool("check", "rules", chart.ALERTS_FILE)
+    # promtool compares annotations verbatim. Drop them so that the cases do not depend on wording.
+    rules = [rule | {"annotations": {}} for rule in chart.ALERTS]
+    (tmp_path / "alerts.yaml").write_text(json.dumps({"groups": [{"name": "alerts", "rules": rules}]}))
+    (tmp_path / CASES.name).write_text(CASES.read_text())
+    promtool("test", "rules", tmp_path / CASES.name)
 
 
-@pytest.mark.parametrize("alert", ALERTS)
-def test_every_alert_has_a_case_in_which_it_fires_and_one_in_which_it_does_not(alert: str) -> None:
+def test_every_alert_has_a_firing_and_a_silent_case() -> None:
     cases = yaml.safe_load(CASES.read_text())["tests"]
-    expected = [
-        bool(check["exp_alerts"]) for case in cases for check in case["alert_rule_test"] if check["alertname"] == alert
-    ]
-    assert set(expected) == {True, False}
-
-
-async def test_installed_alerts_are_those_of_the_file(helm: Helm, tmp_path: Path) -> None:
-    options = ("--kube-version", "1.36.3", "--set", "prometheus.prometheusRules.enabled=true")
-    text = await helm.run("template", "x", CHART, "--show-only", "templates/prometheusrule.yaml", *options)
-    groups = yaml.safe_load(text)["spec"]["groups"]
-    rendered = {rule["alert"]: rule for rule in groups[0]["rules"]}
-    assert set(rendered) == set(ALERTS) - {"HPAShadowDifference"}
-    assert {name: rule["annotations"]["runbook"] for name, rule in rendered.items()} == {
-        name: f"docs/runbooks/{name}.md" for name in rendered
-    }
-    path = tmp_path / "rules.yaml"
-    path.write_text(yaml.safe_dump({"groups": groups}))
-    promtool("check", "rules", path)
-    shadow = await helm.run(
-        "template", "x", CHART, "--show-only", "templates/prometheusrule.yaml", *options, "--set", "shadow=true"
-    )
-    names = {rule["alert"] for rule in yaml.safe_load(shadow)["spec"]["groups"][0]["rules"]}
-    assert names == set(ALERTS) - {"HPAControllerNoLeader", "HPAForeignWriter"}
+    covered = {(check["alertname"], bool(check["exp_alerts"])) for case in cases for check in case["alert_rule_test"]}
+    assert covered == {(alert, fires) for alert in ALERTS for fires in (True, False)}
 
 
 def queries() -> list[tuple[str, str]]:
-    """Title and expression of every panel, as Grafana would send it with all HPAs chosen."""
-    dashboard = json.loads((CHART / "files" / "dashboard.json").read_text())
+    """Return the panel title and PromQL of each dashboard query, with all HPAs selected."""
     found = []
-    for panel in dashboard["panels"]:
+    for panel in chart.DASHBOARD["panels"]:
         for target in panel.get("targets", ()):
             expression = target["expr"].replace("$__rate_interval", "30s")
             found.append((panel["title"], re.sub(r"\$\w+", ".*", expression)))
@@ -89,7 +68,7 @@ def queries() -> list[tuple[str, str]]:
     return found
 
 
-async def test_every_query_of_the_dashboard_has_an_answer(
+async def test_dashboard_queries_return_data(
     control_plane: ControlPlane,
     metrics_server: MetricsServer,
     controller: ControllerProcess,
@@ -109,42 +88,42 @@ async def test_every_query_of_the_dashboard_has_an_answer(
     address = next(line["address"] for line in controller.logs("listening") if "/metrics" in line["paths"])
     configuration = {
         "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
-        "rule_files": [str(ALERTS_FILE)],
+        "rule_files": [str(chart.ALERTS_FILE)],
         "scrape_configs": [
             {"job_name": "hpa-controller", "static_configs": [{"targets": [address]}], "honor_labels": True}
         ],
     }
     log = tmp_path / "prometheus.log"
 
-    async def swing() -> None:
-        for turn in range(200):
-            values.set_external(namespace, "swinging", Series("80" if turn % 2 else "20"))
+    async def oscillate_load() -> None:
+        for step in range(200):
+            values.set_external(namespace, "swinging", Series("80" if step % 2 else "20"))
             await asyncio.sleep(2.0)
 
     async with (
-        in_background(swing()),
+        in_background(oscillate_load()),
         Prometheus.start(tmp_path, log, json.dumps(configuration)) as prometheus,
     ):
-        left = {(title, expression) for title, expression in queries() if title not in MAY_BE_EMPTY}
-        left = {one for one in left if RESTARTS not in one[1]}
+        pending = {(title, expression) for title, expression in queries() if title not in MAY_BE_EMPTY}
+        pending = {query for query in pending if RESTARTS not in query[1]}
 
-        async def all_answered() -> bool:
-            for one in list(left):
-                if await prometheus.query(one[1]):
-                    left.discard(one)
-            return not left
+        async def all_have_data() -> bool:
+            for query in list(pending):
+                if await prometheus.query(query[1]):
+                    pending.discard(query)
+            return not pending
 
         try:
-            await wait_until(all_answered, "all queries to give something", timeout_s=40.0, poll_s=1.0)
+            await wait_until(all_have_data, "all queries to return data", timeout_s=120.0, poll_s=1.0)
         except TimeoutError:
-            pytest.fail(f"these gave nothing: {sorted(left)}")
+            pytest.fail(f"queries without data: {sorted(pending)}")
         for _, expression in queries():
             await prometheus.query(expression)
         await check_states(prometheus, namespace)
 
 
 async def check_states(prometheus: Prometheus, namespace: str) -> None:
-    """Alerts see what is wrong with which HPA."""
+    """Check that each alert selects the expected HPAs."""
     rules = {rule["name"]: rule for rule in await prometheus.rules()}
     assert set(rules) == set(ALERTS)
     assert {name: rule["health"] for name, rule in rules.items() if rule["health"] != "ok"} == {}

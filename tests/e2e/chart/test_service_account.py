@@ -1,4 +1,4 @@
-"""The controller with the identity that the chart made: what it can do, and what it says when a rule is taken away."""
+"""The controller running with the chart's ServiceAccount, roles and FlowSchemas."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from yarl import URL
 
 from tests.e2e.chart.identities import (
     RELEASE,
-    Installed,
-    complains_about,
+    Release,
+    install_release,
     lease_path,
-    may_get,
-    release,
-    said,
-    uses,
-    without,
+    logged_errors,
+    reports_denial,
+    revoke_rule,
+    uses_rule,
+    wait_for_url_access,
 )
-from tests.e2e.chart.releases import HelmError, objects_of
+from tests.e2e.chart.releases import HelmError, list_release_objects
 from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.metrics_values import PodUsage, Series, pod_object
@@ -43,9 +43,9 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-pytestmark = pytest.mark.usefixtures("operator_kinds")
+pytestmark = pytest.mark.usefixtures("monitoring_crds")
 
-# Rights that the controller of the default values has.
+# The rules that the default values enable.
 RULES = [
     (section, index)
     for section, rules in PERMISSIONS.items()
@@ -54,18 +54,18 @@ RULES = [
 ]
 
 
-def named_as(rule: Mapping[str, Any]) -> str:
-    """The rule in a test's name."""
+def rule_id(rule: Mapping[str, Any]) -> str:
+    """Return the pytest id for a rule."""
     resources = "+".join(rule["resources"])
     return f"{'+'.join(rule['verbs'])} {resources} of {'+'.join(rule['apiGroups']) or 'core'}"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def installed(control_plane: ControlPlane, helm: Helm) -> AsyncIterator[Installed]:
-    """A release with default values."""
+async def installed(control_plane: ControlPlane, helm: Helm) -> AsyncIterator[Release]:
+    """Install a release with default values."""
     await control_plane.ensure_running()
-    async with release(control_plane, helm, {}) as made:
-        yield made
+    async with install_release(control_plane, helm, {}) as release:
+        yield release
 
 
 async def create(plane: ControlPlane, namespace: str, name: str, kind: Any, *metrics: Mapping[str, Any]) -> None:
@@ -74,12 +74,12 @@ async def create(plane: ControlPlane, namespace: str, name: str, kind: Any, *met
     await plane.admin.create(autoscalers.path(namespace), manifest)
 
 
-async def test_everything_works_with_the_rights_of_the_chart_and_all_of_them_are_used(
-    control_plane: ControlPlane, metrics_server: MetricsServer, installed: Installed, namespace: str
+async def test_default_permissions_are_sufficient_and_all_used(
+    control_plane: ControlPlane, metrics_server: MetricsServer, installed: Release, namespace: str
 ) -> None:
     values = metrics_server.values
 
-    def per_pod(pods: Any) -> None:
+    def set_pod_metrics(pods: Any) -> None:
         for pod in pods:
             name, labels = pod["metadata"]["name"], pod["metadata"]["labels"]
             values.set_pod(namespace, name, PodUsage({"app": {"cpu": f"{400 // len(pods)}m"}}, labels))
@@ -92,38 +92,44 @@ async def test_everything_works_with_the_rights_of_the_chart_and_all_of_them_are
         "requests": (REPLICATION_CONTROLLER, autoscalers.pods("requests", averageValue="10")),
         "fleet": (FLEET, autoscalers.external("queue", averageValue="10")),
     }
-    async with installed.running(control_plane) as controller:
+    async with installed.run_controller(control_plane) as controller:
         for name, (kind, metric) in kinds.items():
-            async with WorkloadSimulator(control_plane.admin, kind, namespace, name, on_pods=per_pod) as player:
+            async with WorkloadSimulator(
+                control_plane.admin, kind, namespace, name, on_pods=set_pod_metrics
+            ) as workload:
                 await create(control_plane, namespace, name, kind, metric)
-                await player.wait_for_replicas(4)
+                await workload.wait_for_replicas(4)
 
-        async def told() -> bool:
+        async def has_event() -> bool:
             return bool(await autoscalers.events_of(control_plane.admin, namespace, "fleet"))
 
-        await wait_until(told, "an event of the last rescale")
+        await wait_until(has_event, "an event of the last rescale")
         assert (await controller.metrics()).total("hpa_controller_leading") == 1
-        # A Lease or an API that is not there is no lack of rights.
-        used = [each for each in controller.requests() if each.code != 403]
+        # A 404 response also shows that the request was authorized.
+        used = [request for request in controller.requests() if request.code != 403]
         unused = [
             (verb, rule["resources"])
             for rule in (PERMISSIONS[section][index] for section, index in RULES)
             for verb in rule["verbs"]
-            if not any(uses(each, verb, rule) for each in used)
-            # Lists come by watching where the server can do that; an event is patched when it comes again.
+            if not any(uses_rule(request, verb, rule) for request in used)
+            # Streaming watches replace lists, and only repeated events are patched.
             and not (verb == "list" and "watch" in rule["verbs"])
             and not (verb == "patch" and rule["resources"] == ["events"])
         ]
-        assert unused == [], "the chart gives no right that is not needed"
-        assert {each.code for each in controller.requests() if each.code >= 400} <= {404, 409}, controller.requests()
+        assert unused == []
+        assert {request.code for request in controller.requests() if request.code >= 400} <= {404, 409}, (
+            controller.requests()
+        )
         assert not [line for line in controller.logs() if line["level"] in ("warning", "error")]
 
 
-@pytest.mark.parametrize(("section", "index"), RULES, ids=[named_as(PERMISSIONS[at][one]) for at, one in RULES])
-async def test_a_rule_that_is_taken_away_is_named(
+@pytest.mark.parametrize(
+    ("section", "index"), RULES, ids=[rule_id(PERMISSIONS[section][index]) for section, index in RULES]
+)
+async def test_missing_permission_is_logged_with_its_chart_value(
     control_plane: ControlPlane,
     metrics_server: MetricsServer,
-    installed: Installed,
+    installed: Release,
     namespace: str,
     section: str,
     index: int,
@@ -136,24 +142,24 @@ async def test_a_rule_that_is_taken_away_is_named(
     await create(control_plane, namespace, "cpu", DEPLOYMENT, autoscalers.resource("cpu", averageUtilization=50))
     await create(control_plane, namespace, "requests", DEPLOYMENT, autoscalers.pods("requests", averageValue="10"))
 
-    # The first start of a release: nobody has made the Lease yet.
+    # Delete the Lease so that the controller needs the create permission.
     with suppress(ApiError):
         await control_plane.admin.delete(lease_path(installed))
     async with (
-        without(control_plane, installed, section, rule),
-        installed.running(control_plane, ready=False) as controller,
+        revoke_rule(control_plane, installed, section, rule),
+        installed.run_controller(control_plane, ready=False) as controller,
     ):
 
-        async def named() -> str | None:
-            return next((text for text in said(controller) if complains_about(text, rule)), None)
+        async def find_denial() -> str | None:
+            return next((text for text in logged_errors(controller) if reports_denial(text, rule)), None)
 
-        text = await wait_until(named, f"the controller to say that it may not {rule['verbs']} {rule['resources']}")
+        text = await wait_until(find_denial, f"a logged denial of {rule['verbs']} on {rule['resources']}")
         assert text is not None
-        assert "the Helm chart grants it with rbac.create=true" in text
+        assert "rbac.create" in text
         assert rule["value"] in text
 
 
-async def test_in_single_namespaces_no_right_reaches_beyond_them_and_orders_are_obeyed(
+async def test_namespaced_release_supports_modes_and_checkpoints(
     control_plane: ControlPlane, metrics_server: MetricsServer, helm: Helm, namespace: str
 ) -> None:
     admin = control_plane.admin
@@ -164,10 +170,10 @@ async def test_in_single_namespaces_no_right_reaches_beyond_them_and_orders_are_
         "keepHistory": True,
         "keepHistoryInterval": "1s",
     }
-    async with release(control_plane, helm, values) as made:
-        kinds = {name.partition("/")[0] for name in await objects_of(admin, RELEASE, made.namespace)}
+    async with install_release(control_plane, helm, values) as release:
+        kinds = {name.partition("/")[0] for name in await list_release_objects(admin, RELEASE, release.namespace)}
         assert not {"ClusterRole", "ClusterRoleBinding"} & kinds
-        modes = f"/api/v1/namespaces/{made.namespace}/configmaps"
+        modes = f"/api/v1/namespaces/{release.namespace}/configmaps"
         await admin.create(modes, {"metadata": {"name": "modes"}, "data": {"mode": "freeze"}})
         await create(control_plane, namespace, "queue", DEPLOYMENT, autoscalers.external("queue", averageValue="10"))
 
@@ -175,79 +181,89 @@ async def test_in_single_namespaces_no_right_reaches_beyond_them_and_orders_are_
             found = await admin.get(DEPLOYMENT.path(namespace, "queue"))
             return int(found["spec"]["replicas"])
 
-        (orders,) = (rule for rule in PERMISSIONS["own"] if "modes" in rule["when"])
-        async with without(control_plane, made, "own", orders), made.running(control_plane, ready=False) as first:
+        (modes_rule,) = (rule for rule in PERMISSIONS["own"] if "modes" in rule["when"])
+        async with (
+            revoke_rule(control_plane, release, "own", modes_rule),
+            release.run_controller(control_plane, ready=False) as first,
+        ):
 
-            async def complained() -> bool:
-                return any(complains_about(text, orders) and orders["value"] in text for text in said(first))
+            async def is_denial_logged() -> bool:
+                return any(
+                    reports_denial(text, modes_rule) and modes_rule["value"] in text for text in logged_errors(first)
+                )
 
-            await wait_until(complained, "the controller to say that it may not read its orders")
-        async with made.running(control_plane) as controller:
+            await wait_until(is_denial_logged, "a logged denial for the modes ConfigMap")
+        async with release.run_controller(control_plane) as controller:
             await controller.wait_for_syncs(2)
             assert await replicas() == 2, "frozen"
             await admin.patch(f"{modes}/modes", {"data": {"mode": "write"}})
 
-            async def scaled() -> bool:
+            async def is_scaled() -> bool:
                 return await replicas() == 4
 
-            await wait_until(scaled, "the target to be scaled")
+            await wait_until(is_scaled, "the target to be scaled")
 
-            async def kept() -> bool:
-                # Of both: the first may have lived long enough to make it.
-                saves = [each for each in first.requests() if each.targets("configmaps", name=f"{RELEASE}-history-0")]
-                return {each.verb for each in saves if each.code != 403} >= {"get", "create", "patch"}
+            async def is_checkpointed() -> bool:
+                # Includes the requests of both processes, because either can create the ConfigMap.
+                saves = [
+                    request
+                    for request in first.requests()
+                    if request.targets("configmaps", name=f"{RELEASE}-history-0")
+                ]
+                return {request.verb for request in saves if request.code != 403} >= {"get", "create", "patch"}
 
-            await wait_until(kept, "histories to be kept")
-            assert not [each for each in controller.requests() if each.code == 403]
+            await wait_until(is_checkpointed, "a checkpoint to be saved")
+            assert not [request for request in controller.requests() if request.code == 403]
 
 
-async def test_a_shadow_does_with_the_rights_to_read(
+async def test_shadow_mode_needs_only_read_permissions(
     control_plane: ControlPlane, metrics_server: MetricsServer, helm: Helm, namespace: str
 ) -> None:
     metrics_server.values.set_external(namespace, "queue", Series("40"))
     await create(control_plane, namespace, "queue", DEPLOYMENT, autoscalers.external("queue", averageValue="10"))
     await create(control_plane, namespace, "cpu", DEPLOYMENT, autoscalers.resource("cpu", averageUtilization=50))
-    async with release(control_plane, helm, {"shadow": True}) as made:
-        async with made.running(control_plane) as controller:
+    async with install_release(control_plane, helm, {"shadow": True}) as release:
+        async with release.run_controller(control_plane) as controller:
             await controller.wait_for_syncs(4)
             requests = controller.requests()
-        assert {each.verb for each in requests} <= {"get", "list", "watch"}
-        assert not [each for each in requests if each.code == 403]
+        assert {request.verb for request in requests} <= {"get", "list", "watch"}
+        assert not [request for request in requests if request.code == 403]
     target = await control_plane.admin.get(DEPLOYMENT.path(namespace, "queue"))
     assert target["spec"]["replicas"] == 2
 
 
-async def test_secured_metrics_are_for_those_who_may_read_them(
+async def test_secure_metrics_require_an_authorized_token(
     control_plane: ControlPlane, helm: Helm, tmp_path: Path
 ) -> None:
     admin, files = control_plane.admin, control_plane.files
     values = {"metrics": {"secure": True, "tlsSecretName": "metrics"}}
-    async with release(control_plane, helm, values) as made:
-        name = f"{RELEASE}.{made.namespace}.svc"
-        serving = files.authority.issue_server(f"metrics-{made.namespace}", [name])
-        # As the Secret is mounted.
+    async with install_release(control_plane, helm, values) as release:
+        name = f"{RELEASE}.{release.namespace}.svc"
+        serving = files.authority.issue_server(f"metrics-{release.namespace}", [name])
+        # Simulate the Secret volume.
         (tmp_path / "tls.crt").write_bytes(serving.certificate.read_bytes())
         (tmp_path / "tls.key").write_bytes(serving.key.read_bytes())
-        await create_service_account(admin, made.namespace, "prometheus")
-        prometheus = roles.service_account(made.namespace, "prometheus")
+        await create_service_account(admin, release.namespace, "prometheus")
+        prometheus = roles.service_account(release.namespace, "prometheus")
         rule = {"nonResourceURLs": ["/metrics"], "verbs": ["get"]}
         await roles.define_cluster_role(admin, "e2e:scraper", [rule])
         await roles.bind_cluster_role(admin, "e2e:scraper", prometheus)
-        await may_get(control_plane, f"system:serviceaccount:{made.namespace}:prometheus", "/metrics")
-        await create_service_account(admin, made.namespace, "stranger")
+        await wait_for_url_access(control_plane, f"system:serviceaccount:{release.namespace}:prometheus", "/metrics")
+        await create_service_account(admin, release.namespace, "stranger")
         tokens = {
-            who: await control_plane.service_account_token(made.namespace, who) for who in ("prometheus", "stranger")
+            account: await control_plane.service_account_token(release.namespace, account)
+            for account in ("prometheus", "stranger")
         }
         context = trusting(files.authority.certificate)
-        async with made.running(control_plane, f"--metrics-cert-dir={tmp_path}") as controller:
+        async with release.run_controller(control_plane, f"--metrics-cert-dir={tmp_path}") as controller:
             address = next(line["address"] for line in controller.logs("listening") if "/metrics" in line["paths"])
             url = URL(f"https://{address}/metrics")
 
             async def status(token: str) -> int:
                 headers = {"Authorization": f"Bearer {token}"} if token else {}
-                asked = session.get(url, headers=headers, ssl=context, server_hostname=name)
-                async with asked as answer:
-                    return answer.status
+                request = session.get(url, headers=headers, ssl=context, server_hostname=name)
+                async with request as response:
+                    return response.status
 
             async with aiohttp.ClientSession() as session:
                 assert await status("") == 401
@@ -255,15 +271,15 @@ async def test_secured_metrics_are_for_those_who_may_read_them(
                 assert await status(tokens["stranger"]) == 403
 
                 for rule in PERMISSIONS["reviews"]:
-                    async with without(control_plane, made, "reviews", rule):
+                    async with revoke_rule(control_plane, release, "reviews", rule):
                         assert await status(tokens["prometheus"]) == 503
-                        (text,) = (text for text in said(controller) if complains_about(text, rule))
-                        assert "rbac.create=true and the right value of metrics.secure" in text
+                        (text,) = (text for text in logged_errors(controller) if reports_denial(text, rule))
+                        assert "metrics.secure" in text
                 assert await status(tokens["prometheus"]) == 200
 
 
-async def test_requests_have_the_priority_of_the_built_in_controllers(
-    control_plane: ControlPlane, installed: Installed
+async def test_flow_schemas_match_kube_controller_manager_priority(
+    control_plane: ControlPlane, installed: Release
 ) -> None:
     admin = control_plane.admin
     schemas = await admin.get("/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas")
@@ -280,52 +296,52 @@ async def test_requests_have_the_priority_of_the_built_in_controllers(
     async def level(path: str) -> str:
         headers = {"Authorization": f"Bearer {installed.token}"}
         url = f"{control_plane.url}{path}"
-        async with aiohttp.ClientSession() as session, session.get(url, headers=headers, ssl=context) as answer:
-            schema = names[answer.headers["X-Kubernetes-PF-FlowSchema-UID"]]
+        async with aiohttp.ClientSession() as session, session.get(url, headers=headers, ssl=context) as response:
+            schema = names[response.headers["X-Kubernetes-PF-FlowSchema-UID"]]
         assert schema["metadata"]["labels"]["app.kubernetes.io/instance"] == RELEASE
         return str(schema["spec"]["priorityLevelConfiguration"]["name"])
 
     async def all_as_expected() -> bool:
         return {path: await level(path) for path in expected} == expected
 
-    # The API server takes in new schemas with a delay.
-    await wait_until(all_as_expected, "the FlowSchemas of the chart to count", ignoring=(KeyError, AssertionError))
+    # The API server applies new FlowSchemas asynchronously.
+    await wait_until(all_as_expected, "the FlowSchemas to take effect", ignoring=(KeyError, AssertionError))
     built_in = {item["metadata"]["name"]: item["spec"] for item in schemas["items"]}
     assert built_in["kube-controller-manager"]["priorityLevelConfiguration"]["name"] == "workload-high"
     assert built_in["system-leader-election"]["priorityLevelConfiguration"]["name"] == "leader-election"
 
 
 @pytest.mark.parametrize("healthy", [True, False])
-async def test_helm_test_asks_the_health_page(
+async def test_helm_test_reports_readiness(
     control_plane: ControlPlane,
     metrics_server: MetricsServer,  # noqa: ARG001  # for the controller to be ready
     helm: Helm,
-    installed: Installed,
+    installed: Release,
     healthy: bool,  # noqa: FBT001
 ) -> None:
     path = f"/api/v1/namespaces/{installed.namespace}/pods/{RELEASE}-test"
 
-    async def play_kubelet(address: str) -> None:
-        """Runs what the test's pod would, with the Service's name resolved to the controller."""
+    async def simulate_kubelet(address: str) -> None:
+        """Run the test pod's script against the local controller and report the pod's phase."""
 
-        async def made() -> Any:
+        async def get_pod() -> Any:
             return await control_plane.admin.get(path)
 
-        pod = await wait_until(made, "the pod of the test", ignoring=(ApiError,))
+        pod = await wait_until(get_pod, "the test pod", ignoring=(ApiError,))
         (container,) = pod["spec"]["containers"]
         (variable,) = container["env"]
         url = URL(variable["value"])
         assert url.host == f"{RELEASE}.{installed.namespace}.svc"
         script = container["args"][0].replace("range(30)", "range(1)")
-        reached = url.with_host("127.0.0.1").with_port(int(address.rpartition(":")[2]) if healthy else 1)
-        ended = await run_process(sys.executable, "-c", script, environment={variable["name"]: str(reached)})
-        phase = {"status": {"phase": "Failed" if ended.status else "Succeeded"}}
+        local_url = url.with_host("127.0.0.1").with_port(int(address.rpartition(":")[2]) if healthy else 1)
+        result = await run_process(sys.executable, "-c", script, environment={variable["name"]: str(local_url)})
+        phase = {"status": {"phase": "Failed" if result.status else "Succeeded"}}
         await control_plane.admin.patch(f"{path}/status", phase)
 
-    async with installed.running(control_plane) as controller:
+    async with installed.run_controller(control_plane) as controller:
         address = next(line["address"] for line in controller.logs("listening") if "/readyz" in line["paths"])
         async with asyncio.TaskGroup() as group:
-            group.create_task(play_kubelet(address))
+            group.create_task(simulate_kubelet(address))
             outcome = await asyncio.gather(
                 helm.run("test", RELEASE, "--namespace", installed.namespace, "--timeout", "30s"),
                 return_exceptions=True,

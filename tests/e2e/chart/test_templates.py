@@ -1,0 +1,314 @@
+"""Chart rendering with Helm 3 and Helm 4. These tests need no control plane."""
+
+import argparse
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+import pytest_asyncio
+import yaml
+
+from controller.manager.flags import add_flags
+from controller.manager.options import Options, from_arguments
+from tests.e2e.chart.doc_examples import Example, find_examples, parse_examples
+from tests.e2e.chart.releases import KUBE_VERSION, Helm, HelmError, controller_flags
+from tests.e2e.chart.value_sets import EVERYTHING, MINIMAL, SHADOW
+from tests.support.chart import ALERTS, CHART, VALUES, schema_paths
+from tests.support.cluster.install_helm import VERSIONS
+
+Manifests = list[dict[str, Any]]
+EXAMPLES = find_examples()
+REMOVED_BY_NULL = {
+    "resources",
+    "livenessProbe",
+    "readinessProbe",
+    "priorityClassName",
+    "podSecurityContext",
+    "securityContext",
+}
+PROMETHEUS = {"url": "https://prometheus:9090", "queryAnnotations": True}
+
+
+@pytest.fixture(scope="module", params=VERSIONS, ids="helm{}".format)
+def helm(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Helm:
+    home = tmp_path_factory.mktemp("helm")
+    return Helm(home / "no-kubeconfig", home, request.param)
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def defaults(helm: Helm) -> Manifests:
+    return await helm.template({})
+
+
+def find(manifests: Manifests, kind: str) -> Any:
+    (manifest,) = (manifest for manifest in manifests if manifest["kind"] == kind)
+    return manifest
+
+
+def pod_spec(manifests: Manifests) -> Any:
+    return find(manifests, "Deployment")["spec"]["template"]["spec"]
+
+
+def check_flags(manifests: Manifests) -> list[str]:
+    """Return the rendered flags after checking that the controller accepts them."""
+    parse_options(manifests)
+    flags = controller_flags(find(manifests, "Deployment"))
+    assert not [flag for flag in flags if re.search(r"=$|<nil>|%!", flag)]
+    return flags
+
+
+def parse_options(manifests: Manifests) -> Options:
+    parser = argparse.ArgumentParser(allow_abbrev=False)
+    add_flags(parser)
+    return from_arguments(parser.parse_args(controller_flags(find(manifests, "Deployment"))))
+
+
+async def test_defaults_parse_and_equal_the_values_file(helm: Helm, defaults: Manifests) -> None:
+    assert "--concurrent-horizontal-pod-autoscaler-syncs=64" in check_flags(defaults)
+    assert await helm.template({}, "--values", CHART / "values.yaml") == defaults
+
+
+@pytest.mark.parametrize("path", [path for path in schema_paths() if path != "global"])
+async def test_null_selects_the_default(helm: Helm, defaults: Manifests, path: str) -> None:
+    manifests = await helm.template({}, "--set", f"{path}=null")
+    assert check_flags(manifests) == controller_flags(find(defaults, "Deployment"))
+    assert (manifests == defaults) != (path in REMOVED_BY_NULL)
+
+
+@pytest.mark.parametrize("values", [EVERYTHING, SHADOW, MINIMAL], ids=["everything", "shadow", "minimal"])
+async def test_enabled_features_accept_null_for_all_other_values(helm: Helm, values: dict[str, Any]) -> None:
+    def fill_with_nulls(chosen: Any, default: Any) -> Any:
+        if not isinstance(chosen, dict) or not default:
+            return chosen
+        nulls = dict.fromkeys(default.keys() - REMOVED_BY_NULL - {"labels"})
+        return nulls | {key: fill_with_nulls(value, default.get(key)) for key, value in chosen.items()}
+
+    manifests = await helm.template(fill_with_nulls(values, VALUES))
+    check_flags(manifests)
+    assert manifests == await helm.template(values)
+    await helm.run("lint", CHART, "--strict", KUBE_VERSION, "--values", helm.write_values(values))
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+async def test_documented_example_renders_valid_flags(helm: Helm, name: str) -> None:
+    check_flags(await helm.template(EXAMPLES[name].values, *EXAMPLES[name].options))
+
+
+def test_examples_are_found_in_blocks_heredocs_and_commands() -> None:
+    markdown = """
+    ```yaml
+    shadow: true
+    ```
+    ```yaml
+    metrics: [{type: Resource}]
+    ```
+    cat > my-values.yaml <<'END'
+    replicaCount: 1
+    END
+    helm install x charts/hpa-controller -f my-values.yaml \\
+      --set=logLevel=debug
+    """
+    assert list(parse_examples(markdown)) == [
+        Example({"shadow": True}, []),
+        Example({"replicaCount": 1}, []),
+        Example({"replicaCount": 1}, ["--set", "logLevel=debug"]),
+    ]
+    assert any(example.values for example in EXAMPLES.values())
+    assert any(example.options for example in EXAMPLES.values())
+
+
+async def test_scalar_values_become_flags_of_the_same_name(helm: Helm) -> None:
+    values = {
+        "emulatedVersion": 1.36,
+        "kubeApiQps": 0.5,
+        "kubeApiBurst": 1_000_000,
+        "foreignWriterSilencePeriods": 0,
+        "horizontalPodAutoscalerTolerance": 0,
+        "horizontalPodAutoscalerDownscaleStabilization": "1m",
+        "horizontalPodAutoscalerCpuInitializationPeriod": "2m",
+        "horizontalPodAutoscalerInitialReadinessDelay": "0s",
+        "leaderElectLeaseDuration": "30s",
+        "leaderElectRenewDeadline": "20s",
+        "leaderElectRetryPeriod": "3s",
+        "maxSampleAge": "2m",
+    }
+    expected = {f"--{re.sub('(?=[A-Z])', '-', key).lower()}={value}" for key, value in values.items()}
+    assert expected <= set(check_flags(await helm.template(values)))
+    assert expected <= set(
+        check_flags(await helm.template({}, *(f"--set={key}={value}" for key, value in values.items())))
+    )
+
+
+@pytest.mark.parametrize(
+    ("values", "files"),
+    [
+        ({"auth": {"existingSecret": "login", "tokenKey": None}}, {"token": "login/token"}),
+        ({"auth": {"existingSecret": "login", "username": 1234567, "passwordKey": "pw"}}, {"password": "login/pw"}),
+        ({"tls": {"existingSecret": "pki"}}, {"ca": "pki/ca.crt"}),
+        (
+            {"tls": {"existingSecret": "pki", "caKey": "", "clientCertificate": True}},
+            {"client-tls-cert": "pki/tls.crt", "client-tls-key": "pki/tls.key"},
+        ),
+    ],
+    ids=["bearer", "basic", "ca", "client-certificate"],
+)
+async def test_prometheus_credential_flags_point_into_the_secret(
+    helm: Helm, values: dict[str, Any], files: dict[str, str]
+) -> None:
+    manifests = await helm.template({"prometheus": PROMETHEUS | values})
+    pod = pod_spec(manifests)
+    (volume,), (mount,) = pod["volumes"], pod["containers"][0]["volumeMounts"]
+    assert volume["name"] == mount["name"]
+    flags = " ".join(check_flags(manifests)).replace(mount["mountPath"], volume["secret"]["secretName"])
+    assert dict(re.findall(r"--prometheus-(\S+)-file=(\S+)", flags)) == files
+
+
+async def test_source_options_and_headers_skip_null_entries(helm: Helm) -> None:
+    values = {
+        "metricsSources": {"external": ["queue"], "custom": None},
+        "metricsSourceOptions": {"queue": {"limit": 1_000_000, "strict": False, "unset": None}},
+        "prometheus": PROMETHEUS | {"headers": {"X-Scope-OrgID": "team-a", "X-Unset": None}},
+    }
+    assert [flag for flag in check_flags(await helm.template(values)) if re.search("-(option|header)=", flag)] == [
+        "--metrics-source-option=queue.limit=1000000",
+        "--metrics-source-option=queue.strict=false",
+        "--prometheus-header=X-Scope-OrgID=team-a",
+    ]
+
+
+async def test_pod_values_reach_the_pod_spec(helm: Helm) -> None:
+    verbatim = {"hostNetwork": True, "initContainers": [{"name": "init"}], "dnsConfig": {"searches": ["example"]}}
+    values = verbatim | {
+        "image": {"registry": "registry.example/team", "tag": "v1"},
+        "extraVolumes": [{"name": "data", "emptyDir": {}}],
+        "extraVolumeMounts": [{"name": "data", "mountPath": "/data"}],
+        "tolerateControlPlane": True,
+        "tolerations": [{"key": "lab"}],
+    }
+    manifests = await helm.template(values)
+    pod = pod_spec(manifests)
+    assert verbatim.items() <= pod.items()
+    assert pod["dnsPolicy"] == "ClusterFirstWithHostNet"
+    assert pod["volumes"] == values["extraVolumes"]
+    assert pod["containers"][0]["volumeMounts"] == values["extraVolumeMounts"]
+    assert find(manifests, "Deployment")["spec"]["strategy"]["rollingUpdate"]["maxSurge"] == 0
+    for spec in (pod, find(manifests, "Pod")["spec"]):
+        assert spec["containers"][0]["image"] == "registry.example/team/hpa-controller:v1"
+        assert [item["key"] for item in spec["tolerations"]] == ["node-role.kubernetes.io/control-plane", "lab"]
+
+
+async def test_common_labels_apply_everywhere_but_cannot_break_selectors(helm: Helm) -> None:
+    labels = {"team": "platform", "app.kubernetes.io/name": "other"}
+    manifests = await helm.template(EVERYTHING | {"commonLabels": labels, "podLabels": labels, "extraObjects": []})
+    for manifest in (*manifests, find(manifests, "Deployment")["spec"]["template"]):
+        assert [manifest["metadata"]["labels"][key] for key in labels] == ["platform", "hpa-controller"]
+
+
+async def test_namespaced_release_has_its_own_lease_and_no_cluster_role(helm: Helm) -> None:
+    manifests = await helm.template({"namespaces": ["2048"], "keepHistory": True}, release="team")
+    assert "--leader-elect-resource-name=team-hpa-controller" in check_flags(manifests)
+    roles = {item["metadata"].get("namespace"): item["rules"] for item in manifests if item["kind"].endswith("Role")}
+    assert set(roles) == {"2048", "default"}
+    names = {name for rule in roles["default"] for name in rule.get("resourceNames", ())}
+    assert {"team-hpa-controller", "team-hpa-controller-history-0"} <= names
+
+
+async def test_pods_do_not_overlap_without_leader_election(helm: Helm) -> None:
+    manifests = await helm.template(MINIMAL | {"keepHistory": True, "leaderElectResourceName": "custom"})
+    assert find(manifests, "Deployment")["spec"]["strategy"]["type"] == "Recreate"
+    assert "--leader-elect-resource-name=custom" in check_flags(manifests)
+
+
+@pytest.mark.parametrize(
+    ("setting", "omitted"),
+    [
+        ("shadow=true", {"HPAControllerNoLeader", "HPAForeignWriter"}),
+        ("shadow=false", {"HPAShadowDifference"}),
+        ("modesConfigMap=modes", set()),
+        (
+            "prometheus.prometheusRules.disabled={HPAFlapping,HPAShadowDifference}",
+            {"HPAFlapping", "HPAShadowDifference"},
+        ),
+    ],
+)
+async def test_only_applicable_alerts_are_rendered(helm: Helm, setting: str, omitted: set[str]) -> None:
+    manifests = await helm.template({"prometheus": {"prometheusRules": {"enabled": True}}}, "--set", setting)
+    rules = find(manifests, "PrometheusRule")["spec"]["groups"][0]["rules"]
+    for rule in rules:
+        assert rule["annotations"].pop("runbook") == f"docs/runbooks/{rule['alert']}.md"
+    assert rules == [alert for alert in ALERTS if alert["alert"] not in omitted]
+
+
+async def test_job_label_is_replaced_only_on_upstream_metrics(helm: Helm) -> None:
+    (endpoint,) = find(await helm.template(EVERYTHING), "ServiceMonitor")["spec"]["endpoints"]
+    assert "relabelings" not in endpoint
+    (rule,) = endpoint["metricRelabelings"]
+    assert (rule["targetLabel"], rule["replacement"]) == ("job", "kube-controller-manager")
+    upstream = ["horizontal_pod_autoscaler_controller_reconciliations_total", "workqueue_depth"]
+    assert [
+        name for name in (*upstream, "up", "hpa_controller_leading") if re.fullmatch(rule["regex"], name)
+    ] == upstream
+
+
+async def test_chart_works_as_a_conditional_dependency(helm: Helm, defaults: Manifests, tmp_path: Path) -> None:
+    shutil.copytree(CHART, tmp_path / "charts" / CHART.name)
+    dependency = {"name": CHART.name, "version": "*", "condition": "hpa-controller.enabled"}
+    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    assert await helm.template({CHART.name: {"enabled": True, "logLevel": None}}, chart=tmp_path) == defaults
+    assert await helm.template({CHART.name: {"enabled": False}}, chart=tmp_path) == []
+
+
+@pytest.mark.parametrize("release", ["2048", "team.a"])
+async def test_invalid_service_name_requires_fullname_override(helm: Helm, release: str) -> None:
+    with pytest.raises(HelmError, match="fullnameOverride"):
+        await helm.template({}, release=release)
+    await helm.template({"fullnameOverride": "valid"}, release=release)
+
+
+INVALID_SETTINGS = {
+    "replicas=2": "replicas",
+    "replicaCount=two": "replicaCount",
+    "emulatedVersion=1.35": "emulatedVersion",
+    "kubeApiQps=fast": "kubeApiQps",
+    "horizontalPodAutoscalerSyncPeriod=15": "horizontalPodAutoscalerSyncPeriod",
+    "featureGates.Unknown=true": "featureGates",
+    "namespaces={Shop}": "namespaces",
+    "leaderElect=false": "replicaCount=1",
+    "leaderElectResourceNamespace=kube-system,leaderElectResourceName=kube-controller-manager": "control plane",
+    "podDisruptionBudget.minAvailable=1,podDisruptionBudget.maxUnavailable=1": "mutually exclusive",
+    "podDisruptionBudget.minAvailable=2": "2 of 2",
+    "podDisruptionBudget.minAvailable=67%,replicaCount=3": "3 of 3",
+    "podDisruptionBudget.maxUnavailable=0": "node drains",
+    "serviceAccount.create=false": "serviceAccount.name",
+    "metricsSources.custom={prometheus}": "prometheus.url",
+    "metricsSources.custom={prometheus},prometheus.url=http://p": "prometheus.rules",
+    "metricsSourceOptions.queue.key=value": "queue is unused",
+    "prometheus.queryAnnotations=true": "prometheus.url",
+    "prometheus.url=http://p": "unused",
+    "prometheus.existingRulesConfigMap=x": "unused",
+    "prometheus.existingRulesConfigMap=x,prometheus.rules.rules[0].seriesQuery=up": "mutually exclusive",
+    "prometheus.auth.existingSecret=x": "prometheus.url",
+    "prometheus.auth.username=x": "auth.existingSecret",
+    "prometheus.tls.clientCertificate=true": "tls.existingSecret",
+    "prometheus.serviceMonitor.enabled=true,prometheus.podMonitor.enabled=true": "twice",
+    "prometheus.prometheusRules.disabled={Typo}": "unknown alert",
+    "metrics.secure=true": "metrics.tlsSecretName",
+    "metrics.tlsSecretName=x": "without TLS",
+    "metrics.secure=true,metrics.tlsSecretName=x,prometheus.podMonitor.enabled=true": "serviceMonitor",
+    "metrics.port=8081": "different ports",
+    "health.port=8082": "introspection",
+    "networkPolicy.enabled=true": "apiServerCidrs",
+    "networkPolicy.enabled=true,networkPolicy.apiServerCidrs={::1/128},"
+    "prometheus.url=http://p,prometheus.queryAnnotations=true": "additionalEgress",
+    "extraArgs={--leader-elect=false}": "leaderElect",
+    "extraArgs={--kube-api-qps=5}": "kubeApiQps",
+}
+
+
+@pytest.mark.parametrize("setting", INVALID_SETTINGS)
+async def test_invalid_values_are_rejected(helm: Helm, setting: str) -> None:
+    with pytest.raises(HelmError, match=INVALID_SETTINGS[setting]):
+        await helm.template({}, "--set", setting)

@@ -1,0 +1,47 @@
+"""Sets of chart values shared by the rendering and installation tests."""
+
+from typing import Any
+
+EXTRA = """
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "{{ .Release.Name }}-extra"
+  labels: {app.kubernetes.io/instance: "{{ .Release.Name }}"}
+"""
+EVERYTHING: dict[str, Any] = {
+    "horizontalPodAutoscalerSyncPeriod": "10s",
+    "horizontalPodAutoscalerTolerance": 0.05,
+    "featureGates": {"HPAScaleToZero": True},
+    "prometheus": {
+        "serviceMonitor": {"enabled": True, "interval": "30s", "additionalLabels": {"release": "monitoring"}},
+        "prometheusRules": {"enabled": True, "alertLabels": {"team": "platform"}, "disabled": ["HPAFlapping"]},
+        "kubeControllerManagerJob": True,
+    },
+    "grafanaDashboard": {"enabled": True},
+    "metrics": {"secure": True, "tlsSecretName": "metrics-certificate"},
+    "networkPolicy": {
+        "enabled": True,
+        "apiServerCidrs": ["127.0.0.1/32"],
+        "metricsFrom": [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}],
+    },
+    "podDisruptionBudget": {"minAvailable": "50%"},
+    "tolerateControlPlane": True,
+    "commonLabels": {"team": "platform"},
+    "emulatedVersion": "1.36",
+    "nodeSelector": {"kubernetes.io/os": "linux"},
+    "extraObjects": [EXTRA],
+}
+SHADOW: dict[str, Any] = {
+    "shadow": True,
+    "prometheus": {"podMonitor": {"enabled": True}, "prometheusRules": {"enabled": True}},
+}
+MINIMAL = {
+    "replicaCount": 1,
+    "leaderElect": False,
+    "scaleReads": "api",
+    "rbac": {"create": False},
+    "flowSchema": {"create": False},
+    "serviceAccount": {"create": False, "name": "existing"},
+    "priorityClassName": "",
+}
