@@ -1,13 +1,15 @@
-"""The Horizontal Pod Autoscaler controller of Kubernetes as a standalone asyncio program.
+"""The Kubernetes Horizontal Pod Autoscaler controller as a standalone asyncio program.
 
-Follow one HPA through the modules, in the order in which data meets them:
+The design is that of a client-go controller. Start reading at `reconciler/controller.py`. An HPA passes through:
 
-`watch` keeps every `cache` in step with the API server; `delay_queue` says when an HPA is due; `worker` takes due
-keys and has `reconcile` tell the story of one sync: read the scale, `gather` pods and metrics into one observation,
-`decide`, write the scale, the status and the events. What the spine needs of the outside world is named in `ports`;
-`kube` and `sources` provide it over HTTP, `telemetry` watches, `app` puts everything together, and `cli` is what a user
-types.
+1. `informer`: list/watch caches of HPAs, pods and scale targets. Event handlers enqueue the HPA's key.
+2. `workqueue`: a rate-limited delay queue that makes each key ready once per sync period.
+3. `reconciler`: N workers take keys and run `reconcile_key`, which drives the next three steps.
+4. `metrics`: the resource, custom, external and Prometheus clients fetch samples.
+5. `algorithm`: pure functions compute the replica count, the status and the events.
+6. `kube`: the API server client writes them while this instance holds the Lease.
 
-`decide` is pure and holds the whole algorithm; `wire` turns Kubernetes JSON into its values. `manifest` (lint) and
-`recording` (replay) are tools on the same core and need no cluster.
+`manager` builds, starts and stops these components, and `cli` is the command line. `server` and `telemetry` expose
+health, metrics and logs. `analysis` (explain, lint, replay, simulate) and `lab` (a simulated cluster) are tools built
+on the same algorithm. `api` and `util` hold the shared types and helpers.
 """

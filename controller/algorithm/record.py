@@ -1,7 +1,6 @@
 """What a sync was, who may write after it, and in which order."""
 
-from contextlib import AbstractAsyncContextManager
-from typing import Final, Literal, Protocol
+from typing import Literal, Protocol
 
 import msgspec
 
@@ -9,6 +8,7 @@ from controller.algorithm.history import History
 from controller.algorithm.result import Decision, SyncResult, Write
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Observation
+from controller.api.spec import Settings
 from controller.api.status import Status
 from controller.util.timestamps import Now
 
@@ -25,41 +25,6 @@ class Rescale(msgspec.Struct, frozen=True, gc=False):
 
     change: int
     at_ns: int
-
-
-class WriteGate(Protocol):
-    """Whether an HPA is ours to write, and what others did to it while it was not."""
-
-    def withheld(self, autoscaler: HorizontalPodAutoscaler) -> BlockReason | None:
-        """None when it may be written at this moment. Asked before every write."""
-        ...
-
-    def sending(self, autoscaler: HorizontalPodAutoscaler) -> None:
-        """A status of ours is sent now, over this version of it."""
-        ...
-
-    def rescales(self, key: str) -> tuple[Rescale, ...]:
-        """What other controllers did since `adopted` was last called, oldest first."""
-        ...
-
-    def adopted(self, key: str, rescales: tuple[Rescale, ...]) -> None:
-        """These rescales are now part of the HPA's history."""
-        ...
-
-
-SCALE_FIRST: Final = 0
-STATUS_SECOND: Final = 1
-
-
-class Turn(Protocol):
-    """What a sync holds while it decides and writes; it waits for reads without one."""
-
-    def __call__(self, urgency: int = SCALE_FIRST, *, yields: bool = False) -> AbstractAsyncContextManager[None]:
-        """Wait for a turn: lower urgency numbers first, then the key that has been due longest.
-
-        `yields`: nothing hangs on it, so its key counts as due only a period from now.
-        """
-        ...
 
 
 class SyncRecord(msgspec.Struct, frozen=True):
@@ -80,6 +45,7 @@ class SyncRecord(msgspec.Struct, frozen=True):
     concluded: Now
     blocked: BlockReason | None = None
     restored: bool = False
+    settings: Settings = Settings()
 
 
 class SyncObserver(Protocol):

@@ -87,7 +87,7 @@ class Scales(Protocol):
 class StatusWriter(Protocol):
     """Status writes of HPAs (§14.5)."""
 
-    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
+    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
         """Store the status; sent with the cached version. `may_send`: see Scales. Raises ApiError or NotSent."""
         ...
 

@@ -6,7 +6,7 @@ Flags that kube-controller-manager has keep its names, meanings and defaults (§
 import argparse
 
 from controller.analysis.recording import flags as recording_flags
-from controller.api.gates import GATES
+from controller.api.gates import GATES, parse_emulated_version
 from controller.metrics.options import add_source_flags
 from controller.telemetry import log
 from controller.util.flags import (
@@ -78,10 +78,11 @@ def _add_algorithm_flags(parser: argparse.ArgumentParser) -> None:
         algorithm,
         "--concurrent-horizontal-pod-autoscaler-syncs",
         positive_int,
-        "5",
+        "64",
         "how many HPAs are decided and scaled at once; those that wait for metrics are not counted, twelve status "
         "writes as one",
     )
+    algorithm.add_argument("--emulated-version", type=parse_emulated_version, metavar="VERSION", help="")
     add_flag(
         algorithm,
         "--feature-gates",

@@ -1,4 +1,4 @@
-"""One controller from its start to its end: what runs, in which order it starts, and in which it stops."""
+"""The startup and shutdown sequence of the controller process."""
 
 import asyncio
 from collections.abc import Mapping
@@ -7,15 +7,16 @@ from typing import Final
 
 import structlog
 
-from controller.informer.store import resync_forever
 from controller.kube.config import load
 from controller.kube.discovery import wait_for_server
+from controller.manager.memory import tune_gc
 from controller.manager.options import Options
 from controller.manager.wiring import Components
 from controller.telemetry.loop_lag import LoopLag
-from controller.util.aio import run_until_stopped
+from controller.util.aio import BackgroundTasks, run_until_stopped
 from controller.util.version import __version__
 
+# The timeouts of the shutdown steps. Together they must fit into the pod's termination grace period.
 DRAIN_S: Final = 25.0
 CANCEL_S: Final = 1.0
 EVENTS_DRAIN_S: Final = 3.0
@@ -24,111 +25,103 @@ RELEASE_S: Final = 5.0
 _log = structlog.get_logger(__name__)
 
 
+async def run(options: Options, stop: asyncio.Event, environment: Mapping[str, str]) -> None:
+    """Load the cluster configuration and run the controller until `stop` is set. See `Manager.run` for errors."""
+    rest_config = load(
+        options.kubeconfig or None,
+        environment=environment,
+        context=options.context or None,
+        master=options.master or None,
+    )
+    await Manager(Components(options, rest_config)).run(stop)
+
+
 class Manager:
-    """One controller, run once.
+    """Runs the components once, like controller-runtime's `Manager`. If a background task fails, all of them stop."""
 
-    Attributes:
-        parts: what it consists of.
-    """
-
-    def __init__(self, parts: Components) -> None:
-        self.components = parts
+    def __init__(self, components: Components) -> None:
+        self.components = components
+        self._tasks = BackgroundTasks()
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Control until `stop` is set, then finish what is in hand and give the Lease back.
+        """Run until `stop` is set, then shut down gracefully.
 
         Raises:
-            ConfigurationError: credentials cannot be had or used.
-            Unreached: the API server did not answer at the start.
-            BindError: a listener's address cannot be used.
-            NotRecordableError: recordings cannot be written.
+            ConfigurationError: The credentials cannot be loaded or used.
+            ClusterUnreachable: The API server did not respond at startup.
+            OptionsError: `--feature-gates` is invalid for the API server's version.
+            BindError: A listen address is unavailable.
+            NotRecordableError: The recording directory is not writable.
         """
-        parts, recorder = self.components, self.components.witnesses.recorder
-        try:
-            if recorder is not None:
+        components = self.components
+        async with AsyncExitStack() as cleanup:
+            cleanup.push_async_callback(components.connection.close)
+            cleanup.push_async_callback(components.metrics.close)
+            cleanup.push_async_callback(components.server.stop)
+            if (recorder := components.observers.recorder) is not None:
                 recorder.start()
-            server = await run_until_stopped(stop, wait_for_server(parts.client, parts.access))
-            if server is not None:
-                _log.info("starting", version=__version__, **server, shadow=parts.settings.shadow)
-                await self._control(stop)
-        finally:
-            async with AsyncExitStack() as ends:
-                # The last first; whatever one of them raises, all the others end.
-                if recorder is not None:
-                    ends.push_async_callback(asyncio.to_thread, recorder.stop)
-                ends.push_async_callback(parts.connection.close)
-                ends.push_async_callback(parts.sources.close)
-                ends.push_async_callback(parts.pages.stop)
+                cleanup.push_async_callback(asyncio.to_thread, recorder.stop)
+            await run_until_stopped(stop, self._connect())
+            if not stop.is_set():
+                await components.server.start()
+                async with self._tasks:
+                    self._start_background_tasks()
+                    await run_until_stopped(stop, components.informers.wait_for_cache_sync())
+                    workers = None if stop.is_set() else self._start_workers()
+                    await stop.wait()
+                    await self._shut_down(workers)
         _log.info("stopped")
 
-    async def _control(self, stop: asyncio.Event) -> None:
-        await self.components.pages.start()
-        async with self.components.background:
-            self._start_background()
-            workers = await self._start_workers(stop)
-            await stop.wait()
-            await self._stop(workers)
+    async def _connect(self) -> None:
+        components = self.components
+        server = await wait_for_server(components.client, components.rest_config)
+        components.versions.start(server["server_version"])
+        _log.info(
+            "starting",
+            version=__version__,
+            **server,
+            emulated_version=components.versions.get_settings().gates.version,
+            shadow=components.options.shadow,
+        )
 
-    def _start_background(self) -> None:
-        parts, spawn = self.components, self.components.background.spawn
-        parts.watches.start(spawn)
-        spawn(parts.sink.run())
-        spawn(parts.surroundings.run(parts.watches.wait_for_cache_sync))
-        spawn(parts.orders.warn_periodically())
-        spawn(LoopLag(parts.instruments.registry).run())
-        spawn(parts.collecting.run())
-        spawn(resync_forever(parts.autoscalers, parts.settings.sync_period_s))
-        spawn(parts.pages.follow_certificate())
-        if parts.lease is not None:
-            spawn(parts.lease.run(parts.client))
+    def _start_background_tasks(self) -> None:
+        components, spawn = self.components, self._tasks.spawn
+        components.informers.start(spawn)
+        spawn(components.event_recorder.run())
+        spawn(components.versions.run(components.server_info.version))
+        spawn(components.preflight.run(components.informers.wait_for_cache_sync))
+        spawn(components.modes.warn_periodically())
+        spawn(components.server.follow_certificate())
+        spawn(LoopLag(components.monitor.registry).run())
+        if components.elector is not None:
+            spawn(components.elector.run(components.client))
 
-    async def _start_workers(self, stop: asyncio.Event) -> asyncio.Task[None] | None:
-        """Wait for the caches, then work (§2.2); None if stopped before."""
-        parts = self.components
-        await run_until_stopped(stop, parts.watches.wait_for_cache_sync())
-        if stop.is_set():
-            return None
-        _log.info("caches are filled", horizontalpodautoscalers=len(parts.autoscalers), pods=len(parts.pods))
-        parts.collecting.settle()
-        if parts.keeper is not None:
-            parts.background.spawn(parts.keeper.run())  # only now: what is kept of HPAs that are not there is dropped
-        await parts.arrivals.begin()
-        return parts.background.spawn(parts.workers.run())
+    def _start_workers(self) -> asyncio.Task[None] | None:
+        components = self.components
+        _log.info("caches are synced", horizontalpodautoscalers=len(components.autoscalers), pods=len(components.pods))
+        tune_gc()
+        if components.checkpointer is not None:
+            # It drops the checkpoints of HPAs that are not cached, so it must not start earlier.
+            self._tasks.spawn(components.checkpointer.run())
+        components.handler.start(components.autoscalers)
+        return self._tasks.spawn(components.controller.run(components.options.workers))
 
-    async def _stop(self, workers: asyncio.Task[None] | None) -> None:
-        """Take no more work, finish what is in hand, save histories, post the last events, then release the Lease."""
-        parts = self.components
-        _log.info("stopping", in_hand=parts.queue.in_hand)
-        parts.queue.close()
+    async def _shut_down(self, workers: asyncio.Task[None] | None) -> None:
+        """Drain the queue, flush checkpoints and events, and only then release the Lease that these writes need."""
+        components = self.components
+        _log.info("stopping")
+        components.queue.shut_down()
         if workers is not None:
-            finished, _ = await asyncio.wait((workers,), timeout=DRAIN_S)
+            drained, _ = await asyncio.wait([workers], timeout=DRAIN_S)
             workers.cancel()
-            await asyncio.wait((workers,), timeout=CANCEL_S)  # until then something may still be sent
-            if parts.keeper is not None:
-                await parts.keeper.hand_over(whole=bool(finished))
+            await asyncio.wait([workers], timeout=CANCEL_S)
+            if components.checkpointer is not None:
+                await components.checkpointer.hand_over(whole=bool(drained))
         with suppress(TimeoutError):
             async with asyncio.timeout(EVENTS_DRAIN_S):
-                await parts.sink.drained()
-        if parts.lease is not None:
+                await components.event_recorder.drained()
+        if components.elector is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(RELEASE_S):
-                    await parts.lease.release(parts.client)
-        parts.background.cancel()
-
-
-async def run(settings: Options, stop: asyncio.Event, environment: Mapping[str, str]) -> None:
-    """`hpa-controller run`: control until `stop` is set.
-
-    Raises:
-        ConfigurationError: no usable kubeconfig or credentials.
-        Unreached: the API server did not answer at the start.
-        BindError: a listener's address cannot be used.
-        NotRecordableError: recordings cannot be written.
-    """
-    access = load(
-        settings.kubeconfig or None,
-        environment=environment,
-        context=settings.context or None,
-        master=settings.master or None,
-    )
-    await Manager(Components(settings, access)).run(stop)
+                    await components.elector.release(components.client)
+        self._tasks.cancel()

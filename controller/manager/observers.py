@@ -1,4 +1,4 @@
-"""Everything that looks at syncs and tells of them: traces, comparisons, troubles, recordings, and their pages."""
+"""Wiring of the components that observe syncs: explain, top, shadow comparisons, alert metrics and recordings."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
@@ -8,6 +8,7 @@ from prometheus_client.core import Metric
 from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.analysis.explain import shadow as compared
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.spec import Settings
 from controller.informer.store import Store
 from controller.kube.leaderelection.elector import LeaderElector
 from controller.manager.options import Options
@@ -27,10 +28,10 @@ from controller.util.clock import Clock
 
 
 class SyncObservers:
-    """None of them changes what is decided; `observers` are to be told of every sync.
+    """The sync observers with their HTTP routes and Prometheus metrics. None of them affects a decision.
 
     Attributes:
-        recorder: who writes recordings; None without `--record`.
+        recorder: The writer of recordings, or None without `--record`.
     """
 
     def __init__(
@@ -39,11 +40,13 @@ class SyncObservers:
         autoscalers: Store[HorizontalPodAutoscaler],
         company: ForeignWriterDetector,
         clock: Clock,
+        get_settings: Callable[[], Settings],
     ) -> None:
         self._settings = settings
         self._autoscalers = autoscalers
         self._company = company
         self._clock = clock
+        self._get_settings = get_settings
         self._traces, self._top, self._troubles = SyncLog(settings.decide), top.Top(), AlertMetrics()
         self._shadow = Shadow(settings.decide, period_s=settings.sync_period_s)
         company.add_listener(self._shadow.wrote)
@@ -55,14 +58,14 @@ class SyncObservers:
 
     @property
     def observers(self) -> tuple[SyncObserver, ...]:
-        """All of them, in the order in which they are told."""
+        """The callbacks for each sync, in call order."""
         recording = () if self.recorder is None else (self.recorder,)
         return (self._traces, self._keep, self._broadcast, *recording)
 
     def routes(
         self, lease: LeaderElector | None
     ) -> Mapping[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
-        """The pages of the introspection listener."""
+        """Return the handlers of the introspection server by path."""
         standing = explanations.Standing(self._autoscalers.get, lease, self._settings.identity)
         settings = self._settings
         return {
@@ -82,7 +85,7 @@ class SyncObservers:
         }
 
     def families(self, *, syncing: bool) -> Iterable[Metric]:
-        """What they count; `syncing`: whether this instance syncs HPAs, or another one does."""
+        """Yield the observers' Prometheus metrics. `syncing` is False on a standby replica."""
         yield gauge(
             f"{OURS}_traces_bytes", "What the last syncs of all HPAs take in memory.", [((), self._traces.size_bytes)]
         )
@@ -91,6 +94,6 @@ class SyncObservers:
         yield from self._troubles.families(syncing=syncing)
 
     def _keep(self, sync: SyncRecord) -> None:
-        """Tell those who keep what they hear, but not of an HPA that has gone meanwhile: it would be kept for good."""
+        """Notify the observers that store state per HPA. Skip an HPA that was just deleted, or its state would leak."""
         if sync.autoscaler.same_uid(self._autoscalers.get(sync.autoscaler.key)):
             notify((self._top, self._shadow, self._troubles), sync.autoscaler.key, sync)

@@ -1,4 +1,4 @@
-"""The settings of `run`: what its flags stand for, as final values that are checked before anything starts."""
+"""The options of `hpa-controller run`, built from its flags and validated before anything starts."""
 
 import argparse
 import socket
@@ -9,27 +9,29 @@ import msgspec
 
 from controller.analysis.recording import flags as recording_flags
 from controller.analysis.recording.flags import RecordSettings
-from controller.api.gates import GateError, parse_gates
+from controller.api.gates import LATEST_VERSION, GateError, parse_gate_overrides, parse_gates, resolve_gates
 from controller.api.spec import Settings
 from controller.kube.retry import LEASE_JITTER
 from controller.metrics.options import SourceSettings, source_settings
 from controller.util.timestamps import NANOSECONDS
 
-_OTHERS_LEASE: Final = ("kube-system", "kube-controller-manager")
+_KUBE_CONTROLLER_MANAGER_LEASE: Final = ("kube-system", "kube-controller-manager")
 
 
 class OptionsError(ValueError):
-    """Settings that contradict each other; the message names the flags."""
+    """A flag value or a combination of flags is invalid. The message names the flags."""
 
 
 class Options(msgspec.Struct, frozen=True):
-    """What `hpa-controller run` was told. Durations in seconds; empty texts mean not given."""
+    """The parsed flags; `flags.py` describes each one. An empty string means that the flag is not set."""
 
-    # the algorithm
-    decide: Settings
+    # Autoscaling
+    decide: Settings  # Without --emulated-version, VersionTracker replaces the gates once it knows the server version.
+    emulated_version: str
+    feature_gates: str
     sync_period_s: float
     workers: int
-    # the cluster
+    # Cluster access
     kubeconfig: str
     context: str
     master: str
@@ -37,11 +39,11 @@ class Options(msgspec.Struct, frozen=True):
     kube_api_burst: int
     scale_reads: str
     namespaces: tuple[str, ...]
-    # other controllers
+    # Other controllers
     shadow: bool
     foreign_writer_silence_periods: int
     modes_configmap: str
-    # leader election
+    # Leader election
     leader_elect: bool
     lease_duration_s: float
     renew_deadline_s: float
@@ -49,7 +51,7 @@ class Options(msgspec.Struct, frozen=True):
     lease_name: str
     lease_namespace: str
     identity: str
-    # what operators see
+    # Observability
     metrics_address: str
     health_address: str
     introspection_address: str
@@ -58,97 +60,108 @@ class Options(msgspec.Struct, frozen=True):
     metrics_secure: bool
     metrics_cert_dir: str
     record: RecordSettings | None = None
-    # None: each term of leadership begins with nothing remembered, as upstream does
+    # Checkpoints; None without --keep-history
     keep_history_interval_s: float | None = None
-    # where metrics come from
+    # Metrics sources
     sources: SourceSettings = SourceSettings()
 
 
 def from_arguments(arguments: argparse.Namespace) -> Options:
-    """The settings that parsed flags stand for.
+    """Build and validate the options from parsed flags.
 
     Raises:
-        SettingsError: flags contradict each other, or would harm the cluster.
+        OptionsError: A flag is invalid or conflicts with another flag.
     """
-    given = vars(arguments)
+    flags = vars(arguments)
+    emulated_version = flags["emulated_version"] or ""
+    check_gates(flags["feature_gates"], emulated_version)
+    gates = resolve_gates(emulated_version or LATEST_VERSION, parse_gate_overrides(flags["feature_gates"]))
     try:
-        gates = parse_gates(given["feature_gates"])
-    except GateError as error:
-        raise OptionsError(f"--feature-gates: {error}") from error
-    try:
-        sources = source_settings(given)
+        sources = source_settings(flags)
     except ValueError as error:
         raise OptionsError(str(error)) from error
-    settings = Options(
+    options = Options(
         decide=Settings(
-            tolerance=given["horizontal_pod_autoscaler_tolerance"],
-            downscale_stabilization_ns=given["horizontal_pod_autoscaler_downscale_stabilization"],
-            cpu_initialization_period_ns=given["horizontal_pod_autoscaler_cpu_initialization_period"],
-            initial_readiness_delay_ns=given["horizontal_pod_autoscaler_initial_readiness_delay"],
+            tolerance=flags["horizontal_pod_autoscaler_tolerance"],
+            downscale_stabilization_ns=flags["horizontal_pod_autoscaler_downscale_stabilization"],
+            cpu_initialization_period_ns=flags["horizontal_pod_autoscaler_cpu_initialization_period"],
+            initial_readiness_delay_ns=flags["horizontal_pod_autoscaler_initial_readiness_delay"],
             gates=gates,
         ),
-        sync_period_s=given["horizontal_pod_autoscaler_sync_period"] / NANOSECONDS,
-        workers=given["concurrent_horizontal_pod_autoscaler_syncs"],
-        kubeconfig=given["kubeconfig"],
-        context=given["context"],
-        master=given["master"],
-        kube_api_qps=given["kube_api_qps"],
-        kube_api_burst=given["kube_api_burst"],
-        scale_reads=given["scale_reads"],
-        leader_elect=given["leader_elect"],
-        lease_duration_s=given["leader_elect_lease_duration"] / NANOSECONDS,
-        renew_deadline_s=given["leader_elect_renew_deadline"] / NANOSECONDS,
-        retry_period_s=given["leader_elect_retry_period"] / NANOSECONDS,
-        lease_name=given["leader_elect_resource_name"],
-        lease_namespace=given["leader_elect_resource_namespace"],
+        emulated_version=emulated_version,
+        feature_gates=flags["feature_gates"],
+        sync_period_s=flags["horizontal_pod_autoscaler_sync_period"] / NANOSECONDS,
+        workers=flags["concurrent_horizontal_pod_autoscaler_syncs"],
+        kubeconfig=flags["kubeconfig"],
+        context=flags["context"],
+        master=flags["master"],
+        kube_api_qps=flags["kube_api_qps"],
+        kube_api_burst=flags["kube_api_burst"],
+        scale_reads=flags["scale_reads"],
+        leader_elect=flags["leader_elect"],
+        lease_duration_s=flags["leader_elect_lease_duration"] / NANOSECONDS,
+        renew_deadline_s=flags["leader_elect_renew_deadline"] / NANOSECONDS,
+        retry_period_s=flags["leader_elect_retry_period"] / NANOSECONDS,
+        lease_name=flags["leader_elect_resource_name"],
+        lease_namespace=flags["leader_elect_resource_namespace"],
         identity=f"{socket.gethostname()}_{uuid.uuid4()}",
-        metrics_address=given["metrics_bind_address"],
-        namespaces=given["namespaces"],
-        modes_configmap=given["modes_configmap"],
-        shadow=given["shadow"],
-        foreign_writer_silence_periods=given["foreign_writer_silence_periods"],
-        health_address=given["health_probe_bind_address"],
-        introspection_address=given["introspection_bind_address"],
-        log_level=given["log_level"],
-        log_format=given["log_format"],
-        record=recording_flags.from_flags(given),
-        metrics_secure=given["metrics_secure"],
-        metrics_cert_dir=given["metrics_cert_dir"],
-        keep_history_interval_s=given["keep_history_interval"] / NANOSECONDS if given["keep_history"] else None,
+        metrics_address=flags["metrics_bind_address"],
+        namespaces=flags["namespaces"],
+        modes_configmap=flags["modes_configmap"],
+        shadow=flags["shadow"],
+        foreign_writer_silence_periods=flags["foreign_writer_silence_periods"],
+        health_address=flags["health_probe_bind_address"],
+        introspection_address=flags["introspection_bind_address"],
+        log_level=flags["log_level"],
+        log_format=flags["log_format"],
+        record=recording_flags.from_flags(flags),
+        metrics_secure=flags["metrics_secure"],
+        metrics_cert_dir=flags["metrics_cert_dir"],
+        keep_history_interval_s=flags["keep_history_interval"] / NANOSECONDS if flags["keep_history"] else None,
         sources=sources,
     )
-    _check(settings)
-    return settings
+    _validate(options)
+    return options
 
 
-def _check(settings: Options) -> None:
-    if settings.metrics_secure != bool(settings.metrics_cert_dir):
-        missing = "--metrics-cert-dir" if settings.metrics_secure else "--metrics-secure"
-        raise OptionsError(f"--metrics-secure and --metrics-cert-dir go together: {missing} is missing")
-    if settings.shadow and settings.keep_history_interval_s is not None:
-        raise OptionsError("--keep-history saves what is remembered, but --shadow writes nothing: drop one of them")
-    if settings.leader_elect:
-        # The Lease tells the others whole seconds; they take over when those are past.
-        if int(settings.lease_duration_s) <= settings.renew_deadline_s:
-            raise OptionsError(
-                "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, in whole seconds"
-            )
-        if settings.renew_deadline_s <= settings.retry_period_s * (1.0 + LEASE_JITTER):
-            raise OptionsError(
-                f"--leader-elect-renew-deadline must be longer than {1.0 + LEASE_JITTER:g} × "
-                "--leader-elect-retry-period: so much later an attempt to renew may come"
-            )
-        if settings.lease_duration_s < 1:
-            raise OptionsError("--leader-elect-lease-duration must be at least 1s")
-        check_lease(settings.lease_namespace, settings.lease_name)
+def check_gates(feature_gates: str, version: str) -> None:
+    """Raise `OptionsError` if `--feature-gates` is invalid for a version. If `version` is empty, check only syntax."""
+    try:
+        if version:
+            parse_gates(feature_gates, version)
+        else:
+            parse_gate_overrides(feature_gates)
+    except GateError as error:
+        raise OptionsError(f"--feature-gates: {error}") from error
 
 
 def check_lease(namespace: str, name: str) -> None:
-    """Raises SettingsError for a Lease that must not be ours; to be called again once its namespace is known."""
+    """Raise `OptionsError` if the Lease has no name or belongs to kube-controller-manager."""
     if not name:
-        raise OptionsError("--leader-elect-resource-name is empty: name a Lease, or give --leader-elect=false")
-    if (namespace, name) == _OTHERS_LEASE:
+        raise OptionsError("--leader-elect-resource-name is empty: name a Lease, or set --leader-elect=false")
+    if (namespace, name) == _KUBE_CONTROLLER_MANAGER_LEASE:
         raise OptionsError(
-            "--leader-elect-resource-name: kube-system/kube-controller-manager is the control plane's own Lease; "
-            "holding it would stop every built-in controller"
+            "--leader-elect-resource-name: kube-system/kube-controller-manager is the control plane's own Lease, and "
+            "holding it would stop every built-in controller: choose another name"
         )
+
+
+def _validate(options: Options) -> None:
+    if options.metrics_secure != bool(options.metrics_cert_dir):
+        missing = "--metrics-cert-dir" if options.metrics_secure else "--metrics-secure"
+        raise OptionsError(f"--metrics-secure and --metrics-cert-dir must be set together: {missing} is missing")
+    if options.shadow and options.keep_history_interval_s is not None:
+        raise OptionsError("--keep-history writes ConfigMaps, but --shadow writes nothing: remove one of the flags")
+    if not options.leader_elect:
+        return
+    # The Lease stores its duration in whole seconds, and other replicas take over after that time.
+    if int(options.lease_duration_s) <= options.renew_deadline_s:
+        raise OptionsError(
+            "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, in whole seconds"
+        )
+    if options.renew_deadline_s <= options.retry_period_s * (1.0 + LEASE_JITTER):
+        raise OptionsError(
+            f"--leader-elect-renew-deadline must be longer than {1.0 + LEASE_JITTER:g} × "
+            "--leader-elect-retry-period, to allow for jitter"
+        )
+    check_lease(options.lease_namespace, options.lease_name)

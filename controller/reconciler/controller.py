@@ -1,123 +1,249 @@
-"""Due keys become syncs: any number may wait for reads, few at a time decide and write, oldest due first."""
+"""The main loop: N workers take keys from the queue and reconcile one HPA each.
+
+The loop follows upstream's, with one addition. A worker waits at most 50 ms for the reads of a sync. If they take
+longer, the sync is *parked*: the worker moves on, and the key is queued again when the reads finish. Slow metrics
+therefore cannot tie up the workers.
+"""
 
 import asyncio
-import contextlib
-import functools
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 import structlog
 
-from controller.algorithm.record import SCALE_FIRST, Turn
-from controller.telemetry.interface import Monitor
-from controller.util import precedence
-from controller.util.precedence import PER_ITERATION, Pace, Turns
-from controller.workqueue.queue import DelayQueue, Due, QueueClosed
-from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
+from controller.algorithm.decision import conclude, decide
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.spec import Autoscaler, Settings
+from controller.informer.store import Store
+from controller.kube.errors import NotLeading
+from controller.reconciler.fetch import Fetcher, is_caller_cancelled
+from controller.reconciler.history import HistoryCache
+from controller.reconciler.reporter import Reporter
+from controller.reconciler.sync import Sync
+from controller.reconciler.write_gate import AutoscalerDeleted, SpecChanged, StaleCache, WriteGate
+from controller.reconciler.writer import TargetChanged, Writer
+from controller.util.clock import Clock
+from controller.workqueue.queue import RateLimitingQueue
+
+STALE_CACHE_RETRY_PERIODS: Final = 0.25
+"""The delay before a sync is retried after a watch failure. Most watches reconnect within a second."""
 
 _log = structlog.get_logger(__name__)
 
 
-READY_PER_TURN: Final = 8
-"""How many syncs may wait for each turn before no further one begins: what it read would be old by its turn, and its
-HPA's last status might not have come back yet."""
-
-STATUSES_PER_TURN: Final = 12
-"""How many status writes share a turn: most of their time is the wait for an answer, and nothing is decided in it. By
-default so many go out together that an API server which collects its garbage always has work beside that."""
-
-Reconcile = Callable[[Due, Turn], Awaitable[float | None]]
-"""One sync of a key. Gives the loop time at which the key is due again, or None when its HPA is gone (§3.4)."""
+class Synced:
+    """The sync succeeded, failed or was skipped. The next one follows after the usual period."""
 
 
-class Workers:
-    """Takes due keys, has them reconciled and makes them due again."""
+@dataclass(frozen=True)
+class RequeueAfter:
+    """The sync was abandoned and should be retried early."""
+
+    delay_s: float
+
+
+class Parked:
+    """The sync is waiting for its reads. Its key is queued again when they finish."""
+
+
+class Deleted:
+    """The HPA no longer exists."""
+
+
+Result = Synced | RequeueAfter | Parked | Deleted
+
+
+@dataclass(frozen=True)
+class SyncSteps:
+    """The components that a sync uses, in the order in which it first needs them."""
+
+    gate: WriteGate
+    fetcher: Fetcher
+    writer: Writer
+    histories: HistoryCache
+    reporter: Reporter
+
+
+class HorizontalController:
+    """Keeps the scale and the status of every HPA up to date, like upstream's `HorizontalController`."""
 
     def __init__(
         self,
-        queue: DelayQueue,
-        reconcile: Reconcile,
-        concurrency: int,
-        *,
-        schedule: SyncPeriodRateLimiter,
-        instruments: Monitor,
+        autoscalers: Store[HorizontalPodAutoscaler],
+        queue: RateLimitingQueue,
+        steps: SyncSteps,
+        get_settings: Callable[[], Settings],
+        clock: Clock,
     ) -> None:
-        """`concurrency`: syncs that decide and write at once; `schedule`: when keys are due whose syncs do not say it.
+        """Create the controller. Each sync calls `get_settings`, because a cluster upgrade changes the gates."""
+        self.queue = queue
+        self._autoscalers = autoscalers
+        self._steps = steps
+        self._get_settings = get_settings
+        self._clock = clock
+        self._syncs: dict[str, Sync] = {}  # Syncs that are being processed or are parked.
+        self._retried: set[str] = set()  # Keys that were retried early and have not completed a sync since.
 
-        Raises:
-            ValueError: a concurrency below 1.
-        """
-        self._queue = queue
-        self._reconcile = reconcile
-        self._schedule = schedule
-        self._instruments = instruments
-        self._turns = Turns(concurrency, statuses_per_turn=STATUSES_PER_TURN)
-        self._ready_max = READY_PER_TURN * concurrency
-        self._pace = Pace(PER_ITERATION)
-        self._syncs: set[asyncio.Task[None]] = set()
-        self._owed_s: dict[str, float] = {}
-
-    async def run(self) -> None:
-        """Work until the queue is closed and every sync in hand has ended.
-
-        Cancelling cancels the syncs, and returns only when they have ended: nothing is sent after that.
-        """
+    async def run(self, workers: int) -> None:
+        """Run the workers until the queue is shut down and drained, then cancel the parked syncs."""
         try:
-            with contextlib.suppress(QueueClosed):
-                while True:
-                    await self._pace.step()
-                    await self._turns.room(self._ready_max)
-                    due = await self._queue.take()
-                    sync = asyncio.create_task(self._sync(due), name=f"sync {due.key}")
-                    self._syncs.add(sync)
-                    sync.add_done_callback(self._syncs.discard)
-            if self._syncs:
-                await asyncio.wait(self._syncs)
+            async with asyncio.TaskGroup() as group:
+                for number in range(workers):
+                    group.create_task(self.worker(), name=f"worker-{number}")
         finally:
-            for sync in self._syncs:
-                sync.cancel()
-            if self._syncs:
-                await asyncio.wait(self._syncs)
+            await self._steps.fetcher.cancel_all()
 
-    async def _sync(self, due: Due) -> None:
-        """One sync; whatever it raises is logged and the key is due again at the next period (§3.4)."""
-        loop = asyncio.get_running_loop()
-        began_s = loop.time()
-        # After a sync that took longer than a period the key is due "now"; it has been late since before that.
-        owed_s = min(due.due_s, self._owed_s.pop(due.key, due.due_s))
-        self._instruments.sync_started(due.key, max(0.0, began_s - owed_s))
-        precedence.begin(owed_s)
-        again_s: float | None = None
+    async def worker(self) -> None:
+        """Process keys until the queue shuts down, like upstream's `worker` and `processNextWorkItem`."""
+        while (key := await self.queue.get()) is not None:
+            try:
+                match await self.reconcile_key(key):
+                    case Synced():
+                        self.queue.add_rate_limited(key)
+                    case RequeueAfter(delay_s):
+                        self.queue.add_after(key, delay_s)
+                    case Deleted():
+                        self.queue.forget(key)
+                    case Parked():
+                        pass
+            finally:
+                self.queue.done(key)
+            await asyncio.sleep(0)  # A full queue must not starve Lease renewal.
+
+    async def reconcile_key(self, key: str) -> Result:
+        """Start or resume the sync of one HPA, like upstream's `reconcileKey`. Errors are logged, not raised."""
+        hpa = self._autoscalers.get(key)
+        if hpa is None:
+            _log.info("HPA has been deleted", hpa=key)
+            self._steps.histories.forget(key)
+            self._retried.discard(key)
+            return Deleted()
+        sync = self._syncs.get(key) or self._start(hpa)
+        sync.is_parked = False
         try:
-            again_s = await self._reconcile(due, functools.partial(self._turn, owed_s))
-        except asyncio.CancelledError:
-            again_s = self._schedule.next_due_s(due.key, began_s, loop.time())
-            task = asyncio.current_task()
-            if task is not None and task.cancelling():
+            result = await self.reconcile_autoscaler(sync) if self._should_reconcile(sync) else Synced()
+        except BaseException as error:  # A panic in a Rust extension is not an Exception.
+            if isinstance(error, GeneratorExit | KeyboardInterrupt | SystemExit) or is_caller_cancelled():
                 raise
-            # Nobody cancelled this sync: something it waited for was, a request it shares with others for instance.
-            _log.exception("sync failed unexpectedly", hpa=due.key)
-        except (GeneratorExit, KeyboardInterrupt, SystemExit):
-            raise
-        except BaseException:  # noqa: BLE001 - one HPA must not stop the others, and a library's panic is no Exception
-            again_s = self._schedule.next_due_s(due.key, began_s, loop.time())
-            _log.exception("sync failed unexpectedly", hpa=due.key)
-        finally:
-            # However it ended, a key that stays in a hand would never be synced again.
-            self._instruments.sync_ended(due.key, loop.time() - began_s)
-            if again_s is not None:
-                following_s = began_s + self._schedule.period_s
-                if loop.time() > following_s:
-                    self._owed_s[due.key] = following_s
-                self._queue.add(due.key, again_s)
-            self._queue.done(due.key)
+            result = self._handle_error(sync, error)
+        if isinstance(result, Parked):
+            self._park(sync)
+        else:
+            self._finish(sync)
+        return result
 
-    def _turn(
-        self, owed_s: float, urgency: int = SCALE_FIRST, *, yields: bool = False
-    ) -> contextlib.AbstractAsyncContextManager[None]:
-        """The turn of a sync that has been due since `owed_s`."""
-        if yields:
-            # It may have to wait for long; nobody is kept from beginning by that.
-            yields_s = asyncio.get_running_loop().time() + self._schedule.period_s
-            return self._turns.held(urgency, yields_s, counts=False)
-        return self._turns.held(urgency, owed_s)
+    async def reconcile_autoscaler(self, sync: Sync) -> Result:
+        """Sync one HPA, like upstream's `reconcileAutoscaler`. See `_handle_error` for the errors it raises."""
+        steps = self._steps
+
+        # Get the scale and fetch the metrics.
+        inputs = await steps.fetcher.fetch(sync)
+        steps.gate.check(sync)
+        if inputs is None:
+            return Parked()
+
+        # Compute the desired replica count.
+        decided_at = self._clock.now()
+        decision = decide(sync.autoscaler, inputs.observation, inputs.history.value, decided_at)
+
+        # Rescale the target.
+        write = await steps.writer.rescale(sync, inputs.scale, decision)
+        concluded_at = self._clock.now()
+        result = conclude(sync.autoscaler, sync.hpa.status, decision, write, concluded_at)
+        steps.histories.save(sync, inputs.history, result.history)
+        blocked = steps.gate.block_reason(sync)
+        record = sync.to_record(inputs, decided_at, decision, write, result, concluded_at, blocked)
+        steps.reporter.report_decision(sync, inputs, record)
+
+        # Emit the events and update the status.
+        status_error = await steps.writer.update_status_if_needed(sync, record)
+        steps.reporter.report_result(sync, record, status_error)
+        self._retried.discard(sync.key)
+        return Synced()
+
+    def enqueue(self, key: str) -> None:
+        """Sync an HPA now. If a sync is in progress, another one follows it."""
+        if sync := self._syncs.get(key):
+            sync.is_dirty = True  # The add below only resumes a parked sync.
+        self.queue.add(key)
+
+    def cancel_sync(self, key: str) -> None:
+        """Cancel the reads of a deleted HPA. The key stays queued, so that `reconcile_key` cleans up after it."""
+        if sync := self._syncs.get(key):
+            self._finish(sync)
+            self.queue.add_rate_limited(key)
+
+    def _start(self, hpa: HorizontalPodAutoscaler) -> Sync:
+        key, rate_limiter = hpa.key, self.queue.rate_limiter
+        now_s = asyncio.get_running_loop().time()
+        lag_s = max(now_s - self.queue.priority(key), rate_limiter.overdue_s(key, now_s))
+        rate_limiter.record_start(key, now_s)
+        self._steps.reporter.report_start(lag_s)
+        self._syncs[key] = Sync(
+            hpa=hpa,
+            autoscaler=Autoscaler(hpa.namespace, hpa.name, hpa.spec, self._get_settings(), hpa.generation),
+            term=self._steps.gate.term,
+            ready_s=now_s - lag_s,
+            started_s=now_s,
+            is_retry=key in self._retried,
+        )
+        return self._syncs[key]
+
+    def _should_reconcile(self, sync: Sync) -> bool:
+        steps = self._steps
+        steps.gate.check(sync)
+        if sync.hpa.problem is not None:
+            steps.reporter.report_invalid(sync)
+            return False
+        if sync.autoscaler.settings.gates.stale_consistency and steps.gate.has_unobserved_write(sync.key):
+            steps.reporter.report_stale(sync)
+            return False
+        return True
+
+    def _handle_error(self, sync: Sync, error: BaseException) -> Result:
+        reporter = self._steps.reporter
+        match error:
+            case TargetChanged():
+                # Decide again from the new scale. `Writer` limits the number of attempts.
+                self._steps.fetcher.start(sync, error.scale)
+                return Parked()
+            case SpecChanged():
+                reporter.report_postponed("spec-changed")
+                return self._retry_once(sync, 0.0)
+            case StaleCache():
+                reporter.report_postponed("cache-not-alive")
+                return self._retry_once(sync, STALE_CACHE_RETRY_PERIODS * self.queue.rate_limiter.period_s)
+            case NotLeading():
+                reporter.report_postponed("not-leading")
+            case AutoscalerDeleted():
+                pass
+            case _:
+                _log.error("sync failed unexpectedly", hpa=sync.key, exc_info=error)
+        return Synced()
+
+    def _retry_once(self, sync: Sync, delay_s: float) -> Result:
+        """Retry early, but not twice in a row: a lasting outage would make all HPAs ready at the same time."""
+        self._retried.add(sync.key)
+        return Synced() if sync.is_retry else RequeueAfter(delay_s)
+
+    def _park(self, sync: Sync) -> None:
+        sync.is_parked = True
+        sync.when_fetched(self._resume)
+
+    def _resume(self, sync: Sync) -> None:
+        if not sync.is_parked:
+            return
+        priority = sync.ready_s
+        if sync.has_only_failed_metrics:
+            # An outage resumes many syncs at once. They yield to HPAs that can scale, but cannot starve.
+            priority = asyncio.get_running_loop().time() + self.queue.rate_limiter.period_s
+        self.queue.add(sync.key, priority=priority)
+
+    def _finish(self, sync: Sync) -> None:
+        self._syncs.pop(sync.key, None)
+        sync.is_parked = False
+        if sync.fetch_task is not None:
+            sync.fetch_task.cancel()
+        if sync.is_dirty:
+            self.queue.add(sync.key)

@@ -1,15 +1,15 @@
-"""Pods and every metric of one HPA, read at the same time, as one observation (§5, §6)."""
+"""The reads of a sync: scale, history, metrics and pods. They run in a task, so that a worker can stop waiting."""
 
 import asyncio
-from collections.abc import Callable
 from typing import Final
 
-import msgspec
 import structlog
+from msgspec.structs import replace
 
 from controller.algorithm.decision import path_before_metrics
 from controller.api import selectors
-from controller.api.annotations import ANNOTATION, Queries
+from controller.api.annotations import ANNOTATION, Queries, get_queries
+from controller.api.objects import HorizontalPodAutoscaler, ScaleReading, Scales
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
 from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
@@ -24,136 +24,200 @@ from controller.api.spec import (
 )
 from controller.api.status import Status
 from controller.informer.pods import PodStore
-from controller.metrics.client import (
-    ExternalQuery,
-    MetricQuery,
-    Metrics,
-    ObjectQuery,
-    PodsQuery,
-    ResourceQuery,
-)
+from controller.informer.store import Store
+from controller.metrics.client import ExternalQuery, MetricQuery, Metrics, ObjectQuery, PodsQuery, ResourceQuery
+from controller.reconciler.history import HistoryCache
+from controller.reconciler.sync import Inputs, Sync
+from controller.util.clock import Clock
+
+FETCH_WAIT_S: Final = 0.05
+"""How long a worker waits for reads before it parks the sync.
+
+The wait provides backpressure. Without it, workers would start reads faster than they can write the results.
+"""
+
+FETCHES_MAX: Final = 5
+"""After this many fetches, a sync accepts an expired result. Otherwise it might never finish under overload."""
 
 _log = structlog.get_logger(__name__)
 
 
-class Gathered(msgspec.Struct, frozen=True, gc=False):
-    """An observation, when reading for it began (loop time), and how long each metric took (seconds, 0 if not read)."""
-
-    observation: Observation
-    began_s: float
-    durations_s: tuple[float, ...] = ()
-
-
 class Fetcher:
-    """Turns a scale into everything `decide` needs to see."""
+    """Runs the reads of each sync in a task, and discards results that became invalid while the sync was parked."""
 
     def __init__(
         self,
-        pods: PodStore,
-        metrics: Metrics,
-        rivals: SelectorIndex,
-        queries_of: Callable[[bytes], Queries] = lambda _: Queries(),
+        autoscalers: Store[HorizontalPodAutoscaler],
+        scales: Scales,
+        histories: HistoryCache,
+        metrics: "MetricsReader",
+        clock: Clock,
+        ttl_s: float,
     ) -> None:
-        """`queries_of` finds the queries that an HPA's metadata names for its metrics; by default there are none."""
-        self._pods = pods
+        """Create the fetcher. A result expires if it waits longer than `ttl_s` for a worker."""
+        self._autoscalers = autoscalers
+        self._scales = scales
+        self._histories = histories
         self._metrics = metrics
-        self._rivals = rivals
-        self._queries_of = queries_of
+        self._clock = clock
+        self._ttl_s = ttl_s
+        self._tasks: set[asyncio.Task[Inputs]] = set()
 
-    async def gather(
-        self, autoscaler: Autoscaler, status: Status, scale: Scale | ScaleFailure, metadata: bytes = b"{}"
-    ) -> Gathered:
-        """The observation of this moment; failures of metrics are values in it.
+    async def fetch(self, sync: Sync) -> Inputs | None:
+        """Start the reads if necessary and wait up to `FETCH_WAIT_S` for them.
 
-        Pods and metrics are read only where the decision needs them (§4.7), and only once the selector is known to be
-        good and this HPA's alone (§5). `metadata` is the HPA's, as JSON.
+        Also updates `sync.hpa` to the latest cached version with the same spec, so the status write does not conflict.
+
+        Returns:
+            The inputs, or None if `sync.fetch_task` is still running or was cancelled by the HPA's deletion.
         """
-        began_s = asyncio.get_running_loop().time()
-        selector = _selector(autoscaler, status, scale)
+        task = sync.fetch_task or self.start(sync)
+        if not task.done():
+            await asyncio.wait([task], timeout=FETCH_WAIT_S)
+        latest = self._autoscalers.get(sync.key)
+        if not task.done() or latest is None or not sync.hpa.same_uid(latest):
+            return None
+        if not sync.hpa.spec_changed(latest):
+            sync.hpa = latest
+        inputs = task.result()
+        if not self._is_valid(sync, inputs):
+            self.start(sync)
+            return None
+        return replace(inputs, observation=replace(inputs.observation, status=sync.hpa.status))
+
+    def start(self, sync: Sync, scale: ScaleReading | None = None) -> asyncio.Task[Inputs]:
+        """Start a new fetch task for `sync`. If `scale` is given, the task does not read the scale again."""
+        task = sync.fetch_task = asyncio.create_task(self._read(sync, scale), name=f"fetch {sync.key}")
+        sync.fetch_count += 1
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def cancel_all(self) -> None:
+        """Cancel all fetch tasks and wait for them to end."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _read(self, sync: Sync, reading: ScaleReading | None) -> Inputs:
+        hpa = sync.hpa
+        if reading is None:
+            # The first sync of a term bypasses the cache, which may not have the previous leader's last write yet.
+            is_first = self._histories.get(sync.key, sync.term) is None
+            reading = await self._scales.read(hpa.namespace, hpa.spec.target, live=is_first)
+        history = await self._histories.load(sync, reading.scale)
+        scale_read_ns = self._clock.now().monotonic_ns
+        observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale)
+        if history.value.recommendations is None:
+            # Upstream's recordInitialRecommendation runs before the metrics are read. This matters for a 0 s window.
+            observation = replace(observation, scale_read_ns=scale_read_ns)
+        return Inputs(reading, history, observation, durations_s, asyncio.get_running_loop().time())
+
+    def _is_valid(self, sync: Sync, inputs: Inputs) -> bool:
+        if asyncio.get_running_loop().time() - inputs.fetched_s > self._ttl_s and sync.fetch_count < FETCHES_MAX:
+            return False
+        # At zero replicas, the ScaledToZero condition determines whether metrics are needed.
+        scale, old, new = inputs.observation.scale, inputs.observation.status, sync.hpa.status
+        return old is new or _pod_selector(sync.autoscaler, old, scale) == _pod_selector(sync.autoscaler, new, scale)
+
+
+class MetricsReader:
+    """Reads the metrics and pods of an HPA: the I/O of upstream's `computeReplicasForMetrics`."""
+
+    def __init__(
+        self, pods: PodStore, client: Metrics, selector_index: SelectorIndex, *, query_annotations: bool = False
+    ) -> None:
+        """Create the reader. With `query_annotations`, an HPA may supply its own PromQL queries in an annotation."""
+        self._pods = pods
+        self._client = client
+        self._selector_index = selector_index
+        self._query_annotations = query_annotations
+
+    async def observe(
+        self, autoscaler: Autoscaler, hpa: HorizontalPodAutoscaler, scale: Scale | ScaleFailure
+    ) -> tuple[Observation, tuple[float, ...]]:
+        """Read all metrics concurrently, unless the decision needs none or the selector is invalid or ambiguous.
+
+        Returns:
+            The observation, in which a failed metric is a `ReadFailure`, and each metric's read time in seconds.
+        """
+        namespace, selector = hpa.namespace, _pod_selector(autoscaler, hpa.status, scale)
         if selector is None:
-            return Gathered(Observation(scale, status), began_s)
-        namespace = autoscaler.namespace
-        self._rivals.store(namespace, autoscaler.name, selector)
-        overlapping = self._rivals.find_matching(namespace, self._pods.labels_matching(namespace, selector))
+            return Observation(scale, hpa.status), ()
+        self._selector_index.store(namespace, hpa.name, selector)
+        overlapping = self._selector_index.find_matching(namespace, self._pods.labels_matching(namespace, selector))
         if len(overlapping) > 1:
-            return Gathered(Observation(scale, status, overlapping=overlapping), began_s)
-        queries = self._queries_of(metadata)
-        asked = [_question(namespace, metric, selector, queries) for metric in autoscaler.metrics]
-        answers, durations_s = await self._read(asked)
-        # The pods come after the samples, as upstream has it: a pod that is new by then counts as missing.
+            return Observation(scale, hpa.status, overlapping=overlapping), ()
+        annotation = get_queries(hpa.metadata) if self._query_annotations else Queries()
+        queries = [_build_query(namespace, metric, selector, annotation) for metric in autoscaler.metrics]
+        results = await self._read_all(queries)
+        # Like upstream, list the pods after reading the samples. A pod created in between counts as missing.
         pods = self._pods.matching(namespace, selector)
-        return Gathered(Observation(scale, status, pods, answers, overlapping), began_s, durations_s)
+        observation = Observation(scale, hpa.status, pods, tuple(reading for reading, _ in results), overlapping)
+        return observation, tuple(duration_s for _, duration_s in results)
 
-    async def _read(self, asked: list[MetricQuery | ReadFailure]) -> tuple[tuple[Reading, ...], tuple[float, ...]]:
-        """One answer and its duration per question; one that several metrics share is asked once."""
-        distinct = [question for question in dict.fromkeys(asked) if not isinstance(question, ReadFailure)]
-        if len(distinct) == 1:
-            answered = [await self._ask(distinct[0])]
-        else:
-            answered = await asyncio.gather(*map(self._ask, distinct))
-        by_question: dict[MetricQuery, tuple[Reading, float]] = dict(zip(distinct, answered, strict=True))
-        results = [(one, 0.0) if isinstance(one, ReadFailure) else by_question[one] for one in asked]
-        return tuple(reading for reading, _ in results), tuple(duration_s for _, duration_s in results)
+    async def _read_all(self, queries: list[MetricQuery | ReadFailure]) -> list[tuple[Reading, float]]:
+        if len(queries) == 1:  # The usual case needs no extra task.
+            return [await self._read(queries[0])]
+        distinct = list(dict.fromkeys(queries))
+        results = dict(zip(distinct, await asyncio.gather(*map(self._read, distinct)), strict=True))
+        return [results[query] for query in queries]
 
-    async def _ask(self, question: MetricQuery) -> tuple[Reading, float]:
+    async def _read(self, query: MetricQuery | ReadFailure) -> tuple[Reading, float]:
+        if isinstance(query, ReadFailure):
+            return query, 0.0
         loop = asyncio.get_running_loop()
-        began_s = loop.time()
+        started_s = loop.time()
         try:
-            reading = await self._metrics.read(question)
-        except asyncio.CancelledError as error:
-            task = asyncio.current_task()
-            if task is not None and task.cancelling():
+            reading = await self._client.read(query)
+        except (Exception, asyncio.CancelledError) as error:
+            if is_caller_cancelled():
                 raise
-            # Not this sync is cancelled, but a read that it shares with others.
-            reading = _raised(question, error)
-        except Exception as error:  # noqa: BLE001 - a source must not take its HPA down
-            reading = _raised(question, error)
-        return reading, loop.time() - began_s
+            _log.exception("metrics client failed unexpectedly", query=repr(query))
+            reading = ReadFailure(f"the metrics client failed unexpectedly: {error!r}")
+        return reading, loop.time() - started_s
 
 
-_NOTHING_TO_ASK: Final = ReadFailure("there is nothing to ask for this metric")
+def is_caller_cancelled() -> bool:
+    """Return whether the current task was cancelled. A CancelledError can also come from a task that it awaited."""
+    task = asyncio.current_task()
+    return task is not None and task.cancelling() > 0
 
 
-def _raised(question: MetricQuery, error: BaseException) -> ReadFailure:
-    _log.error("a metrics source raised", question=repr(question), exc_info=error)
-    return ReadFailure(f"the metrics source failed unexpectedly: {error!r}")
-
-
-def _selector(autoscaler: Autoscaler, status: Status, scale: Scale | ScaleFailure) -> Selector | None:
-    """The selector of the pods to look at; None where the decision needs no metrics or refuses the selector (§5)."""
+def _pod_selector(autoscaler: Autoscaler, status: Status, scale: Scale | ScaleFailure) -> Selector | None:
+    """Return the target's pod selector, or None if it is unusable or the decision needs no metrics."""
     if isinstance(scale, ScaleFailure) or path_before_metrics(autoscaler, scale, status) is not None:
         return None
-    if not scale.selector:
-        return None
     try:
-        return selectors.parse(scale.selector)
+        return selectors.parse(scale.selector) if scale.selector else None
     except selectors.SelectorError:
         return None
 
 
-def _question(namespace: str, metric: MetricSpec, selector: Selector, queries: Queries) -> MetricQuery | ReadFailure:
-    """What to ask for a metric, or why nothing is: its own selector is invalid or its type unknown (§6.3).
-
-    An annotation that cannot be read might name any metric but those of resources, so none of these is asked for.
-    """
-    match metric:
-        case ResourceMetric() | ContainerResourceMetric():
-            return ResourceQuery(namespace, selector)
-        case PodsMetric(metric=identifier) | ObjectMetric(metric=identifier) | ExternalMetric(metric=identifier):
-            if identifier.selector is not None:
-                try:
-                    selectors.from_object(identifier.selector)
-                except selectors.SelectorError:
-                    return _NOTHING_TO_ASK
-        case _:
-            return _NOTHING_TO_ASK
-    if queries.problem:
-        return ReadFailure(f"annotation {ANNOTATION}, which may name metric {identifier.name}: {queries.problem}")
-    query = queries.by_metric.get(identifier.name)
+def _build_query(
+    namespace: str, metric: MetricSpec, selector: Selector, annotation: Queries
+) -> MetricQuery | ReadFailure:
+    """Return the query for a metric, or a failure if its type, its selector or the query annotation is invalid."""
+    if isinstance(metric, ResourceMetric | ContainerResourceMetric):
+        return ResourceQuery(namespace, selector)
+    if not isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric):
+        return ReadFailure("unknown metric type")
+    identifier = metric.metric
+    if identifier.selector is not None:
+        try:
+            selectors.from_object(identifier.selector)
+        except selectors.SelectorError:
+            return ReadFailure("invalid metric selector")
+    if annotation.problem:
+        # The annotation may define this metric, so reading it from another source could give a wrong value.
+        return ReadFailure(
+            f"cannot read metric {identifier.name}: invalid annotation {ANNOTATION}: {annotation.problem}"
+        )
+    promql = annotation.by_metric.get(identifier.name)
     match metric:
         case PodsMetric():
-            return PodsQuery(namespace, identifier, selector, query)
+            return PodsQuery(namespace, identifier, selector, promql)
         case ObjectMetric():
-            return ObjectQuery(namespace, identifier, metric.described, query)
+            return ObjectQuery(namespace, identifier, metric.described, promql)
         case ExternalMetric():
-            return ExternalQuery(namespace, identifier, query)
+            return ExternalQuery(namespace, identifier, promql)

@@ -1,18 +1,20 @@
-"""Other controllers at work on the same HPAs: noticed by their status writes, and left to it until they are silent.
+"""Detection of other controllers that write the same HPAs.
 
-Leases do not keep others away: the built-in controller holds another one. What it writes does show in an HPA's
-managedFields, within milliseconds.
+Leader election cannot exclude them, because the built-in controller holds a different Lease. Their status writes do
+appear in the HPA's managedFields. Upstream has no counterpart.
 """
 
+from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
+import msgspec
 import structlog
 
 from controller.algorithm.record import BlockReason, ForeignWrite, Rescale
 from controller.analysis.explain.top import DUPLICATE_CONTROLLER_FIX
 from controller.api.events import Event
-from controller.api.objects import EventSink, HorizontalPodAutoscaler, StatusWrite
+from controller.api.objects import EventSink, HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.kube.errors import NotLeading
 from controller.kube.leaderelection.leadership import Leadership
@@ -22,200 +24,201 @@ from controller.util.aio import notify
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS, Now
 
-SHADOW: Final = BlockReason(
-    "shadow", "running with --shadow: decisions are compared with those of the other controller"
-)
+SHADOW: Final = BlockReason("shadow", "running with --shadow: decisions are only compared with the active controller")
 
-CLOCKS_APART_MAX_NS: Final = 30 * NANOSECONDS
+_CLOCK_SKEW_MAX_NS: Final = 30 * NANOSECONDS
 
 _log = structlog.get_logger(__name__)
 
-
 WriteListener = Callable[[HorizontalPodAutoscaler, ForeignWrite], None]
+"""Receives each foreign write, with the HPA as it is after the write."""
+
+
+class _WriterState(msgspec.Struct, gc=False):
+    """The known writers of one HPA.
+
+    Attributes:
+        last_write: The latest foreign write, until the silence period has passed.
+        rescales: The foreign rescales that are not in the HPA's history yet, oldest first.
+        yielded_term: The leader term in which this instance stopped writing because of `last_write`.
+        sent_version: The resourceVersion that this instance's pending status write replaces.
+        confirmed_term: The leader term in which this instance last saw its own write. After that write, a late write
+            by the previous leader would conflict.
+        duplicate_seen_ns: The monotonic time of the latest write by a second hpa-controller installation.
+    """
+
+    last_write: ForeignWrite | None = None
+    rescales: tuple[Rescale, ...] = ()
+    yielded_term: int | None = None
+    sent_version: str | None = None
+    confirmed_term: int | None = None
+    duplicate_seen_ns: int | None = None
 
 
 class ForeignWriterDetector:
-    """Observes the cache of HPAs for foreign writes; the port `WriteGate`.
-
-    An HPA that another controller wrote is not ours until the other has been silent for `silence_ns`. What operators
-    order stands above that.
-    """
+    """Blocks writes to an HPA until other controllers have stopped updating it. An event handler for HPAs."""
 
     def __init__(
-        self, clock: Clock, sink: EventSink, orders: ModeStore, leadership: Leadership, *, shadow: bool, silence_ns: int
+        self,
+        clock: Clock,
+        event_recorder: EventSink,
+        modes: ModeStore,
+        leadership: Leadership,
+        *,
+        shadow: bool,
+        silence_ns: int,
     ) -> None:
-        """`shadow`: no HPA is ours, whatever orders there are. `silence_ns` 0: foreign writes do not count."""
+        """Create the detector.
+
+        `shadow` blocks all writes, regardless of `modes`. `silence_ns` is how long a foreign write blocks an HPA;
+        0 disables blocking.
+        """
         self._clock = clock
-        self._sink = sink
-        self._orders = orders
+        self._event_recorder = event_recorder
+        self._modes = modes
         self._leadership = leadership
         self._shadow = shadow
         self._silence_ns = silence_ns
+        self._silence_text = f"{silence_ns / NANOSECONDS:g}s"
         self._listeners: list[WriteListener] = []
-        self._latest: dict[str, ForeignWrite] = {}
-        self._yielded: dict[str, int] = {}
-        """The term in which an HPA was left to another; in no other one that means anything."""
-        self._sent: dict[str, str] = {}
-        """The version over which a status of ours was last about to be sent, until the watch tells of one that replaced
-        it. Where nothing went out after all, one write of another instance of ours is taken for it."""
-        self._confirmed: dict[str, int] = {}
-        """The term in which a status of ours has come back: no former leader can write after that."""
-        self._twins: dict[str, int] = {}
-        """When another instance of ours was last seen to write an HPA that we write (monotonic)."""
-        self._rescales: dict[str, list[Rescale]] = {}
+        self._states: defaultdict[str, _WriterState] = defaultdict(_WriterState)
 
     def add_listener(self, listener: WriteListener) -> None:
-        """Have the listener hear of all further foreign writes, with the HPA as it is after the write."""
+        """Call `listener` for every future foreign write."""
         self._listeners.append(listener)
 
     @property
     def yielded(self) -> dict[str, str]:
-        """The HPAs left to another controller, and its name; none while we do not lead."""
-        return {key: self._latest[key].manager for key in sorted(self._yielded) if self._is_yielded(key)}
+        """The other controller's field manager for each HPA key that it blocks. Empty on a standby."""
+        return {
+            key: state.last_write.manager
+            for key, state in sorted(self._states.items())
+            if state.last_write is not None and self._is_leading_in(state.yielded_term)
+        }
 
     @property
     def duplicates(self) -> list[str]:
-        """The HPAs that another hpa-controller scales beside us; none while we do not lead."""
-        since_ns = self._clock.now().monotonic_ns - self._silence_ns
-        return sorted(key for key, seen_ns in self._twins.items() if seen_ns > since_ns) if self._leads() else []
-
-    # --- see cache.Observer ---
+        """The keys of the HPAs that a second hpa-controller installation also writes. Empty on a standby."""
+        if not self._is_leading_in(self._leadership.term):
+            return []
+        return sorted(key for key, state in self._states.items() if self._is_recent(state.duplicate_seen_ns))
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """See cache.Observer. What an HPA looks like when it is first seen says nothing about who is at work."""
-        if new is None or old is None or not old.same_uid(new):
-            gone = old or new
-            assert gone is not None  # noqa: S101 - a change has at least one side
-            self._latest.pop(gone.key, None)
-            self._rescales.pop(gone.key, None)
-            self._yielded.pop(gone.key, None)
-            self._sent.pop(gone.key, None)
-            self._confirmed.pop(gone.key, None)
-            self._twins.pop(gone.key, None)
+        """Check an informer event for a foreign write. The managedFields of a newly seen HPA are ignored."""
+        if old is None:
             return
-        ours = new.version != old.version and self._sent.get(old.key) == old.version
-        if ours:
-            del self._sent[old.key]
-            self._confirmed[old.key] = self._leadership.term
-        manager = self._writer(old, new, ours=ours)
-        if manager is None:
-            if not ours and new.status != old.status:
-                self._written_beside_us(new)
+        if new is None or not old.same_uid(new):
+            self._states.pop(old.key, None)
             return
-        now = self._clock.now()
-        write = ForeignWrite(manager, old.status, new.status, now.monotonic_ns)
-        self._latest[new.key] = write
+        state = self._states[new.key]
+        is_own_write = new.version != old.version and state.sent_version == old.version
+        if is_own_write:
+            state.sent_version, state.confirmed_term = None, self._leadership.term
+        has_foreign_status = not is_own_write and new.status != old.status
+        manager = self._find_writer(old, new, has_foreign_status=has_foreign_status)
+        if manager is not None:
+            self._record_write(manager, old, new)
+        elif has_foreign_status and self._silence_ns and self._is_leading_in(state.confirmed_term):
+            self._report_duplicate(new)
+
+    def block_reason(self, hpa: HorizontalPodAutoscaler) -> BlockReason | None:
+        """Return why the HPA must not be written now, or None. Emit an event when a foreign writer starts or stops."""
+        mode_reason = SHADOW if self._shadow else self._modes.block_reason(hpa.namespace)
+        state = self._states.get(hpa.key)
+        if state is None or state.last_write is None:
+            return mode_reason
+        if mode_reason is not None:
+            state.yielded_term = None  # Foreign writes are expected in these modes and must not raise an alert.
+            return mode_reason
+        if self._is_recent(state.last_write.seen_ns):
+            return self._yield_to(state.last_write.manager, hpa)
+        self._take_over_from(state.last_write.manager, hpa)
+        return None
+
+    def expect_own_write(self, hpa: HorizontalPodAutoscaler) -> None:
+        """Record that this instance is about to replace the status of this version of the HPA."""
+        self._states[hpa.key].sent_version = hpa.version
+
+    def pending_rescales(self, key: str) -> tuple[Rescale, ...]:
+        """Return the foreign rescales that have not been acknowledged, oldest first."""
+        return self._states[key].rescales if key in self._states else ()
+
+    def acknowledge_rescales(self, key: str, rescales: tuple[Rescale, ...]) -> None:
+        """Drop the foreign rescales that are now in the HPA's history."""
+        if state := self._states.get(key):
+            state.rescales = tuple(rescale for rescale in state.rescales if rescale not in rescales)
+
+    def _find_writer(
+        self, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler, *, has_foreign_status: bool
+    ) -> str | None:
+        """Return the field manager of the other controller that made this update, or None."""
+        # Until the modes are loaded, the writer may be the leader of this installation.
+        is_read_only = self._shadow or (
+            self._modes.modes is not None and self._modes.block_reason(new.namespace) is not None
+        )
+        if not is_read_only and not self._silence_ns:
+            return None
+        writes = [write for write in new.foreign_writes if write not in old.foreign_writes]
+        if not writes:
+            # While this installation does not write, any status change is foreign, even under the same field manager.
+            if not has_foreign_status or not (is_read_only or self._is_leading_in(self._states[new.key].yielded_term)):
+                return None
+            writes = list(new.foreign_writes)
+        return max(writes, key=lambda write: write.time).manager if writes else "another hpa-controller"
+
+    def _record_write(self, manager: str, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler) -> None:
+        state, now = self._states[new.key], self._clock.now()
+        write = state.last_write = ForeignWrite(manager, old.status, new.status, now.monotonic_ns)
         if write.change:
-            # Who does not lead adopts none of them.
-            since_ns = now.monotonic_ns - PERIOD_LONGEST_NS
-            known = [rescale for rescale in self._rescales.get(new.key, ()) if rescale.at_ns > since_ns]
-            self._rescales[new.key] = [*known, Rescale(write.change, _rescaled_ns(new.status, now))]
+            # A standby never acknowledges rescales, so drop those that no scaling policy can still count.
+            recent = (rescale for rescale in state.rescales if now.monotonic_ns - rescale.at_ns < PERIOD_LONGEST_NS)
+            state.rescales = (*recent, Rescale(write.change, _last_scale_monotonic_ns(new.status, now)))
         notify(self._listeners, new.key, new, write)
 
-    def _writer(self, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler, *, ours: bool) -> str | None:
-        """Who else has written the status between the two, or None; `ours`: we have sent one over the former."""
-        fresh = [write for write in new.foreign_writes if write not in old.foreign_writes]
-        if not fresh and (ours or new.status == old.status):
-            return None
-        # While it is not known what operators want another instance of ours may be at work.
-        ordered = self._orders.modes is not None and self._orders.block_reason(new.namespace) is not None
-        idle = self._shadow or ordered
-        if not idle and not self._silence_ns:
-            return None
-        if fresh:
-            return max(fresh, key=_time).manager
-        # Whoever changes a status that we leave alone is another, even one that goes by our name.
-        if not (idle or self._is_yielded(old.key)):
-            return None
-        return max(new.foreign_writes, key=_time).manager if new.foreign_writes else "another hpa-controller"
-
-    def _written_beside_us(self, autoscaler: HorizontalPodAutoscaler) -> None:
-        """Somebody who goes by our name wrote a status: tell of it, unless it may have been the leader before us.
-
-        Nothing is left to it: it would leave the same HPAs to us, and nobody would scale them.
-        """
-        if not self._silence_ns or not self._leads() or self._confirmed.get(autoscaler.key) != self._leadership.term:
-            return
-        seen_ns, now_ns = self._twins.get(autoscaler.key), self._clock.now().monotonic_ns
-        self._twins[autoscaler.key] = now_ns
-        if seen_ns is None or now_ns - seen_ns >= self._silence_ns:
+    def _report_duplicate(self, hpa: HorizontalPodAutoscaler) -> None:
+        """Warn about a second installation, but keep writing. If both yielded, neither would scale the HPA."""
+        state = self._states[hpa.key]
+        if not self._is_recent(state.duplicate_seen_ns):
             _log.warning(
-                "another hpa-controller scales this HPA, too", hpa=autoscaler.key, remedy=DUPLICATE_CONTROLLER_FIX
+                "another hpa-controller is also scaling this HPA", hpa=hpa.key, remedy=DUPLICATE_CONTROLLER_FIX
             )
-            text = f"another hpa-controller scales this HPA, too, so that both undo each other's work: {DUPLICATE_CONTROLLER_FIX}"
-            self._sink.emit(autoscaler, Event("Warning", "ForeignWriter", text))
+            message = f"another hpa-controller is also scaling this HPA: {DUPLICATE_CONTROLLER_FIX}"
+            self._event_recorder.emit(hpa, Event("Warning", "ForeignWriter", message))
+        state.duplicate_seen_ns = self._clock.now().monotonic_ns
 
-    # --- see ports.WriteGate ---
+    def _yield_to(self, manager: str, hpa: HorizontalPodAutoscaler) -> BlockReason:
+        message = (
+            f"{manager} is also updating this HPA. hpa-controller skips it until there has been no such update for "
+            f"{self._silence_text}. Disable the other controller (add -horizontal-pod-autoscaler-controller to "
+            "kube-controller-manager's --controllers), or run hpa-controller with --shadow"
+        )
+        state = self._states[hpa.key]
+        if state.yielded_term != self._leadership.term:
+            state.yielded_term = self._leadership.term
+            _log.warning("skipping HPA that another controller is updating", hpa=hpa.key, writer=manager)
+            self._event_recorder.emit(hpa, Event("Warning", "ForeignWriter", message))
+        return BlockReason("foreign-writer", message)
 
-    def withheld(self, autoscaler: HorizontalPodAutoscaler) -> BlockReason | None:
-        """See ports.WriteGate."""
-        ordered = SHADOW if self._shadow else self._orders.block_reason(autoscaler.namespace)
-        if ordered is not None:
-            self._yielded.pop(autoscaler.key, None)  # it is left alone in any case, and not to anybody
-            return ordered
-        write = self._latest.get(autoscaler.key)
-        if write is None:
-            return None
-        if self._clock.now().monotonic_ns - write.seen_ns >= self._silence_ns:
-            self._resume(autoscaler, write)
-            return None
-        withheld = BlockReason("foreign-writer", self._advice(write))
-        if self._yielded.get(autoscaler.key) != self._leadership.term:
-            self._yielded[autoscaler.key] = self._leadership.term
-            _log.warning("HPA is left to another controller", hpa=autoscaler.key, writer=write.manager)
-            self._sink.emit(autoscaler, Event("Warning", "ForeignWriter", withheld.message))
-        return withheld
+    def _take_over_from(self, manager: str, hpa: HorizontalPodAutoscaler) -> None:
+        state = self._states[hpa.key]
+        if state.yielded_term is not None:
+            _log.warning("taking over HPA from another controller", hpa=hpa.key, writer=manager)
+            message = f"{manager} has not updated this HPA for {self._silence_text}, so hpa-controller is taking over"
+            self._event_recorder.emit(hpa, Event("Normal", "ForeignWriterSilent", message))
+        state.last_write = state.yielded_term = None
 
-    def sending(self, autoscaler: HorizontalPodAutoscaler) -> None:
-        """See ports.WriteGate."""
-        self._sent[autoscaler.key] = autoscaler.version
+    def _is_recent(self, seen_ns: int | None) -> bool:
+        return seen_ns is not None and self._clock.now().monotonic_ns - seen_ns < self._silence_ns
 
-    def rescales(self, key: str) -> tuple[Rescale, ...]:
-        """See ports.WriteGate."""
-        return tuple(self._rescales.get(key, ()))
-
-    def adopted(self, key: str, rescales: tuple[Rescale, ...]) -> None:
-        """See ports.WriteGate."""
-        remaining = [rescale for rescale in self._rescales.pop(key, ()) if rescale not in rescales]
-        if remaining:
-            self._rescales[key] = remaining
-
-    def _is_yielded(self, key: str) -> bool:
-        """Whether an HPA is left to another now, by us who lead."""
-        return self._yielded.get(key) == self._leadership.term and self._leads()
-
-    def _leads(self) -> bool:
+    def _is_leading_in(self, term: int | None) -> bool:
         try:
             self._leadership.check()
         except NotLeading:
             return False
-        return True
-
-    def _resume(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
-        del self._latest[autoscaler.key]
-        if self._yielded.pop(autoscaler.key, None) is not None:
-            text = f"{write.manager} has not written this HPA for {self._silence_text}: hpa-controller scales it again"
-            _log.warning("HPA is scaled by us again", hpa=autoscaler.key, silent=write.manager)
-            self._sink.emit(autoscaler, Event("Normal", "ForeignWriterSilent", text))
-
-    def _advice(self, write: ForeignWrite) -> str:
-        return (
-            f"{write.manager} writes this HPA, too, so hpa-controller leaves it alone until {write.manager} has been "
-            f"silent for {self._silence_text}. Only one controller may scale: switch the other off (add "
-            "-horizontal-pod-autoscaler-controller to --controllers of kube-controller-manager), or run this one "
-            "with --shadow"
-        )
-
-    @property
-    def _silence_text(self) -> str:
-        return f"{self._silence_ns / NANOSECONDS:g}s"
+        return term == self._leadership.term
 
 
-def _time(write: StatusWrite) -> str:
-    return write.time
-
-
-def _rescaled_ns(status: Status, now: Now) -> int:
-    """When the last rescale was, by our monotonic clock: as its writer says, unless its clock is far from ours."""
-    ago_ns = now.wall_ns - (status.last_scale_ns or 0)
-    return now.monotonic_ns - ago_ns if 0 <= ago_ns <= CLOCKS_APART_MAX_NS else now.monotonic_ns
+def _last_scale_monotonic_ns(status: Status, now: Now) -> int:
+    """Convert `lastScaleTime` to monotonic time. Use the current time if the writer's clock appears to be skewed."""
+    age_ns = now.wall_ns - (status.last_scale_ns or 0)
+    return now.monotonic_ns - age_ns if 0 <= age_ns <= _CLOCK_SKEW_MAX_NS else now.monotonic_ns

@@ -1,70 +1,89 @@
-"""What happens when an HPA appears, changes or goes (§3.2, §3.6, §3.8)."""
+"""The HPA informer's event handlers, like upstream's `enqueueHPA`, `updateHPA` and `deleteHPA`."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
+from controller.algorithm.record import ForeignWrite
 from controller.api.codec.objects import created_ns
+from controller.api.gates import is_at_least
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
+from controller.api.spec import Settings
+from controller.reconciler.controller import HorizontalController
 from controller.telemetry.interface import Monitor
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
-from controller.workqueue.queue import DUE_PER_ITERATION, DelayQueue
-from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 
 
-class Arrivals:
-    """Observes the cache of HPAs: new ones are registered and become due, deleted ones stop being rivals.
+class EnqueueHandler:
+    """Turns informer events into queue entries.
 
-    A change never makes an HPA due earlier than it was: users rely on the period (§28.9); what another controller
-    writes does, by way of the company. The key of a deleted HPA stays queued; its sync finds nothing and forgets its
-    history.
+    Kubernetes 1.37 syncs a new or edited HPA immediately, while 1.36 waits for the period. Other updates need no
+    action, because the workers requeue every key until its HPA is deleted.
     """
 
     def __init__(
         self,
-        queue: DelayQueue,
-        rivals: SelectorIndex,
-        instruments: Monitor,
+        controller: HorizontalController,
+        selector_index: SelectorIndex,
+        monitor: Monitor,
+        get_settings: Callable[[], Settings],
         clock: Clock,
-        time_s: Callable[[], float],
-        schedule: SyncPeriodRateLimiter,
     ) -> None:
-        self._queue = queue
-        self._rivals = rivals
-        self._instruments = instruments
+        self._controller = controller
+        self._queue = controller.queue
+        self._selector_index = selector_index
+        self._monitor = monitor
+        self._get_settings = get_settings
         self._clock = clock
-        self._time_s = time_s
-        self._schedule = schedule
+        self._has_started = False
+
+    def start(self, initial_list: Iterable[HorizontalPodAutoscaler]) -> None:
+        """Enqueue the cached HPAs and start enqueueing new ones. Call this once, after the caches have synced.
+
+        Unlike upstream, spread the HPAs over one period, so that a restart causes no burst of requests.
+        """
+        rate_limiter, now_s = self._queue.rate_limiter, asyncio.get_running_loop().time()
+        period_ago_ns = self._clock.now().wall_ns - rate_limiter.period_s * NANOSECONDS
+        for hpa in initial_list:
+            if (created_ns(hpa.metadata) or 0) > period_ago_ns:
+                self._enqueue_new(hpa)
+            else:
+                self._queue.add_after(hpa.key, rate_limiter.delay_until_slot_s(hpa.key, now_s))
+        self._has_started = True
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """See cache.Observer."""
+        """Handle an informer event. An update that changes the uid is a deletion followed by an addition."""
+        if old is not None and new is not None and old.same_uid(new):
+            self._on_update(old, new)
+            return
+        if old is not None:
+            self._on_delete(old)
         if new is not None:
-            if self._rivals.register(new.namespace, new.name):
-                self._instruments.autoscalers_counted(1)
-            if old is None:
-                self._queue.add(new.key, self._first_due_s(new))
-            elif not self._queue.holds(new.key):  # who has it makes it due again, knowing how long that sync took
-                self._queue.add(new.key, self._schedule.latest_due_s(self._time_s()))
-        elif old is not None:
-            self._rivals.unregister(old.namespace, old.name)
-            self._instruments.autoscalers_counted(-1)
+            self._on_add(new)
 
-    async def begin(self) -> None:
-        """To be called before anybody takes keys: those that became due while caches were filling wait for their phase.
+    def on_foreign_write(self, hpa: HorizontalPodAutoscaler, _write: ForeignWrite) -> None:
+        """Sync now and restart the period, so that shadow mode sees nearly the same metrics as the other controller."""
+        self._queue.forget(hpa.key)
+        self._controller.enqueue(hpa.key)
 
-        All of them at once would be late, and take minutes to come to their phases.
-        """
-        for number in range(self._queue.depth):
-            due = await self._queue.take()
-            self._queue.add(due.key, self._schedule.joins_due_s(due.key, self._time_s()))
-            self._queue.done(due.key)
-            if number % DUE_PER_ITERATION == 0:
-                await asyncio.sleep(0)
+    def _on_add(self, hpa: HorizontalPodAutoscaler) -> None:
+        self._selector_index.register(hpa.namespace, hpa.name)
+        self._monitor.autoscalers_counted(1)
+        if self._has_started:
+            self._enqueue_new(hpa)
 
-    def _first_due_s(self, new: HorizontalPodAutoscaler) -> float:
-        """A period from now, or sooner if the HPA has been there for a period: whoever saw it then has synced it."""
-        seen_s, created = self._time_s(), created_ns(new.metadata)
-        if created is None or self._clock.now().wall_ns - created < self._schedule.period_s * NANOSECONDS:
-            return self._schedule.first_due_s(seen_s)
-        return self._schedule.joins_due_s(new.key, seen_s)
+    def _on_update(self, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler) -> None:
+        if new.generation != old.generation and self._get_settings().gates.generation:
+            self._controller.enqueue(new.key)
+
+    def _on_delete(self, hpa: HorizontalPodAutoscaler) -> None:
+        self._selector_index.unregister(hpa.namespace, hpa.name)
+        self._monitor.autoscalers_counted(-1)
+        self._controller.cancel_sync(hpa.key)
+
+    def _enqueue_new(self, hpa: HorizontalPodAutoscaler) -> None:
+        if is_at_least(self._get_settings().gates, "1.37"):
+            self._queue.add(hpa.key)
+        else:
+            self._queue.add_after(hpa.key, self._queue.rate_limiter.period_s)

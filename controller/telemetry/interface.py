@@ -24,12 +24,12 @@ class Monitor(Protocol):
         """An HPA was added (1) or deleted (-1) (§3.6, §3.8)."""
         ...
 
-    def sync_started(self, key: str, lag_s: float) -> None:
-        """A due sync began; `lag_s` after it was due."""
+    def sync_started(self, lag_s: float) -> None:
+        """Record that a sync started `lag_s` seconds after its scheduled time."""
         ...
 
-    def sync_ended(self, key: str, duration_s: float) -> None:
-        """The sync of a key has ended."""
+    def stale_sync_skipped(self) -> None:
+        """Count a sync that was skipped because the HPA cache is behind the last status write."""
         ...
 
     def sync_postponed(self, reason: str) -> None:

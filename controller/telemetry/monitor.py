@@ -21,14 +21,12 @@ from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
 from controller.api.outcome import Action, Cause
-from controller.telemetry.families import counter, gauge
+from controller.telemetry.families import gauge
 from controller.util.version import __version__
 
 UPSTREAM: Final = "horizontal_pod_autoscaler_controller"
 OURS: Final = "hpa_controller"
-QUEUE_NAME: Final = "horizontalpodautoscaler"
 DURATION_BUCKETS: Final = tuple(0.001 * 2**k for k in range(15))
-QUEUE_BUCKETS: Final = tuple(10.0 ** (k - 8) for k in range(10))
 AGE_BUCKETS: Final = (1.0, 5.0, 10.0, 15.0, 30.0, 45.0, 60.0, 90.0, 120.0, 300.0, 600.0, 1800.0, 3600.0)
 LAG_BUCKETS: Final = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0, 60.0, 300.0)
 
@@ -36,17 +34,13 @@ LAG_BUCKETS: Final = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0, 60.
 class PrometheusMonitor:
     """Implementation of `Monitor` on prometheus-client. `/metrics` serves its `registry`."""
 
-    def __init__(self, time_s: Callable[[], float]) -> None:
-        """Register the metrics. `time_s` is the event loop's clock."""
+    def __init__(self) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]  # the library lacks the annotation
         registry = self.registry = CollectorRegistry()
         ProcessCollector(registry=registry)
         PlatformCollector(registry=registry)
         GCCollector(registry=registry)
-        self._time_s = time_s
-        self._running: dict[str, float] = {}
         self._register_reconcile_metrics()
-        self._register_queue_metrics()
         self._register_client_metrics()
         self._register_sample_metrics()
         build_info = Gauge(f"{OURS}_build_info", "Always 1, labeled with the version.", ["version"], registry=registry)
@@ -89,14 +83,6 @@ class PrometheusMonitor:
         self._postponed = self._counter(
             f"{OURS}_syncs_postponed_total", "Syncs that were requeued without a decision.", "reason"
         )
-
-    def _register_queue_metrics(self) -> None:
-        self._queue_duration = self._histogram(
-            "workqueue_queue_duration_seconds", "Time a ready key waits for a worker.", QUEUE_BUCKETS, "name"
-        ).labels(QUEUE_NAME)
-        self._work_duration = self._histogram(
-            "workqueue_work_duration_seconds", "Time a worker spends on a key.", QUEUE_BUCKETS, "name"
-        ).labels(QUEUE_NAME)
 
     def _register_client_metrics(self) -> None:
         self._watch_restarts = self._counter(
@@ -141,16 +127,9 @@ class PrometheusMonitor:
         """Add `change` to the number of HPAs."""
         self._autoscalers.inc(change)
 
-    def sync_started(self, key: str, lag_s: float) -> None:
+    def sync_started(self, lag_s: float) -> None:
         """Record that a sync started `lag_s` seconds after its scheduled time."""
-        self._running[key] = self._time_s()
-        self._queue_duration.observe(lag_s)
         self._sync_lag.observe(lag_s)
-
-    def sync_ended(self, key: str, duration_s: float) -> None:
-        """Record that a worker finished processing `key`."""
-        self._running.pop(key, None)
-        self._work_duration.observe(duration_s)
 
     def sync_postponed(self, reason: str) -> None:
         """Count a sync that was requeued without a decision."""
@@ -189,27 +168,6 @@ class PrometheusMonitor:
     def samples_left_out(self, family: str, source: str, count: int) -> None:
         """Count samples that were dropped for exceeding `--max-sample-age`."""
         self._dropped_samples.labels(family, source).inc(count)
-
-    def work_families(self, depth: int, added: int) -> Iterable[Metric]:
-        """The queue's numbers under upstream's names (§17.6)."""
-        now_s = self._time_s()
-        ages_s = [now_s - began_s for began_s in list(self._running.values())]
-        yield gauge("workqueue_depth", "Keys that are due.", [((QUEUE_NAME,), depth)], ("name",))
-        # Every add is a delayed one, and every delayed add counts as a retry upstream.
-        yield counter("workqueue_adds", "Keys added.", [((QUEUE_NAME,), added)], ("name",))
-        yield counter("workqueue_retries", "Keys added with a delay.", [((QUEUE_NAME,), added)], ("name",))
-        yield gauge(
-            "workqueue_unfinished_work_seconds",
-            "Seconds of syncs under way.",
-            [((QUEUE_NAME,), sum(ages_s))],
-            ("name",),
-        )
-        yield gauge(
-            "workqueue_longest_running_processor_seconds",
-            "Age of the oldest sync under way.",
-            [((QUEUE_NAME,), max(ages_s, default=0.0))],
-            ("name",),
-        )
 
 
 class CallbackCollector(Collector):

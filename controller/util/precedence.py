@@ -13,7 +13,8 @@ from typing import Final
 
 import msgspec
 
-from controller.algorithm.record import SCALE_FIRST, STATUS_SECOND
+SCALE_FIRST: Final = 0
+STATUS_SECOND: Final = 1
 
 PER_ITERATION: Final = 4
 """How many syncs may go a step further in one iteration of the loop: about three milliseconds of work."""

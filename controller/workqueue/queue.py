@@ -1,161 +1,125 @@
-"""Keys that become due: one entry per key, the earlier time wins, and no key is ever in two hands (§3)."""
+"""A rate-limited delay queue with the methods of client-go's `TypedRateLimitingInterface`."""
 
 import asyncio
 import heapq
-from collections import deque
-from collections.abc import Callable
+import math
 from typing import Final
 
-import msgspec
+from prometheus_client import CollectorRegistry
 
-from controller.util.beats import BEAT_S, beat_after
+from controller.workqueue.metrics import QueueMetrics
+from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 
-DUE_PER_ITERATION: Final = 200
-"""How many keys may become due in one iteration of the loop: less than a millisecond of work."""
-
-
-class QueueClosed(Exception):
-    """The queue was closed and what was due is drained."""
+TIMER_TICK_S: Final = 0.01
+"""The timer is rounded up to a multiple of this, so that keys with close deadlines share one wake-up."""
 
 
-class Due(msgspec.Struct, frozen=True, gc=False):
-    """A key that somebody now holds; `due_s` is when it became due, in loop time."""
+class RateLimitingQueue:
+    """A queue of `namespace/name` keys. All times are event loop times, in seconds.
 
-    key: str
-    due_s: float
+    As in client-go:
 
+    - A key that is added several times before `get` returns it is processed once.
+    - A key is never processed by two workers at once. If it is added meanwhile, it becomes ready after `done`.
+    - A key also has at most one delayed entry, which adds it when the deadline passes.
 
-class DelayQueue:
-    """Keys wait until they are due, are then taken in that order, and are in the taker's hand until they are done.
-
-    - Adding a waiting key again keeps the earlier of both times.
-    - Adding a key that is due and not yet taken changes nothing.
-    - Of the times that a key is given while it is in a hand the earliest counts when it is done.
-
-    `added` counts every add. One timer serves all keys. It rings on beats, so keys become due up to 1.1 `beat_s` after
-    their time, and those of one beat together.
+    Ready keys are ordered by priority, as in controller-runtime's priority queue. A priority is a time, and the
+    earliest goes first. It defaults to the time at which the key became ready, which gives FIFO order.
     """
 
-    def __init__(self, time_s: Callable[[], float], *, beat_s: float = BEAT_S) -> None:
-        self._time_s = time_s
-        self._beat_s = beat_s
-        self._waiting: dict[str, float] = {}
-        self._heap: list[tuple[float, str]] = []
-        self._due: deque[Due] = deque()
-        self._due_keys: set[str] = set()
-        self._in_hand: set[str] = set()
-        self._again: dict[str, float] = {}
-        # Wakes all who wait to take; all but the first wait on. So no wake-up is lost with a taker that is cancelled.
-        self._news = asyncio.Event()
-        self._timer: asyncio.Handle | None = None
-        self._rings_s = 0.0
-        self._closed = False
-        self.added = 0
+    def __init__(self, rate_limiter: SyncPeriodRateLimiter, name: str, registry: CollectorRegistry) -> None:
+        """Create the queue on the running loop and register its metrics with the label `name`."""
+        self.rate_limiter = rate_limiter
+        self._loop = asyncio.get_running_loop()
+        self._metrics = QueueMetrics(name, registry, self._loop.time)
+        self._dirty: dict[str, float] = {}  # Keys that need processing, with their priorities.
+        self._processing: dict[str, float] = {}  # Keys between get() and done(), with their priorities.
+        self._ready: asyncio.PriorityQueue[tuple[float, str]] = asyncio.PriorityQueue()
+        self._deadlines: dict[str, float] = {}
+        self._delayed: list[tuple[float, str]] = []  # A heap. Entries that differ from _deadlines are obsolete.
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_shutting_down = False
 
-    def __len__(self) -> int:
-        """Keys waiting and due, without those in hands."""
-        return len(self._waiting) + len(self._due)
-
-    @property
-    def depth(self) -> int:
-        """Keys that are due and not yet taken."""
-        return len(self._due)
-
-    @property
-    def in_hand(self) -> int:
-        """Keys taken and not yet done."""
-        return len(self._in_hand)
-
-    def holds(self, key: str) -> bool:
-        """Whether a key is in somebody's hand."""
-        return key in self._in_hand
-
-    def add(self, key: str, due_s: float) -> None:
-        """Make a key due at a loop time; the past means now. Ignored once closed."""
-        if self._closed:
+    def add(self, key: str, *, priority: float | None = None) -> None:
+        """Mark `key` as needing processing, unless it is already marked. A delayed entry for the key is kept."""
+        if self._is_shutting_down or key in self._dirty:
             return
-        self.added += 1
-        if key in self._due_keys:
-            return
-        if key in self._in_hand:
-            self._again[key] = min(due_s, self._again.get(key, due_s))
-            return
-        self._enter(key, due_s)
+        self._metrics.add(key)
+        self._dirty[key] = self._loop.time() if priority is None else priority
+        if key not in self._processing:
+            self._ready.put_nowait((self._dirty[key], key))
 
-    async def take(self) -> Due:
-        """The key that has been due longest, now in the caller's hand until `done`.
+    def add_after(self, key: str, delay_s: float) -> None:
+        """Add `key` after a delay, or now if it is not positive. Of two deadlines for a key, the earlier one wins."""
+        self._add_at(key, self._loop.time() + delay_s)
 
-        Raises:
-            QueueClosed: closed, and nothing is due any more.
-        """
-        while not self._due:
-            if self._closed:
-                raise QueueClosed
-            self._news.clear()
-            await self._news.wait()
-        taken = self._due.popleft()
-        self._due_keys.discard(taken.key)
-        self._in_hand.add(taken.key)
-        return taken
+    def add_rate_limited(self, key: str) -> None:
+        """Add `key` at the time that the rate limiter chooses."""
+        self._add_at(key, self.rate_limiter.when(key, self._loop.time()))
+
+    def forget(self, key: str) -> None:
+        """Drop the rate limiter's state for `key` and, unlike client-go, the key's delayed entry."""
+        self.rate_limiter.forget(key)
+        self._deadlines.pop(key, None)
+
+    async def get(self) -> str | None:
+        """Wait for the next key, which the caller must pass to `done`. Return None once shut down and drained."""
+        entry = await self._ready.get()
+        if entry is _SHUTDOWN:
+            self._ready.put_nowait(_SHUTDOWN)  # Wake the next worker.
+            return None
+        _, key = entry
+        self._processing[key] = self._dirty.pop(key)
+        self._metrics.get(key)
+        return key
+
+    def priority(self, key: str) -> float:
+        """Return the priority of a key that is being processed."""
+        return self._processing[key]
 
     def done(self, key: str) -> None:
-        """Give a key back; if it became due meanwhile it is due at once."""
-        self._in_hand.discard(key)
-        due_s = self._again.pop(key, None)
-        if due_s is not None and not self._closed:
-            self._enter(key, due_s)
+        """Finish processing `key`. If it was added again meanwhile, it becomes ready."""
+        del self._processing[key]
+        self._metrics.done(key)
+        if key in self._dirty:
+            self._ready.put_nowait((self._dirty[key], key))
 
-    def close(self) -> None:
-        """Drop what waits; what is due can still be taken (§2.3)."""
-        self._closed = True
-        self._waiting.clear()
-        self._heap.clear()
-        self._again.clear()
+    def shut_down(self) -> None:
+        """Ignore delayed entries and further adds. Workers still receive the keys that are ready."""
+        self._is_shutting_down = True
+        self._ready.put_nowait(_SHUTDOWN)
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = None
-        self._news.set()
 
-    def _enter(self, key: str, due_s: float) -> None:
-        """Have a key that is neither due nor in a hand wait, or be due."""
-        if due_s <= self._time_s():
-            self._waiting.pop(key, None)
-            self._becomes_due(key, due_s)
+    def _add_at(self, key: str, deadline_s: float) -> None:
+        if self._is_shutting_down:
             return
-        known_s = self._waiting.get(key)
-        if known_s is not None and known_s <= due_s:
-            return
-        self._waiting[key] = due_s
-        heapq.heappush(self._heap, (due_s, key))
-        self._arm()
+        self._metrics.retry()
+        if deadline_s <= self._loop.time():
+            self.add(key)
+        elif deadline_s < self._deadlines.get(key, math.inf):
+            self._deadlines[key] = deadline_s
+            heapq.heappush(self._delayed, (deadline_s, key))
+            if self._delayed[0] == (deadline_s, key):
+                self._reset_timer()
 
-    def _becomes_due(self, key: str, due_s: float) -> None:
-        self._due_keys.add(key)
-        self._due.append(Due(key, due_s))
-        self._news.set()
-
-    def _arm(self) -> None:
-        """Have the timer fire for the earliest time."""
-        if not self._heap:
-            return
-        rings_s = beat_after(self._heap[0][0], self._beat_s)
+    def _reset_timer(self) -> None:
         if self._timer is not None:
-            if self._rings_s <= rings_s:
-                return
             self._timer.cancel()
-        self._rings_s = rings_s
-        self._timer = asyncio.get_running_loop().call_at(rings_s, self._ring)
+        if self._delayed:
+            deadline_s, _ = self._delayed[0]
+            tick_s = max(deadline_s, math.ceil(deadline_s / TIMER_TICK_S) * TIMER_TICK_S)
+            self._timer = self._loop.call_at(tick_s, self._add_expired, tick_s)
 
-    def _ring(self) -> None:
-        self._timer = None
-        now_s = self._time_s()
-        for _ in range(DUE_PER_ITERATION):
-            if not self._heap or self._heap[0][0] > now_s:
-                self._arm()
-                return
-            due_s, key = heapq.heappop(self._heap)
-            if self._waiting.get(key) == due_s:  # neither superseded by an earlier time nor due since
-                del self._waiting[key]
-                self._becomes_due(key, due_s)
-        self._rings_s = now_s
-        self._timer = asyncio.get_running_loop().call_soon(self._ring)
+    def _add_expired(self, tick_s: float) -> None:
+        now_s = max(tick_s, self._loop.time())  # uvloop may fire a timer up to a millisecond early.
+        while self._delayed and self._delayed[0][0] <= now_s:
+            deadline_s, key = heapq.heappop(self._delayed)
+            if self._deadlines.get(key) == deadline_s:
+                del self._deadlines[key]
+                self.add(key, priority=deadline_s)
+        self._reset_timer()
+
+
+_SHUTDOWN: Final = (math.inf, "")
+"""The entry that tells workers to exit. It sorts after every key."""

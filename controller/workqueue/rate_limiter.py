@@ -1,124 +1,88 @@
-"""When an HPA is due: every sync period, with namespaces spread over moments of the period (decision 0007)."""
+"""The rate limiter that schedules every HPA once per sync period."""
 
 import math
 import zlib
 from collections.abc import Callable
 from typing import Final
 
-from controller.util.beats import BEAT_S
-
 SLEW: Final = 0.02
-"""By how much of the period an interval may differ from it while an HPA moves to its namespace's phase."""
+"""The fraction of the period by which an interval may deviate while an HPA moves to its slot."""
 
-BEAT_LEAST_S: Final = 0.01
+SLOTS_MIN: Final = 10
+HPAS_PER_SLOT_MAX: Final = 200
+"""The number of slots doubles above this average, which is about 0.2 s of work."""
 
-MOMENTS_LEAST: Final = 10
-"""In how many moments of the period HPAs are due, however few they are."""
+HPAS_PER_SLOT_MIN: Final = 50
+"""The number of slots halves below this average. The gap to the maximum prevents flapping."""
 
-HPAS_PER_MOMENT_MAX: Final = 200
-"""How many are due in one, on the average: two tenths of a second of work."""
+DELAY_MIN_S: Final = 1.0
+DELAY_MIN_PERIODS: Final = 0.1
+"""The next sync waits for the shorter of these two, so that the informer sees the last status write first."""
 
-HPAS_PER_MOMENT_LEAST: Final = 50
-"""With fewer, where there are more moments than the least, there are half as many again. Then half of the namespaces go
-around to later phases, for minutes, so a number that goes up and down must not have that happen."""
-
-GOLDEN: Final = 2_654_435_769
-"""2**32 by the golden ratio: numbers in a row, multiplied with it, lie evenly on a circle of 2**32, and so do Adler's
-checksums of names that differ in a digit. Of ten namespaces in a row CRC put five, or all, into one of ten moments."""
-
-ECHO_PERIODS: Final = 0.1
-ECHO_MAX_S: Final = 1.0
-"""How long the watch may take to tell of the status that a sync wrote (in periods, and at most): the next sync
-would rest on the old one."""
-
-
-def due_beat_s(period_s: float) -> float:
-    """How far apart the beats are on which HPAs become due: what they wait for one is taken back by `SLEW`."""
-    return min(BEAT_S, max(BEAT_LEAST_S, period_s * SLEW / 2.0))
-
-
-def moments(hpas: int, before: int = MOMENTS_LEAST) -> int:
-    """In how many moments of the period so many HPAs are due, so that those of one meet and share what they read.
-
-    Twice as many as `before` at a time: then each HPA is due when it was, or sooner by half of what lies between two.
-    """
-    count = before
-    while hpas > count * HPAS_PER_MOMENT_MAX:
-        count *= 2
-    while count > MOMENTS_LEAST and hpas < count * HPAS_PER_MOMENT_LEAST:
-        count //= 2
-    return count
+_FIBONACCI_MULTIPLIER: Final = 2_654_435_769
+"""2**32 divided by the golden ratio. It spreads similar names, such as team-1 and team-2, evenly over the slots."""
 
 
 class SyncPeriodRateLimiter:
-    """When each HPA is due, in loop time."""
+    """A fixed interval without error backoff, like upstream's `FixedItemIntervalRateLimiter`.
 
-    def __init__(self, period_s: float, count: Callable[[], int], epoch_s: float = 0.0) -> None:
-        """`count` tells how many HPAs there are. `epoch_s` is the loop time from which phases are counted.
+    Unlike upstream, it divides the period into slots and moves each HPA gradually to the slot of its namespace. This
+    spreads the load and lets the HPAs of a namespace share one metrics request. Times are event loop times.
+    """
 
-        With that of the wall clock's zero those who have the same time have the same phases: after a failover HPAs are
-        synced a whole number of periods after their last sync, on whichever host.
+    def __init__(self, period_s: float, count_hpas: Callable[[], int], epoch_s: float = 0.0) -> None:
+        """Create the rate limiter.
+
+        Args:
+            period_s: The sync period. Must be positive.
+            count_hpas: Returns the number of HPAs, which determines the number of slots.
+            epoch_s: The loop time of the Unix epoch. It gives all replicas the same slots, so HPAs keep their
+                schedule across a failover.
         """
         self.period_s = period_s
-        self._count = count
+        self._count_hpas = count_hpas
         self._epoch_s = epoch_s
-        self._moments = MOMENTS_LEAST
+        self._slot_count = SLOTS_MIN
+        self._started_s: dict[str, float] = {}
 
-    def first_due_s(self, seen_s: float) -> float:
-        """A new HPA is first evaluated one period after it was seen (§3.2)."""
-        return seen_s + self.period_s
+    def record_start(self, key: str, now_s: float) -> None:
+        """Record that a sync of `key` starts. The next interval is measured from here."""
+        self._started_s[key] = now_s
 
-    def joins_due_s(self, key: str, seen_s: float) -> float:
-        """When an HPA is first due that was there a period before it was seen, as after a restart: within a period.
+    def when(self, key: str, now_s: float) -> float:
+        """Return the time of the next sync: one period after the last start, moved up to `SLEW` towards the slot.
 
-        That is at its namespace's phase: all that are seen at a start would be due together otherwise, for minutes.
+        Syncs that were missed during a slow sync are skipped.
         """
-        if self.period_s <= 0:
-            return seen_s
-        phase_s = self._phase_s(key)
-        due_s = phase_s + math.ceil((seen_s - phase_s) / self.period_s) * self.period_s
-        # Seen a hair after its phase, it would be due a whole period later by rounding.
-        return due_s if seen_s <= due_s < seen_s + self.period_s else seen_s
+        due_s = self._started_s.get(key, now_s) + self.period_s
+        slew_s, offset_s = SLEW * self.period_s, self._slot_offset_s(key)
+        # All keys of a slot get exactly the same float, so the queue orders them the same way in every period.
+        slot_s = offset_s + math.floor((due_s + slew_s - offset_s) / self.period_s) * self.period_s
+        return max(slot_s, due_s - slew_s, now_s + min(DELAY_MIN_S, DELAY_MIN_PERIODS * self.period_s))
 
-    def latest_due_s(self, heard_s: float) -> float:
-        """When an HPA that was heard of again is due at the latest, should it not be queued (§3.2, §3.5).
+    def overdue_s(self, key: str, now_s: float) -> float:
+        """Return by how much the time since the last start of `key` exceeds the longest regular interval, or 0."""
+        return max(0.0, now_s - self._started_s.get(key, now_s) - (1 + SLEW) * self.period_s)
 
-        Later than any due time that a sync before `heard_s` can have given it: the queue keeps the earlier one, so
-        hearing of an HPA, be it by its own status write, does not shorten an interval that was made longer for its
-        phase.
-        """
-        return heard_s + self.period_s * (1.0 + SLEW)
+    def delay_until_slot_s(self, key: str, now_s: float) -> float:
+        """Return the delay until the next slot of the key's namespace, at most one period."""
+        return (self._slot_offset_s(key) - now_s) % self.period_s
 
-    def next_due_s(self, key: str, began_s: float, now_s: float) -> float:
-        """When an HPA is due again whose sync began at `began_s` and ended now.
+    def forget(self, key: str) -> None:
+        """Drop the last start time of `key`."""
+        self._started_s.pop(key, None)
 
-        One period later, or up to 2 % of the period sooner on the way to the namespace's phase: HPAs that are seen
-        together drift apart by namespace, and those of a namespace together, so that they share a read. Sooner only,
-        since what is put off is late, and pushes in among others that were due then. Counted from the beginning and
-        not from the due time: of thousands that were due in one moment each keeps its place among them, and its
-        interval. The phase sees to it that waits do not add up. Syncs that were missed because one took longer than a
-        period are not caught up on (§3.5); the next one comes as soon as its watch will have told of this one, never
-        before `now_s`.
-        """
-        if self.period_s <= 0:
-            return now_s
-        following_s = began_s + self.period_s
-        earliest_s = now_s + min(ECHO_PERIODS * self.period_s, ECHO_MAX_S)
-        return max(earliest_s, self._towards_phase_s(key, following_s))
+    def _slot_offset_s(self, key: str) -> float:
+        self._resize()
+        namespace, _, _ = key.partition("/")
+        position = zlib.adler32(namespace.encode()) * _FIBONACCI_MULTIPLIER % 2**32 / 2**32
+        # HPAs drift to earlier times. Rounding up keeps that drift short when the number of slots doubles.
+        slot = math.floor(position * self._slot_count) + 1
+        return (self._epoch_s + slot * self.period_s / self._slot_count) % self.period_s
 
-    def _phase_s(self, key: str) -> float:
-        """When in the period HPAs are due: at the end of that part into which their namespace's place on it falls."""
-        self._moments = moments(self._count(), self._moments)
-        place = zlib.adler32(key.partition("/")[0].encode()) * GOLDEN % 2**32
-        part = (place * self._moments >> 32) + 1
-        return (self._epoch_s + part * self.period_s / self._moments) % self.period_s
-
-    def _towards_phase_s(self, key: str, due_s: float) -> float:
-        """That time, or one nearer to the HPA's phase by as much as an interval may be moved; later only to reach it.
-
-        Those that have reached it are all due at the very same time: the queue then keeps their order, by key. Told
-        apart by rounding alone they would change places, and their intervals with them, each time.
-        """
-        phase_s, limit_s = self._phase_s(key), SLEW * self.period_s
-        moment_s = phase_s + math.floor((due_s + limit_s - phase_s) / self.period_s) * self.period_s
-        return max(moment_s, due_s - limit_s)
+    def _resize(self) -> None:
+        hpa_count = self._count_hpas()
+        while hpa_count > self._slot_count * HPAS_PER_SLOT_MAX:
+            self._slot_count *= 2
+        while self._slot_count > SLOTS_MIN and hpa_count < self._slot_count * HPAS_PER_SLOT_MIN:
+            self._slot_count //= 2

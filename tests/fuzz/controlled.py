@@ -205,11 +205,9 @@ class Run:
     async def _settled(self, app: Manager) -> None:
         """Everything that was only said in watches is forgotten, after a few periods at most."""
         stored = self.figures.stored + 1
-        workers: Any = app.components.workers
-        reconciler = workers._reconcile.__self__
         sizes: tuple[int, ...] = ()
         for _ in range(40):
-            sizes = (len(app.components.autoscalers), len(reconciler._memories), len(app.components.pods))
+            sizes = (len(app.components.autoscalers), len(app.components.histories), len(app.components.pods))
             if sizes[0] == stored and sizes[1] <= stored and sizes[2] == 1:
                 return
             await asyncio.sleep(ROUND_S)

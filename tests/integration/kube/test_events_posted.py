@@ -322,12 +322,12 @@ async def test_a_look_for_hpas_that_are_gone_has_nobody_told_of_more_of_them() -
     parts = Components(settings(), access_to("http://127.0.0.1:9"))
     hpas = [autoscaler(name=f"web-{number}", uid=f"{number}") for number in range(3 * 500)]
     list_anew(parts.autoscalers, hpas)
-    while parts.instruments.registry.get_sample_value(KNOWN) != len(hpas):  # noqa: ASYNC110 - a few iterations
+    while parts.monitor.registry.get_sample_value(KNOWN) != len(hpas):  # noqa: ASYNC110 - a few iterations
         await asyncio.sleep(0)
     for hpa in hpas:
         subject = Subject(hpa.namespace, hpa.name, hpa.uid, hpa.version)
         now = LoopClock().now()
-        parts.sink._correlator.correlate(subject, Event("Warning", "First", "one"), now.wall_ns, now)
+        parts.event_recorder._correlator.correlate(subject, Event("Warning", "First", "one"), now.wall_ns, now)
     list_anew(parts.autoscalers, [])
-    assert parts.instruments.registry.get_sample_value(KNOWN) == len(hpas) - 500
+    assert parts.monitor.registry.get_sample_value(KNOWN) == len(hpas) - 500
     await parts.connection.close()

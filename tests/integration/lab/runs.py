@@ -73,7 +73,7 @@ async def running(
             board.sources = asked_prometheus(settings)
             parts = Components(settings, access, clock=LabTime(lab), observers=(board.synced, traces))
             app, stop = Manager(parts), asyncio.Event()
-            board.explains_at = parts.pages.explains_at
+            board.explains_at = parts.server.explains_at
             tasks = [asyncio.create_task(app.run(stop)), asyncio.create_task(lab.run())]
             try:
                 yield Run(lab, board, traces)

@@ -1,9 +1,12 @@
-"""A reconciler on a stage of in-memory ports: one or many HPAs, their targets, pods and metrics."""
+"""A real `HorizontalController` whose API server, metrics and Lease are in-memory fakes."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
 
-import msgspec
+from msgspec.structs import replace
+from prometheus_client import CollectorRegistry
 
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncObserver, SyncRecord
@@ -12,22 +15,26 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Reading, Scale
 from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Settings
-from controller.api.status import Condition, Status
-from controller.informer.freshness import Freshness
+from controller.api.status import Status
 from controller.informer.pods import PodStore
 from controller.informer.store import Store
 from controller.metrics.client import ResourceQuery
-from controller.reconciler.fetch import Fetcher
+from controller.reconciler.controller import HorizontalController, Parked, Result, SyncSteps
+from controller.reconciler.fetch import Fetcher, MetricsReader
 from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.reconciler.handlers import EnqueueHandler
+from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import Modes, ModeStore
-from controller.reconciler.reconcile import Reconciler
+from controller.reconciler.reporter import Reporter
+from controller.reconciler.write_gate import WriteGate
+from controller.reconciler.writer import Writer
 from controller.server.observers.shadow import Shadow
-from controller.util.precedence import Turns
+from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
-from controller.workqueue.queue import Due
+from controller.workqueue.queue import RateLimitingQueue
 from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
 from tests.support.control_loop.objects import CPU, KEY, NAMESPACE, autoscaler, pods_of, scale, usage
-from tests.support.control_loop.tasks import now_s, turn_of
+from tests.support.control_loop.tasks import running
 from tests.support.control_loop.world import (
     Election,
     Journal,
@@ -41,39 +48,31 @@ from tests.support.control_loop.world import (
 
 PERIOD_S = 15.0
 AT_ONCE = Settings(downscale_stabilization_ns=0)
-"""Counts may go down at the first sync, so that a test need not wait for a window."""
+"""Kubernetes 1.36 settings without a stabilization window, so that tests need not wait to scale down."""
 
 
 class Stage:
-    """Everything a sync touches; a status that is written comes back by the watch at once."""
+    """The controller and its fakes. Call `sync` to run a single sync, or `run_workers` to run the whole loop.
+
+    A status write reaches the HPA cache immediately.
+    """
 
     def __init__(
-        self,
-        settings: Settings = AT_ONCE,
-        *,
-        concurrency: int = 5,
-        random: Callable[[], float] = lambda: 0.5,
-        observers: tuple[SyncObserver, ...] = (),
-        shadow: bool = False,
+        self, settings: Settings = AT_ONCE, *, observers: tuple[SyncObserver, ...] = (), shadow: bool = False
     ) -> None:
+        self.settings = settings
         self.election = Election()
         self.journal = Journal()
         self.scales = MemoryScales(self.election, self.journal)
         self.statuses = MemoryStatuses(self.election, self.journal)
+        self.statuses.observers.append(self._cache_status)
         self.sink = MemorySink(self.journal)
         self.metrics = MemoryMetrics()
         self.numbers = Numbers()
         self.pods = PodStore()
-        self.rivals = SelectorIndex()
-        self.ground, other_ground = Freshness(), Freshness()
-        self.ground.mark_synced()
-        other_ground.mark_synced()
-        self.autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda watched: watched.key)
-        self.schedule = SyncPeriodRateLimiter(PERIOD_S, self.autoscalers.__len__)
-        self.turns = Turns(concurrency)
-        self.yielded: list[bool] = []
-        """Of each turn that a sync has asked for, whether it let others go first."""
-        self.statuses.observers.append(self._stored)
+        self.selector_index = SelectorIndex()
+        self.is_fresh = True
+        self.autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda hpa: hpa.key)
         self.orders = ModeStore(Modes())
         silence_ns = round(4 * PERIOD_S) * NANOSECONDS
         self.company = ForeignWriterDetector(
@@ -84,91 +83,127 @@ class Stage:
         self.autoscalers.add_event_handler(self.shadow)
         self.autoscalers.add_event_handler(self.company)
         self.seen: list[SyncRecord] = []
-        self.reconciler = Reconciler(
-            autoscalers=self.autoscalers,
-            alive=lambda _: self.ground.is_fresh and other_ground.is_fresh,
-            scales=self.scales,
-            gatherer=Fetcher(self.pods, self.metrics, self.rivals),
-            statuses=self.statuses,
-            sink=self.sink,
-            leadership=self.election,
-            mandate=self.company,
-            clock=LoopClock(),
-            instruments=self.numbers,
-            random=random,
-            settings=settings,
-            schedule=self.schedule,
-            observers=(self.shadow, self.seen.append, *observers),
-        )
+        self.histories = HistoryCache(self.company)
+        observers = (self.shadow, self.seen.append, *observers)
+        self._steps = self.build_steps(self.election, LoopClock(), self.histories, observers)
+        self._controller: HorizontalController | None = None
 
-    def add(self, watched: HorizontalPodAutoscaler, scale: Scale | None = None) -> None:
-        """Let an HPA be seen, and its target with as many ready pods."""
-        self.autoscalers.put(watched)
-        self.rivals.register(watched.namespace, watched.name)
+    @property
+    def controller(self) -> HorizontalController:
+        """The controller. It is built on first use, because its queue needs a running loop."""
+        self._controller = self._controller or self.build_controller(self._steps, LoopClock())
+        return self._controller
+
+    def build_steps(
+        self, election: Election, clock: Clock, histories: HistoryCache, observers: tuple[SyncObserver, ...]
+    ) -> SyncSteps:
+        """Connect the components of one controller process to the fakes."""
+        gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, election, self.company)
+        reader = MetricsReader(self.pods, self.metrics, self.selector_index, query_annotations=True)
+        fetcher = Fetcher(self.autoscalers, self.scales, histories, reader, clock, PERIOD_S)
+        writer = Writer(self.scales, self.statuses, self.sink, gate)
+        return SyncSteps(gate, fetcher, writer, histories, Reporter(self.numbers, observers))
+
+    def build_controller(self, steps: SyncSteps, clock: Clock) -> HorizontalController:
+        """Build a controller with its own queue."""
+        queue = RateLimitingQueue(SyncPeriodRateLimiter(PERIOD_S, lambda: 1), "test", CollectorRegistry())
+        return HorizontalController(self.autoscalers, queue, steps, lambda: self.settings, clock)
+
+    @asynccontextmanager
+    async def run_workers(self, count: int = 5) -> AsyncIterator[asyncio.Task[None]]:
+        """Run the event handlers and the workers during the block."""
+        handler = EnqueueHandler(self.controller, self.selector_index, self.numbers, lambda: self.settings, LoopClock())
+        self.autoscalers.add_event_handler(handler)
+        self.company.add_listener(handler.on_foreign_write)
+        handler.start(self.autoscalers)
+        async with running(self.controller.run(count)) as (task,):
+            yield task
+
+    def add(self, hpa: HorizontalPodAutoscaler, scale: Scale | None = None) -> None:
+        """Create an HPA and, if `scale` is given, its target with one ready pod per replica."""
+        self.autoscalers.put(hpa)
+        self.selector_index.register(hpa.namespace, hpa.name)
         if scale is not None:
-            name = watched.spec.target.name
-            self.scales.put(watched.namespace, name, scale)
+            name = hpa.spec.target.name
+            self.scales.put(hpa.namespace, name, scale)
             for pod in pods_of(name, scale.replicas):
-                self.pods.put(msgspec.structs.replace(pod, namespace=watched.namespace))
+                self.pods.put(replace(pod, namespace=hpa.namespace))
+
+    def get(self, key: str = KEY) -> HorizontalPodAutoscaler:
+        """Return a cached HPA, which must exist."""
+        hpa = self.autoscalers.get(key)
+        assert hpa is not None
+        return hpa
+
+    def update(self, key: str = KEY, **fields: Any) -> None:
+        """Replace fields of a cached HPA and increment its resourceVersion."""
+        hpa = self.get(key)
+        self.autoscalers.put(replace(hpa, version=str(int(hpa.version) + 1), **fields))
+
+    def edit_spec(self, key: str = KEY, **fields: Any) -> None:
+        """Replace fields of an HPA's spec and increment its generation."""
+        hpa = self.get(key)
+        self.update(key, spec=replace(hpa.spec, **fields), generation=hpa.generation + 1)
 
     def uses(self, *milli: int, name: str = "web", namespace: str = NAMESPACE) -> None:
-        """What the pods of a Deployment use from now on."""
+        """Set the CPU usage of each pod of a Deployment, in millicores."""
         self.answers(usage(*milli, name=name), name=name, namespace=namespace)
 
     def answers(self, reading: Reading, *, name: str = "web", namespace: str = NAMESPACE) -> None:
-        """What metrics.k8s.io answers about the pods of a Deployment."""
+        """Set the resource metrics response for the pods of a Deployment."""
         self.metrics.answers[ResourceQuery(namespace, selectors.parse(f"app={name}"))] = reading
 
-    async def sync(self, key: str = KEY) -> float | None:
-        """One sync of a key that has just become due."""
-        due = Due(key, now_s())
-        return await self.reconciler.reconcile(due, turn_of(self.turns, due.due_s, self.yielded))
+    async def sync(self, key: str = KEY) -> Result:
+        """Run one sync now."""
+        return await sync_once(self.controller, key)
 
     async def syncs(self, count: int, key: str = KEY) -> None:
-        """Further syncs, one each period."""
+        """Run `count` syncs, waiting one period before each."""
         for _ in range(count):
             await asyncio.sleep(PERIOD_S)
             await self.sync(key)
 
     def taken_lines(self) -> list[str]:
-        """What the world has accepted since this was last asked."""
+        """Return and clear the journal of accepted writes."""
         lines, self.journal.lines = self.journal.lines, []
         return lines
 
     def status(self, key: str = KEY) -> Status:
-        """The status that the API server has."""
-        watched = self.autoscalers.get(key)
-        assert watched is not None
-        return watched.status
+        """Return the cached status of an HPA."""
+        return self.get(key).status
 
     def condition(self, kind: str, key: str = KEY) -> tuple[str, str]:
-        """Status and reason of one condition."""
-        found: Condition | None = self.status(key).condition(kind)
-        assert found is not None, f"there is no condition {kind}"
-        return found.status, found.reason
-
-    def condition_types(self, key: str = KEY) -> set[str]:
-        return {condition.type for condition in self.status(key).conditions}
+        """Return the status and reason of a condition, which must exist."""
+        condition = self.status(key).condition(kind)
+        assert condition is not None, f"condition {kind} is missing"
+        return condition.status, condition.reason
 
     def history(self, key: str = KEY) -> History | None:
-        """What is remembered of an HPA, None if nothing is."""
-        memory = self.reconciler._memories.get(key)
-        return None if memory is None else memory.history
+        """Return the history of an HPA in the current leader term."""
+        return self.histories.get(key, self.election.term)
 
     def recommended(self, key: str = KEY) -> list[int]:
-        """The remembered recommendations, the one that the first sync begins with included (§4.5)."""
-        history = self.history(key)
-        return [entry.replicas for entry in (history.recommendations if history else None) or ()]
+        """Return the stored recommendations, including the initial replica count."""
+        return [entry.replicas for entry in (self.history(key) or History()).recommendations or ()]
 
-    def _stored(self, written: HorizontalPodAutoscaler, status: Status) -> None:
-        cached = self.autoscalers.get(written.key)
-        if cached is not None and cached.uid == written.uid:
-            version = str(int(cached.version) + 1)
-            self.autoscalers.put(msgspec.structs.replace(cached, status=status, version=version))
+    def _cache_status(self, hpa: HorizontalPodAutoscaler, status: Status) -> None:
+        if hpa.same_uid(self.autoscalers.get(hpa.key)):
+            self.update(hpa.key, status=status)
+
+
+async def sync_once(controller: HorizontalController, key: str) -> Result:
+    """Run one sync to completion, resuming it whenever it parks. No other key may be in the controller's queue."""
+    controller.queue.add(key)
+    result: Result = Parked()
+    while isinstance(result, Parked):
+        assert await controller.queue.get() == key
+        result = await controller.reconcile_key(key)
+        controller.queue.done(key)
+    return result
 
 
 async def syncs_of(count: int) -> list[SyncRecord]:
-    """Real syncs of one HPA, with rescales among them, as the reconciler tells them."""
+    """Return the records of `count` syncs of one HPA under rising load."""
     stage = Stage()
     stage.add(autoscaler(CPU), scale(2))
     for number in range(count):

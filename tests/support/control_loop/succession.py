@@ -16,14 +16,12 @@ from controller.kube.errors import ApiError
 from controller.metrics.client import ExternalQuery, MetricQuery
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.reconciler.checkpoint.interfaces import StoredChunk
-from controller.reconciler.fetch import Fetcher
-from controller.reconciler.reconcile import Reconciler
-from controller.util.precedence import Turns
+from controller.reconciler.controller import HorizontalController, SyncSteps
+from controller.reconciler.history import HistoryCache
 from controller.util.timestamps import NANOSECONDS, Now
-from controller.workqueue.queue import Due
 from tests.support.control_loop.objects import scale
-from tests.support.control_loop.stage import PERIOD_S, Stage
-from tests.support.control_loop.tasks import now_s, turn_of
+from tests.support.control_loop.stage import PERIOD_S, Stage, sync_once
+from tests.support.control_loop.tasks import now_s
 from tests.support.control_loop.world import WALL_NS, Election, MemoryMetrics, conflict
 
 KEEP_INTERVAL_S: Final = 10.0
@@ -124,12 +122,13 @@ class Succession:
         self.stage = Stage(settings)
         self.stage.scales.read_s, self.stage.scales.write_s, self.stage.statuses.write_s = 0.2, 0.6, 0.4
         self.histories = MemoryHistories()
-        self.demand = Demand()
+        self.stage.metrics = self.demand = Demand()
         self.asked: list[Asked] = []
         self.tenure = 0
         self.keeper: Checkpointer | None = None
         self.election = Election()
         self._keep = keep
+        self._steps: SyncSteps | None = None
         self._settings = settings
         self._tasks: list[asyncio.Task[None]] = []
         self._stopping = asyncio.Event()
@@ -160,26 +159,13 @@ class Succession:
             )
             stage.autoscalers.add_event_handler(keeper)
         self.keeper = keeper
-        reconciler = Reconciler(
-            autoscalers=stage.autoscalers,
-            alive=lambda _: stage.ground.is_fresh,
-            scales=stage.scales,
-            gatherer=Fetcher(stage.pods, self.demand, stage.rivals),
-            statuses=stage.statuses,
-            sink=stage.sink,
-            leadership=self.election,
-            mandate=stage.company,
-            clock=clock,
-            instruments=stage.numbers,
-            random=lambda: 0.5,
-            settings=self._settings,
-            schedule=stage.schedule,
-            observers=(self._observe,) if keeper is None else (self._observe, keeper),
-            past=keeper,
-        )
+        observers = (self._observe,) if keeper is None else (self._observe, keeper)
+        steps = self._steps = stage.build_steps(self.election, clock, HistoryCache(stage.company, keeper), observers)
         self._stopping = asyncio.Event()
         keys = [watched.key for watched in stage.autoscalers]
-        self._tasks = [asyncio.create_task(self._work(reconciler, key, first_s)) for key in keys]
+        self._tasks = [
+            asyncio.create_task(self._work(stage.build_controller(steps, clock), key, first_s)) for key in keys
+        ]
         if keeper is not None:
             self._tasks.append(asyncio.create_task(keeper.run()))
 
@@ -198,17 +184,17 @@ class Succession:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._tasks = []
+        if self._steps is not None:
+            await self._steps.fetcher.cancel_all()
 
-    async def _work(self, reconciler: Reconciler, key: str, first_s: float) -> None:
-        turns = Turns(5)
+    async def _work(self, controller: HorizontalController, key: str, first_s: float) -> None:
         due_s = now_s() + first_s
         while not self._stopping.is_set():
             try:
                 async with asyncio.timeout_at(due_s):
                     await self._stopping.wait()
             except TimeoutError:
-                due = Due(key, due_s)
-                await reconciler.reconcile(due, turn_of(turns, due_s, []))
+                await sync_once(controller, key)
             due_s += PERIOD_S
 
     def _observe(self, sync: SyncRecord) -> None:

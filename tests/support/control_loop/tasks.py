@@ -4,11 +4,8 @@ import asyncio
 import gc
 from collections import Counter
 from collections.abc import AsyncIterator, Coroutine, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager
 from typing import Any, Final
-
-from controller.algorithm.record import SCALE_FIRST, Turn
-from controller.util.precedence import Turns
 
 MOMENT_S: Final = 1e-4
 """So short that nothing is due in between, and long enough that everything that can run has run."""
@@ -60,16 +57,6 @@ def now_s() -> float:
 def others() -> set[asyncio.Task[Any]]:
     """All tasks but the caller's."""
     return asyncio.all_tasks() - {asyncio.current_task()}
-
-
-def turn_of(turns: Turns, due_s: float, yielded: list[bool]) -> Turn:
-    """What a sync is given that became due at that time; `yielded` takes down whether it let others go first."""
-
-    def turn(urgency: int = SCALE_FIRST, *, yields: bool = False) -> AbstractAsyncContextManager[None]:
-        yielded.append(yields)
-        return turns.held(urgency, due_s)
-
-    return turn
 
 
 class LoopIterations:

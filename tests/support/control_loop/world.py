@@ -190,11 +190,12 @@ class MemoryStatuses:
         self._election = election
         self._journal = journal
 
-    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
+    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
         async with self.gate():
             self._election.check()
             may_send()
             await self._write(autoscaler, status)
+            return str(int(autoscaler.version) + 1)
 
     async def _write(self, autoscaler: HorizontalPodAutoscaler, status: Status) -> None:
         await asyncio.sleep(self.write_s)
@@ -262,10 +263,8 @@ class Numbers:
         self.autoscalers = 0
         self.postponed: Counter[str] = Counter()
         self.restarts: list[tuple[str, str]] = []
-        self.started: dict[str, list[float]] = {}
         self.lags_s: list[float] = []
-        self.syncing: set[str] = set()
-        self.doubled: list[str] = []
+        self.stale_skips = 0
 
     def reconciled(self, action: Action, cause: Cause, duration_s: float) -> None:
         assert duration_s >= 0
@@ -281,16 +280,11 @@ class Numbers:
     def autoscalers_counted(self, change: int) -> None:
         self.autoscalers += change
 
-    def sync_started(self, key: str, lag_s: float) -> None:
-        self.started.setdefault(key, []).append(now_s())
+    def sync_started(self, lag_s: float) -> None:
         self.lags_s.append(lag_s)
-        if key in self.syncing:
-            self.doubled.append(key)
-        self.syncing.add(key)
 
-    def sync_ended(self, key: str, duration_s: float) -> None:
-        assert duration_s >= 0
-        self.syncing.discard(key)
+    def stale_sync_skipped(self) -> None:
+        self.stale_skips += 1
 
     def sync_postponed(self, reason: str) -> None:
         self.postponed[reason] += 1

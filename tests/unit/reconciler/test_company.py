@@ -189,7 +189,7 @@ async def test_the_echo_of_our_own_status_after_an_order_is_not_foreign() -> Non
     stage.orders.put(Modes("freeze"))
     await sync
     assert stage.taken_lines()[-1] == "status 2→4"
-    assert stage.company.rescales(KEY) == ()
+    assert stage.company.pending_rescales(KEY) == ()
     stage.orders.put(Modes("write"))
     await stage.syncs(1)
     assert stage.company.yielded == {}
@@ -206,7 +206,7 @@ async def test_a_resync_does_not_make_our_own_echo_foreign() -> None:
     stage.orders.put(Modes("freeze"))
     await sync
     assert stage.taken_lines()[-1] == "status 2→4"
-    assert stage.company.rescales(KEY) == ()
+    assert stage.company.pending_rescales(KEY) == ()
 
 
 async def test_writes_that_come_before_the_orders_are_known_are_not_foreign() -> None:
@@ -217,7 +217,7 @@ async def test_writes_that_come_before_the_orders_are_known_are_not_foreign() ->
     )
     before = autoscaler()
     company.changed(before, msgspec.structs.replace(before, version="2", status=Status(2, 4, last_scale_ns=1)))
-    assert company.rescales(KEY) == ()
+    assert company.pending_rescales(KEY) == ()
 
 
 async def test_what_was_left_to_another_in_an_earlier_term_says_nothing_about_our_successor() -> None:
@@ -288,4 +288,4 @@ async def test_foreign_writes_need_not_be_looked_for() -> None:
     before = autoscaler()
     after = msgspec.structs.replace(before, foreign_writes=(StatusWrite("kcm", "2026-01-01T00:00:00Z"),))
     company.changed(before, after)
-    assert company.withheld(after) is None
+    assert company.block_reason(after) is None

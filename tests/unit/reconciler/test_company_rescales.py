@@ -56,18 +56,18 @@ async def test_a_rescale_is_dated_as_its_writer_says_unless_the_clocks_are_far_a
     now = LoopClock().now()
     last_scale_ns = now.wall_ns - ago_s * NANOSECONDS
     another_writes(stage, replicas_current=2, replicas_desired=5, last_scale_ns=last_scale_ns)
-    [rescale] = stage.company.rescales(KEY)
+    [rescale] = stage.company.pending_rescales(KEY)
     assert (now.monotonic_ns - rescale.at_ns) // NANOSECONDS == adopted_ago_s
 
 
 async def test_a_rescale_that_is_seen_while_older_ones_are_adopted_is_adopted_next() -> None:
     stage = overloaded(shadow=True)
     another_writes(stage, replicas_current=2, replicas_desired=3, last_scale_ns=1)
-    taken = stage.company.rescales(KEY)
+    taken = stage.company.pending_rescales(KEY)
     await asyncio.sleep(PERIOD_LONGEST_NS / NANOSECONDS + 1)
     another_writes(stage, replicas_current=3, replicas_desired=5, last_scale_ns=2)
-    stage.company.adopted(KEY, taken)
-    assert [rescale.change for rescale in stage.company.rescales(KEY)] == [2]
+    stage.company.acknowledge_rescales(KEY, taken)
+    assert [rescale.change for rescale in stage.company.pending_rescales(KEY)] == [2]
 
 
 async def test_rescales_that_nobody_adopts_are_forgotten() -> None:
@@ -75,7 +75,7 @@ async def test_rescales_that_nobody_adopts_are_forgotten() -> None:
     for number in range(5):
         another_writes(stage, replicas_current=2, replicas_desired=3, last_scale_ns=number + 1)
         await asyncio.sleep(PERIOD_LONGEST_NS / NANOSECONDS / 2)
-    assert len(stage.company.rescales(KEY)) == 2
+    assert len(stage.company.pending_rescales(KEY)) == 2
 
 
 async def test_a_rescale_of_another_is_remembered_at_its_time() -> None:
@@ -95,4 +95,4 @@ async def test_an_hpa_of_the_same_name_inherits_no_rescales() -> None:
     stage = overloaded(shadow=True)
     another_writes(stage, replicas_current=2, replicas_desired=3, last_scale_ns=1)
     stage.autoscalers.remove(KEY)
-    assert stage.company.rescales(KEY) == ()
+    assert stage.company.pending_rescales(KEY) == ()

@@ -22,7 +22,7 @@ from controller.algorithm.result import MetricFailure, Proposal
 from controller.analysis import compare as judgement
 from controller.api.spec import Tolerance
 from controller.kube import scale
-from controller.reconciler import reconcile
+from controller.reconciler import controller as reconcile
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -29,7 +29,8 @@ from controller.manager import flags as run_flags
 from controller.manager import options as settings
 from controller.manager.manager import Manager
 from controller.manager.wiring import Components
-from controller.reconciler.controller import Workers
+from controller.reconciler.controller import HorizontalController, Result
+from controller.reconciler.handlers import EnqueueHandler
 from controller.server.listener import BindError
 from controller.server.observers.recorder import NotRecordableError
 from controller.telemetry import log
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
     from tenacity import RetryCallState
 
     from controller.api.spec import Reference
-    from controller.workqueue.queue import Due
 
 
 NOT_STARTED = "cannot start"
@@ -118,8 +118,8 @@ def _wait_minutes_for_watches() -> None:
 
 def _begin_late() -> None:
     """HPAs that a new process meets are first due after minutes, and a resync does not make them due before."""
-    for name in ("first_due_s", "joins_due_s", "latest_due_s"):
-        setattr(SyncPeriodRateLimiter, name, lambda *_: asyncio.get_running_loop().time() + _MINUTES_S)
+    EnqueueHandler._enqueue_new = lambda self, hpa: self._queue.add_after(hpa.key, _MINUTES_S)  # type: ignore[method-assign]
+    SyncPeriodRateLimiter.delay_until_slot_s = lambda *_, **__: _MINUTES_S  # type: ignore[method-assign]
 
 
 _LEAKED: list[object] = []
@@ -127,14 +127,14 @@ _LEAKED: list[object] = []
 
 def _leak_with_every_sync() -> None:
     """Each sync leaves a task that never ends, an open file and a megabyte."""
-    original = Workers._sync
+    original = HorizontalController.reconcile_key
 
-    async def sync(self: Workers, due: Due) -> None:
+    async def sync(self: HorizontalController, key: str) -> Result:
         never = asyncio.create_task(asyncio.Event().wait())
         _LEAKED.append((never, os.open(os.devnull, os.O_RDONLY), b"x" * _MEGABYTE))
-        await original(self, due)
+        return await original(self, key)
 
-    Workers._sync = sync  # type: ignore[method-assign]  # the same
+    HorizontalController.reconcile_key = sync  # type: ignore[method-assign]  # the same
 
 
 BROKEN: dict[str, Callable[[], None]] = {

@@ -1,0 +1,97 @@
+"""Selection of the Kubernetes version whose behavior the controller emulates."""
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from controller.api.gates import (
+    closest_version,
+    is_at_least,
+    is_newer_than_supported,
+    parse_gate_overrides,
+    resolve_gates,
+)
+from controller.api.spec import Settings
+from controller.kube.errors import ApiError
+from controller.manager.options import Options, OptionsError, check_gates
+
+POLL_INTERVAL_S: Final = 15.0
+
+_log = structlog.get_logger(__name__)
+
+
+class VersionTracker:
+    """Keeps the feature gates in step with the API server's version, unless `--emulated-version` is set.
+
+    A downgrade takes effect only after a restart. During a rolling upgrade, old and new API servers respond in turn.
+    Returning to 1.36 for even one sync would remove the ScaledToZero condition and strand workloads at zero replicas.
+    """
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._settings = options.decide
+        self._has_warned = False
+
+    def get_settings(self) -> Settings:
+        """Return the algorithm settings with the current gates."""
+        return self._settings
+
+    def start(self, server_version: str) -> None:
+        """Select the initial gates for a `gitVersion` such as `v1.37.3`. Call this before the first sync.
+
+        Raises:
+            OptionsError: `--feature-gates` is invalid for this version.
+        """
+        if self._options.emulated_version:
+            return
+        version = closest_version(server_version)
+        check_gates(self._options.feature_gates, version)
+        self._emulate(version)
+        self._warn_if_unsupported(server_version)
+
+    async def run(self, get_server_version: Callable[[], Awaitable[str]]) -> None:
+        """Poll for upgrades until cancelled. Return immediately if `--emulated-version` is set."""
+        while not self._options.emulated_version:
+            await asyncio.sleep(POLL_INTERVAL_S)
+            try:
+                server_version = await get_server_version()
+            except ApiError as error:
+                _log.debug("failed to get the API server version", error=str(error))
+                continue
+            if _is_parsable(server_version):
+                self._follow_upgrade(server_version)
+                self._warn_if_unsupported(server_version)
+
+    def _follow_upgrade(self, server_version: str) -> None:
+        version = closest_version(server_version)
+        if is_at_least(self._settings.gates, version):
+            return
+        _log.info("API server was upgraded", server_version=server_version, emulated_version=version)
+        self._emulate(version)
+        try:
+            check_gates(self._options.feature_gates, version)
+        except OptionsError as error:
+            _log.error("ignoring a feature gate that will be rejected at the next restart", error=str(error))
+
+    def _emulate(self, version: str) -> None:
+        gates = resolve_gates(version, parse_gate_overrides(self._options.feature_gates))
+        self._settings = replace(self._settings, gates=gates)
+
+    def _warn_if_unsupported(self, server_version: str) -> None:
+        if not _is_parsable(server_version):
+            message = "cannot determine the API server version; set --emulated-version to match the cluster"
+        elif is_newer_than_supported(server_version):
+            message = "API server is newer than the latest supported Kubernetes version; upgrade hpa-controller"
+        else:
+            return
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning(message, server_version=server_version, emulated_version=self._settings.gates.version)
+
+
+def _is_parsable(server_version: str) -> bool:
+    return re.match(r"v?\d+\.\d+", server_version) is not None

@@ -1,0 +1,82 @@
+"""The Prometheus metrics, log lines and observer notifications of a sync."""
+
+import asyncio
+from typing import Literal
+
+import structlog
+
+from controller.algorithm.record import SyncObserver, SyncRecord
+from controller.algorithm.result import MetricFailure, direction
+from controller.api.observed import ReadFailure
+from controller.api.spec import metric_type
+from controller.reconciler.sync import Inputs, Sync
+from controller.telemetry.interface import Monitor
+from controller.util.aio import notify
+
+_log = structlog.get_logger(__name__)
+
+
+class Reporter:
+    """Reports the progress of syncs. Nothing here affects a decision."""
+
+    def __init__(self, monitor: Monitor, observers: tuple[SyncObserver, ...]) -> None:
+        self._monitor = monitor
+        self._observers = observers
+
+    def report_start(self, lag_s: float) -> None:
+        """Record that a sync started `lag_s` seconds late."""
+        self._monitor.sync_started(lag_s)
+
+    def report_postponed(self, reason: Literal["not-leading", "cache-not-alive", "spec-changed"]) -> None:
+        """Count a sync that the write gate stopped."""
+        self._monitor.sync_postponed(reason)
+
+    def report_invalid(self, sync: Sync) -> None:
+        """Report a sync that was skipped because the HPA could not be decoded."""
+        _log.error("failed to decode HPA", hpa=sync.key, error=sync.hpa.problem)
+        self._monitor.reconciled("none", "internal", 0.0)
+
+    def report_stale(self, sync: Sync) -> None:
+        """Report a sync that was skipped because the cache is behind this controller's own write."""
+        _log.error("skipping sync: the HPA cache does not have the last status write yet", hpa=sync.key)
+        self._monitor.stale_sync_skipped()
+
+    def report_decision(self, sync: Sync, inputs: Inputs, record: SyncRecord) -> None:
+        """Notify the observers and count each metric, like upstream's `ObserveMetricComputationResult`."""
+        notify(self._observers, sync.key, record)
+        if (evaluation := record.decision.evaluation) is None:
+            return
+        for metric, result, duration_s in zip(
+            sync.autoscaler.metrics, evaluation.results, inputs.durations_s, strict=True
+        ):
+            if isinstance(result, MetricFailure):
+                self._monitor.metric_computed("none", result.cause, metric_type(metric), duration_s)
+            else:
+                # Upstream compares the proposal with status.currentReplicas, not with the scale.
+                action = direction(result.replicas, sync.hpa.status.replicas_current)
+                self._monitor.metric_computed(action, "none", metric_type(metric), duration_s)
+
+    def report_result(self, sync: Sync, record: SyncRecord, status_error: str | None) -> None:
+        """Count and log a completed sync, like upstream's `ObserveReconciliationResult`."""
+        result = record.result
+        error, cause = result.error, result.cause
+        if status_error is not None and result.status_failure_counts:
+            error, cause = status_error, "internal"
+        elif status_error is not None:
+            _log.warning("status could not be written", hpa=sync.key, error=status_error)
+        self._monitor.reconciled(result.action, cause, asyncio.get_running_loop().time() - sync.started_s)
+        if result.replicas_desired is not None:
+            self._monitor.replicas_desired(sync.hpa.namespace, sync.hpa.name, result.replicas_desired)
+        if result.scaled_to is not None:
+            _log.info(
+                "successfully rescaled",
+                hpa=sync.key,
+                replicas_current=record.decision.replicas,
+                replicas_desired=result.scaled_to,
+                reason=record.decision.rescale_reason,
+            )
+        if error is not None:
+            # A read failure affects many HPAs at once, and the metrics client has already logged it.
+            readings = record.observation.readings
+            is_logged = any(isinstance(reading, ReadFailure) and reading.message in error for reading in readings)
+            (_log.debug if is_logged else _log.error)("sync ended with an error", hpa=sync.key, error=error)

@@ -1,0 +1,120 @@
+"""The state of one sync. It lives outside the worker, so that a parked sync can resume on any worker."""
+
+import asyncio
+from collections.abc import Callable
+
+import msgspec
+
+from controller.algorithm.history import History
+from controller.algorithm.record import BlockReason, Rescale, SyncRecord
+from controller.algorithm.result import Decision, SyncResult, Write
+from controller.api.objects import HorizontalPodAutoscaler, ScaleReading
+from controller.api.observed import Observation, ReadFailure
+from controller.api.spec import Autoscaler
+from controller.util.timestamps import Now
+
+
+class LoadedHistory(msgspec.Struct, frozen=True, gc=False):
+    """The history that a sync starts from.
+
+    Attributes:
+        value: The recommendations and scale events.
+        foreign_rescales: The rescales by other controllers that were added to `value` for this sync.
+        is_restored: Whether `value` comes from a checkpoint.
+    """
+
+    value: History
+    foreign_rescales: tuple[Rescale, ...]
+    is_restored: bool
+
+
+class Inputs(msgspec.Struct, frozen=True, gc=False):
+    """The result of all reads of a sync.
+
+    Attributes:
+        scale: The target's scale, and whether it came from a cache.
+        history: The history to decide from.
+        observation: The scale, status, pods and metric samples, as the algorithm takes them.
+        durations_s: The read time of each metric, in spec order. Empty if no metrics were needed.
+        fetched_s: The loop time at which the reads finished.
+    """
+
+    scale: ScaleReading
+    history: LoadedHistory
+    observation: Observation
+    durations_s: tuple[float, ...]
+    fetched_s: float
+
+
+class Sync(msgspec.Struct, kw_only=True):
+    """One sync of one HPA, from its first read to its status write.
+
+    Attributes:
+        hpa: The cached object. The status write uses its resourceVersion.
+        autoscaler: The spec and settings that the algorithm uses.
+        term: The leader term in which the sync started.
+        ready_s: The loop time at which the sync should have started.
+        started_s: The loop time at which it did start.
+        is_retry: Whether the previous sync was abandoned because of a stale cache or a spec change.
+        is_parked: Whether the sync is waiting for `fetch_task` without a worker.
+        is_dirty: Whether another sync must follow immediately.
+        fetch_task: The task that runs the latest reads, or None before the first read.
+        fetch_count: The number of fetch tasks started so far.
+        write_count: The number of scale writes attempted so far.
+    """
+
+    hpa: HorizontalPodAutoscaler
+    autoscaler: Autoscaler
+    term: int
+    ready_s: float
+    started_s: float
+    is_retry: bool
+    is_parked: bool = False
+    is_dirty: bool = False
+    fetch_task: asyncio.Task[Inputs] | None = None
+    fetch_count: int = 0
+    write_count: int = 0
+
+    @property
+    def key(self) -> str:
+        """The HPA's `namespace/name`."""
+        return self.hpa.key
+
+    @property
+    def has_only_failed_metrics(self) -> bool:
+        """Whether the fetch has finished, needed metrics, and could not read any of them."""
+        task = self.fetch_task
+        if task is None or not task.done() or task.cancelled() or task.exception() is not None:
+            return False
+        readings = task.result().observation.readings
+        return bool(readings) and all(isinstance(reading, ReadFailure) for reading in readings)
+
+    def when_fetched(self, callback: Callable[["Sync"], None]) -> None:
+        """Call `callback` with this sync when the current fetch task ends."""
+        assert self.fetch_task is not None  # noqa: S101 - only a sync that has started to fetch is parked
+        self.fetch_task.add_done_callback(lambda _: callback(self))
+
+    def to_record(
+        self,
+        inputs: Inputs,
+        decided_at: Now,
+        decision: Decision,
+        write: Write | None,
+        result: SyncResult,
+        concluded_at: Now,
+        blocked: BlockReason | None,
+    ) -> SyncRecord:
+        """Build the immutable record of this sync for the observers."""
+        return SyncRecord(
+            self.hpa,
+            inputs.observation,
+            inputs.history.value,
+            decided_at,
+            decision,
+            write,
+            result,
+            concluded_at,
+            blocked,
+            inputs.history.is_restored,
+            self.autoscaler.settings,
+        )

@@ -1,0 +1,134 @@
+"""The writes of a sync: the target's scale, the events and the HPA's status."""
+
+from functools import partial
+from typing import Final
+
+import structlog
+import tenacity
+
+from controller.algorithm.record import SyncRecord
+from controller.algorithm.result import Decision, Write, WriteFailed, Written
+from controller.api import events
+from controller.api.objects import EventSink, ScaleReading, Scales, StatusWriter
+from controller.api.observed import Scale, ScaleFailure
+from controller.api.status import Status
+from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, WriteBlocked
+from controller.reconciler.sync import Sync
+from controller.reconciler.write_gate import AutoscalerDeleted, WriteGate
+
+SCALE_WRITES_MAX: Final = 5
+"""The number of scale writes per sync. This limit and the wait between writes match client-go's `DefaultRetry`."""
+
+_CONFLICT_WAIT: Final = tenacity.wait_random(0.010, 0.011)
+
+_log = structlog.get_logger(__name__)
+
+
+class TargetChanged(Exception):
+    """The target changed after the sync read it, so the decision is obsolete. `scale` is the target's new state."""
+
+    def __init__(self, scale: ScaleReading) -> None:
+        super().__init__()
+        self.scale = scale
+
+
+class Writer:
+    """Sends the writes of a sync. The API client checks the gate just before it sends each request."""
+
+    def __init__(self, scales: Scales, statuses: StatusWriter, event_recorder: EventSink, gate: WriteGate) -> None:
+        self._scales = scales
+        self._statuses = statuses
+        self._event_recorder = event_recorder
+        self._gate = gate
+
+    async def rescale(self, sync: Sync, reading: ScaleReading, decision: Decision) -> Write | None:
+        """Set the target's replica count, retrying conflicts that do not affect the decision.
+
+        Upstream retries every conflict with the same count, which can undo a concurrent `kubectl scale`.
+
+        Returns:
+            The outcome, or None if no rescale is needed or writes are blocked.
+
+        Raises:
+            TargetChanged: The caller must decide again.
+            NotSent: The sync failed `WriteGate.check`.
+        """
+        if not decision.rescales or decision.desired is None or self._gate.block_reason(sync) is not None:
+            return None
+        if sync.write_count >= SCALE_WRITES_MAX:
+            return WriteFailed(f"the target changed before each of {sync.write_count} attempts to scale it")
+        retrying = tenacity.AsyncRetrying(
+            retry=tenacity.retry_if_exception_type(Conflict),
+            stop=tenacity.stop_after_attempt(SCALE_WRITES_MAX - sync.write_count),
+            wait=_CONFLICT_WAIT,
+            reraise=True,
+        )
+        try:
+            async for attempt in retrying:
+                with attempt:
+                    if attempt.retry_state.attempt_number > 1:
+                        reading = await self._refresh_scale(sync, reading)
+                    await self._write_scale(sync, reading, decision.desired)
+        except WriteBlocked:
+            return None
+        except ApiError as error:
+            return WriteFailed(str(error))
+        return Written()
+
+    async def update_status_if_needed(self, sync: Sync, record: SyncRecord) -> str | None:
+        """Emit the sync's events and write the status if it changed, like upstream's `updateStatusIfNeeded`.
+
+        Returns:
+            The error message of a failed status write, or None.
+        """
+        result = record.result
+        if record.blocked is not None:
+            if record.write is not None:  # Writes were blocked only after the rescale, which users must still see.
+                self._emit(sync, *result.events)
+            return None
+        self._emit(sync, *result.events)
+        error = await self._write_status(sync, result.status) if result.status_changed else None
+        self._emit(sync, *result.events_after_status)
+        return error
+
+    async def _write_scale(self, sync: Sync, reading: ScaleReading, replicas: int) -> None:
+        assert isinstance(reading.scale, Scale)  # noqa: S101 - the algorithm never rescales an unreadable target
+        sync.write_count += 1
+        before_send = partial(self._gate.before_scale_write, sync)
+        try:
+            await self._scales.write(sync.hpa.namespace, sync.hpa.spec.target, reading.scale, replicas, before_send)
+        except NotFound:
+            if reading.live:
+                raise
+            # The cache missed the target's deletion. Upstream reads live, so it reports FailedGetScale here.
+            raise TargetChanged(await self._read_live_scale(sync)) from None
+
+    async def _refresh_scale(self, sync: Sync, old: ScaleReading) -> ScaleReading:
+        """Read the scale again after a conflict. Raise `TargetChanged` if it could lead to another decision."""
+        new = await self._read_live_scale(sync)
+        if isinstance(new.scale, ScaleFailure):
+            _log.warning("failed to read the scale after a conflict", hpa=sync.key, error=new.scale.message)
+            return old
+        if isinstance(old.scale, Scale) and old.scale.is_equivalent(new.scale):
+            return new
+        raise TargetChanged(new)
+
+    async def _read_live_scale(self, sync: Sync) -> ScaleReading:
+        return await self._scales.read(sync.hpa.namespace, sync.hpa.spec.target, live=True)
+
+    async def _write_status(self, sync: Sync, status: Status) -> str | None:
+        # Gate errors do not propagate from here, because a rescale before this write must still be reported.
+        try:
+            version = await self._statuses.write(sync.hpa, status, partial(self._gate.before_status_write, sync))
+        except (WriteBlocked, AutoscalerDeleted):
+            return None
+        except (ApiError, NotLeading) as error:
+            if isinstance(error, ApiError):
+                self._emit(sync, events.failed_update_status(str(error)))
+            return f"failed to update status for {sync.hpa.name}: {error}"
+        self._gate.after_status_write(sync, version)
+        return None
+
+    def _emit(self, sync: Sync, *batch: events.Event) -> None:
+        for event in batch:
+            self._event_recorder.emit(sync.hpa, event)
