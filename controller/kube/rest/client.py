@@ -7,7 +7,6 @@ from typing import Final
 
 import aiohttp
 
-from controller.algorithm.record import SCALE_FIRST
 from controller.kube.attempts import Attempts
 from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.flowcontrol import RequestClass, lanes
@@ -20,7 +19,7 @@ from controller.kube.rest.framing import Lines, LineTooLong
 from controller.kube.rest.transport import Request, Transport, within
 from controller.kube.retry import Random
 from controller.util import precedence
-from controller.util.precedence import PER_ITERATION, Pace
+from controller.util.precedence import PER_ITERATION, SCALE_FIRST, Pace
 
 REQUEST_TIMEOUT_S: Final = 30.0
 PART_BYTES_MAX: Final = 128 * 1024

@@ -9,7 +9,6 @@ import aiohttp
 import pytest
 import tenacity
 
-from controller.algorithm.record import SCALE_FIRST
 from controller.kube.attempts import ATTEMPTS_MAX, Attempts
 from controller.kube.credentials import FileToken
 from controller.kube.errors import (
@@ -27,7 +26,7 @@ from controller.kube.flowcontrol import SILENT_PLACES, RequestClass
 from controller.kube.rest.client import NO_ANSWER, PART_BYTES_MAX, RestClient
 from controller.metrics.cache import SingleFlightCache
 from controller.util import precedence
-from controller.util.precedence import PER_ITERATION, Turns
+from controller.util.precedence import PER_ITERATION, SCALE_FIRST, Turns
 from controller.util.version import USER_AGENT
 from tests.support.control_loop.tasks import LoopIterations, leaving_none
 from tests.support.kube_clients import Answered, Recorder, SetLeadership, access_to, always, connected, connected_to
