@@ -1,7 +1,7 @@
-"""``python -m tests.e2e.api_flood URL AUTHORITY CERTIFICATE KEY``: asks an API server for far too much until it is ended.
+"""Overload an API server: `python -m tests.e2e.api_flood URL CA CERTIFICATE KEY`.
 
-It lists all ConfigMaps from many connections and is slow to read the answers: as long as one is not read, it takes one
-of the API server's seats. Writes a line for each time that it was told to come back later.
+Many connections list all ConfigMaps and read slowly, which occupies API Priority and Fairness seats. Prints a line
+for each 429 response.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ async def _ask(session: aiohttp.ClientSession, url: str) -> None:
         with suppress(aiohttp.ClientError, TimeoutError):
             async with session.get(f"{url}/api/v1/configmaps") as response:
                 if response.status == HTTPStatus.TOO_MANY_REQUESTS:
-                    sys.stdout.write("refused\n")
+                    sys.stdout.write("throttled\n")
                     sys.stdout.flush()
                 await asyncio.sleep(_SLOW_S)
                 response.close()
@@ -33,7 +33,7 @@ async def _ask(session: aiohttp.ClientSession, url: str) -> None:
 async def _main(url: str, authority: str, certificate: str, key: str) -> None:
     context = trusting(authority)
     context.load_cert_chain(certificate, key)
-    # A small buffer: what is not read must not be received either.
+    # A small read buffer keeps the server blocked on writing.
     connector = aiohttp.TCPConnector(ssl=context, limit=0)
     async with aiohttp.ClientSession(connector=connector, read_bufsize=1024) as session:
         await asyncio.gather(*(_ask(session, url) for _ in range(CLIENTS)))

@@ -1,4 +1,4 @@
-"""Credentials in files and from plug-ins that are replaced while a controller runs."""
+"""Kubeconfig users whose credentials can be rotated, from files and from exec plugins."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
 
 EXEC_VERSION = "client.authentication.k8s.io/v1"
-# Of so short a life the controller waits for four fifths before it asks the plug-in anew.
+# The lifetime of the plugin's first certificate.
 _LIFE = dt.timedelta(seconds=15)
 
 _PLUGIN = """\
@@ -39,23 +39,23 @@ cat "$1"
 
 @dataclasses.dataclass(frozen=True)
 class Renewal:
-    """A user entry of a kubeconfig, and how its credentials are replaced."""
+    """A kubeconfig user entry and the means to rotate its credentials."""
 
     name: str
     entry: Mapping[str, Any]
     user: str
-    """Who the controller is at first."""
+    """The initial username."""
     renew: Callable[[], Awaitable[None]]
-    """Puts new credentials where the old ones were, and takes the old ones away where that is possible."""
+    """Installs new credentials and, where possible, revokes the old ones."""
     renewed: Callable[[int], bool]
-    """Whether a request came with the new ones since a position in the audit log."""
+    """Returns whether the new credentials have been used since an audit log offset."""
     calls: Path | None = None
-    """What the plug-in was told, a line per call."""
+    """A file with the plugin's KUBERNETES_EXEC_INFO, one line per call."""
 
 
 @asynccontextmanager
 async def _tokens(plane: ControlPlane, name: str) -> AsyncIterator[tuple[str, str, Callable[[], Awaitable[None]]]]:
-    """Two tokens of a controller's new service account, and what makes the first of them worthless."""
+    """Yield two tokens for a new ServiceAccount and a function that revokes the first."""
     secrets = f"/api/v1/namespaces/{LEASE_NAMESPACE}/secrets"
     await create_service_account(plane.admin, LEASE_NAMESPACE, name)
     subject = service_account(LEASE_NAMESPACE, name)
@@ -75,7 +75,7 @@ async def _tokens(plane: ControlPlane, name: str) -> AsyncIterator[tuple[str, st
 
 @asynccontextmanager
 async def token_file(plane: ControlPlane, folder: Path) -> AsyncIterator[Renewal]:
-    """A token file, as kubelet keeps it."""
+    """Provide a token file like the one that the kubelet projects."""
     name, path = "token-file", folder / "token"
     async with _tokens(plane, name) as (first, second, revoke):
         _replace(path, first)
@@ -90,7 +90,7 @@ async def token_file(plane: ControlPlane, folder: Path) -> AsyncIterator[Renewal
 
 @asynccontextmanager
 async def token_plugin(plane: ControlPlane, folder: Path) -> AsyncIterator[Renewal]:
-    """A plug-in that prints a token and does not know how long that is good."""
+    """Provide an exec plugin that returns a token without an expiry time."""
     name, path = "token-plugin", folder / "token.json"
     async with _tokens(plane, name) as (first, second, revoke):
         _replace(path, _printed({"token": first}))
@@ -105,7 +105,7 @@ async def token_plugin(plane: ControlPlane, folder: Path) -> AsyncIterator[Renew
 
 
 def certificate_files(plane: ControlPlane, folder: Path) -> Renewal:
-    """Files of a client certificate and its key."""
+    """Provide client certificate and key files."""
     name = "certificate-files"
     certificate, key = folder / "client.crt", folder / "client.key"
     credentials = [plane.credential_for(f"{name}-{number}", [CONTROLLERS]) for number in (1, 2)]
@@ -127,7 +127,7 @@ def certificate_files(plane: ControlPlane, folder: Path) -> Renewal:
 
 
 def certificate_plugin(plane: ControlPlane, folder: Path) -> Renewal:
-    """A plug-in that prints a client certificate, the first of which expires before long."""
+    """Provide an exec plugin whose first client certificate expires soon."""
     name, path = "certificate-plugin", folder / "certificate.json"
 
     def put(number: int, **status: str) -> None:
@@ -135,7 +135,7 @@ def certificate_plugin(plane: ControlPlane, folder: Path) -> Renewal:
         texts = credential.certificate.read_text(), credential.key.read_text()
         _replace(path, _printed({"clientCertificateData": texts[0], "clientKeyData": texts[1], **status}))
 
-    expiry = dt.datetime.now(dt.UTC) + _LIFE  # noqa: TID251  # plug-ins tell wall times
+    expiry = dt.datetime.now(dt.UTC) + _LIFE  # noqa: TID251  # expirationTimestamp is wall-clock time
     put(1, expirationTimestamp=expiry.strftime("%Y-%m-%dT%H:%M:%SZ"))
 
     async def renew() -> None:
@@ -178,7 +178,7 @@ def _came_with_token(plane: ControlPlane, user: str, token: str) -> Callable[[in
 
 
 def _replace(path: Path, text: str) -> None:
-    """In one step, as whoever rotates credentials does."""
+    """Replace a file atomically."""
     new = path.with_name(f"{path.name}.new")
     new.touch(mode=0o600)
     new.write_text(text)

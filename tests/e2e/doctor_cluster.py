@@ -1,4 +1,4 @@
-"""A namespace with HPAs that are broken in one way each, one that is not, and a controller at work on all of them."""
+"""A cluster for test_doctor.py, with one misconfigured HPA per check."""
 
 from __future__ import annotations
 
@@ -28,22 +28,21 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
     from pathlib import Path
 
-# One of ten for each pod: nothing has to be scaled.
+# The queue length equals the target, so nothing scales.
 QUEUE = "queue"
 BY_QUEUE = autoscalers.external(QUEUE, averageValue="10")
 _CPU = autoscalers.resource("cpu", averageUtilization=50)
-# What is not served is custom.metrics.k8s.io.
+# custom.metrics.k8s.io is deliberately missing.
 _SERVED = ((MetricsApi.RESOURCE, "v1beta1"), (MetricsApi.EXTERNAL, "v1beta1"))
-# As JSON, an object can be put into etcd that kube-apiserver would refuse.
+# JSON storage lets the test write an invalid HPA directly to etcd.
 _AS_JSON = "--storage-media-type=application/json"
-_GATES = {"HPAScaleToZero": True}
-# It stays in other hands for as long as the tests run.
-_FLAG = "--foreign-writer-silence-periods=600"
+# The foreign writer must not expire during the test, and the gate must differ from the API server's.
+_FLAGS = ("--foreign-writer-silence-periods=600", "--feature-gates=HPAScaleToZero=false")
 _LONG_AGO = dt.timedelta(minutes=20)
 
 
 class DoctorScene:
-    """``namespace`` holds what is broken, ``sound`` one HPA that is not."""
+    """A cluster with broken HPAs in `namespace` and a working HPA in `healthy_namespace`."""
 
     def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, sound: str) -> None:
         self.namespace = namespace
@@ -56,22 +55,22 @@ class DoctorScene:
     @classmethod
     @asynccontextmanager
     async def set_up(cls, folder: Path) -> AsyncIterator[DoctorScene]:
-        """Everything made, and seen by a controller without the gates that the API server has."""
-        started = ControlPlane.start(folder, feature_gates=_GATES, api_server_flags=[_AS_JSON])
+        """Create the HPAs and wait until a controller has synced them."""
+        started = ControlPlane.start(folder, api_server_flags=[_AS_JSON])
         async with started as plane, MetricsServer.start(plane.files) as server, AsyncExitStack() as stack:
             await register_metrics_apis(plane.admin, server.port, plane.files.authority, _SERVED)
             await install_controller_rbac(plane.admin)
             broken, sound = [await create_namespace(plane.admin, name) for name in ("broken", "sound")]
             scene = cls(plane, server, broken, sound)
             await scene._fill(stack)
-            controller = await stack.enter_async_context(ControllerProcess.start(plane, "asked", _FLAG))
+            controller = await stack.enter_async_context(ControllerProcess.start(plane, "diagnosed", *_FLAGS))
             scene._address = controller.address("/top")
             await controller.wait_for_syncs(30)
             await scene._interfere()
             yield scene
 
     async def doctor(self, *flags: str, namespace: str) -> ProcessResult:
-        """What the command says of a namespace."""
+        """Run `hpa-controller doctor` for a namespace."""
         return await run_process(
             PROGRAM,
             "doctor",
@@ -80,10 +79,6 @@ class DoctorScene:
             f"--introspection-address={self._address}",
             *flags,
         )
-
-    async def change(self, name: str, spec: Mapping[str, Any]) -> None:
-        """Changes a broken namespace's HPA. Raises ApiError."""
-        await self._admin.patch(autoscalers.path(self.namespace, name), {"spec": dict(spec)})
 
     async def _fill(self, stack: AsyncExitStack) -> None:
         long_ago = dt.datetime.now(dt.UTC) - _LONG_AGO  # noqa: TID251 - samples are dated by the wall clock
@@ -94,8 +89,8 @@ class DoctorScene:
         for namespace in (self.namespace, self.sound):
             await self._target(stack, "healthy", namespace=namespace)
             await self._scaled("healthy", BY_QUEUE, namespace=namespace)
-        await self._target(stack, "requestless", requests={})
-        await self._scaled("requestless", _CPU)
+        await self._target(stack, "no-requests", requests={})
+        await self._scaled("no-requests", _CPU)
         await self._target(stack, "containers")
         await self._scaled("containers", autoscalers.container_resource("sidecar", "cpu", averageUtilization=50))
         await self._target(stack, "broad", labels={"team": "front"})
@@ -103,21 +98,21 @@ class DoctorScene:
         await self._target(stack, "narrow", labels={"team": "front", "part": "search"})
         await self._scaled("narrow", BY_QUEUE)
         await self._target(stack, "shared")
-        for name in ("twin-a", "twin-b"):
+        for name in ("duplicate-a", "duplicate-b"):
             await self._scaled(name, BY_QUEUE, target="shared")
         await self._scaled("orphan", BY_QUEUE)
         await self._scaled("agent", BY_QUEUE, kind="DaemonSet")
         for name, metric in {"contested": BY_QUEUE, "stale": autoscalers.external("old", averageValue="10")}.items():
             await self._target(stack, name)
             await self._scaled(name, metric)
-        await self._target(stack, "adapterless")
-        await self._scaled("adapterless", autoscalers.pods("requests", averageValue="1"))
+        await self._target(stack, "no-adapter")
+        await self._scaled("no-adapter", autoscalers.pods("requests", averageValue="1"))
         await self._target(stack, "applied", applied=True)
         await self._scaled("applied", BY_QUEUE)
         await self._pin(stack)
-        await self._target(stack, "signless")
-        await self._scaled("signless", BY_QUEUE, minimum=0)
-        await self._without_signal("signless")
+        await self._target(stack, "cpu-only")
+        await self._scaled("cpu-only", BY_QUEUE, minimum=0)
+        await self._without_signal("cpu-only")
 
     async def _target(
         self,
@@ -129,7 +124,7 @@ class DoctorScene:
         labels: Mapping[str, str] | None = None,
         applied: bool = False,
     ) -> None:
-        """A Deployment with one pod that requests CPU, if nothing else is said."""
+        """Create a Deployment with one pod, which requests CPU by default."""
         at = namespace or self.namespace
         manifest = DEPLOYMENT.manifest(
             name, 1, requests={"cpu": "100m"} if requests is None else requests, labels=labels
@@ -157,7 +152,7 @@ class DoctorScene:
         await self._admin.create(autoscalers.path(namespace or self.namespace), manifest)
 
     async def _pin(self, stack: AsyncExitStack) -> None:
-        """An HPA at its maximum, whose status says so for long; controllers keep that time while it is so."""
+        """Create an HPA whose ScalingLimited condition has been True for 20 minutes."""
         await self._target(stack, "pinned")
         await self._scaled("pinned", autoscalers.external("long", averageValue="10"), maximum=1)
         since = dt.datetime.now(dt.UTC) - _LONG_AGO  # noqa: TID251 - conditions are dated by the wall clock
@@ -171,7 +166,7 @@ class DoctorScene:
         await self._admin.patch(autoscalers.path(self.namespace, "pinned", "status"), {"status": status})
 
     async def _without_signal(self, name: str) -> None:
-        """Has an HPA, which may go to zero, measure nothing but CPU: behind kube-apiserver's back, which refuses it."""
+        """Give an HPA with minReplicas 0 only a CPU metric. The API server rejects this, so edit etcd directly."""
         key = f"/registry/horizontalpodautoscalers/{self.namespace}/{name}"
         encoded = base64.b64encode(key.encode()).decode()
         async with aiohttp.ClientSession(f"{self._plane.etcd_url}/v3/kv/", raise_for_status=True) as etcd:
@@ -185,7 +180,7 @@ class DoctorScene:
                 pass
 
     async def _interfere(self) -> None:
-        """Another controller writes a status; returns when ours has said so, and what takes a sync or two is there."""
+        """Write a status as another controller, and wait until all problems are visible."""
         path = f"{autoscalers.path(self.namespace, 'contested', 'status')}?fieldManager=another-controller"
         await self._admin.patch(path, {"status": {"desiredReplicas": 3}})
 
@@ -194,7 +189,7 @@ class DoctorScene:
             return "ForeignWriter" in {event["reason"] for event in events}
 
         await wait_until(noticed, "the foreign writer to be noticed")
-        for name, reason in {"narrow": "AmbiguousSelector", "adapterless": "FailedGetPodsMetric"}.items():
+        for name, reason in {"narrow": "AmbiguousSelector", "no-adapter": "FailedGetPodsMetric"}.items():
             what = f"{name} to be inactive: {reason}"
             await wait_until(partial(self._inactive, name, reason), what)
 

@@ -1,4 +1,4 @@
-"""Targets of every kind, each with an HPA and a load that its metrics tell of: all the ways to scale."""
+"""Combinations of workload kind, metric type and load for the scaling tests."""
 
 from __future__ import annotations
 
@@ -26,42 +26,42 @@ REQUESTS = {"cpu": "200m", "memory": "128Mi"}
 
 @dataclasses.dataclass(frozen=True)
 class Case:
-    """A target with two replicas that a load makes four, and a quarter of it one."""
+    """A target that starts with two replicas and needs four at high load and one at low load."""
 
     name: str
     kind: WorkloadKind
     metrics: Sequence[Mapping[str, Any]]
     publish: Publish
     high_milli: int
-    """The load for which four replicas are needed."""
+    """The load that requires four replicas."""
     reported: str
-    """The metric as the event of the first rescale names it."""
+    """The metric's description in the SuccessfulRescale event."""
     containers: Sequence[str] = ("app",)
     behavior: Mapping[str, Any] | None = None
     grown: int = 4
-    """The replicas that the HPA gets to under the high load."""
+    """The expected replicas at high load."""
     shrunk: int = 1
-    """The replicas that it then gets to under the low one."""
+    """The expected replicas at low load."""
     limited_by: tuple[str, str] = ("False", "DesiredWithinRange")
-    """ScalingLimited under the high load."""
+    """The expected ScalingLimited status and reason at high load."""
 
     @property
     def low_milli(self) -> int:
-        """The load for which one replica is enough."""
+        """The load that requires one replica."""
         return self.high_milli // 4
 
     def target(self) -> dict[str, Any]:
-        """The manifest of the target."""
+        """Build the target's manifest."""
         return self.kind.manifest(self.name, 2, requests=REQUESTS, containers=self.containers)
 
     def autoscaler(self) -> dict[str, Any]:
-        """The manifest of the HPA."""
+        """Build the HPA's manifest."""
         target = autoscalers.reference(self.kind, self.name)
         return autoscalers.manifest(self.name, target, self.metrics, behavior=self.behavior)
 
 
 def resource_cases(values: MetricsValues, namespace: str) -> list[Case]:
-    """Usage of pods and containers."""
+    """Build the cases for Resource and ContainerResource metrics."""
     idle = {"sidecar": "900m"}
     return [
         Case(
@@ -102,7 +102,7 @@ def resource_cases(values: MetricsValues, namespace: str) -> list[Case]:
 
 
 def custom_cases(values: MetricsValues, namespace: str) -> list[Case]:
-    """The custom metrics API: of pods, of objects of several groups and of the namespace."""
+    """Build the cases for Pods and Object metrics."""
     ingress = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "main"}
     fleet = autoscalers.reference(FLEET, "pods-average")
     service = {"apiVersion": "v1", "kind": "Service", "name": "front"}
@@ -158,7 +158,7 @@ def custom_cases(values: MetricsValues, namespace: str) -> list[Case]:
 
 
 def external_cases(values: MetricsValues, namespace: str) -> list[Case]:
-    """The external metrics API, more than one metric, and rules that hold a target back."""
+    """Build the cases for External metrics, multiple metrics and scaling policies."""
     mail = {"queue": "mail"}
     selector = (
         "&LabelSelector{MatchLabels:map[string]string{queue: mail,},MatchExpressions:[]LabelSelectorRequirement{},}"
@@ -205,7 +205,7 @@ def external_cases(values: MetricsValues, namespace: str) -> list[Case]:
             f"external metric tickets({selector})",
             behavior={"scaleUp": one_pod_a_minute, "scaleDown": {**one_pod_a_minute, "stabilizationWindowSeconds": 0}},
             grown=3,
-            # What went up a minute ago may come down again, and one more.
+            # The policy allows one pod fewer than at the start of its period.
             shrunk=1,
             limited_by=("True", "ScaleUpLimit"),
         ),

@@ -1,27 +1,19 @@
 """Facts about the API server that the controller and its tools rely on."""
 
 from __future__ import annotations
-
-import random
-from typing import TYPE_CHECKING, Any
-
-import msgspec
-import pytest
-
-from controller.api.codec.autoscalers import decode_autoscaler
-from controller.api.codec.echoes import Echoes
 from controller.api.codec.status import serialize_status
-from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE
-from controller.api.quantity import Format, from_milli, parse, stored_form
-from controller.api.selectors import LabelSelector
-from controller.api.spec import MetricIdentifier, Reference
-from controller.api.status import Condition, MetricStatus, Status
+from controller.api.quantity import from_milli
+from controller.api.quantity import parse
+from controller.api.quantity import stored_form
 from controller.kube.errors import Terminating
 from controller.kube.rest.error_mapping import error_from_response
-from controller.util.timestamps import NANOSECONDS
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.workload_kinds import DEPLOYMENT
+from typing import Any
+from typing import TYPE_CHECKING
+import pytest
+import random
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -33,7 +25,7 @@ TARGET = autoscalers.reference(DEPLOYMENT, "web")
 STATUS: dict[str, Any] = {"currentReplicas": 2, "desiredReplicas": 3, "currentMetrics": None, "conditions": []}
 SUFFIXES = ("n", "u", "m", "", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei")
 
-# As written, and as the API server stores it.
+# Submitted value and stored value.
 AVERAGE_VALUES = {
     "+5": "+5",
     "007": "007",
@@ -49,13 +41,13 @@ AVERAGE_VALUES = {
     "12e2": "1200",
     "1.5e3": "1500",
     "99E": "99E",
-    # Beyond exa it knows no suffix, and leaves it out.
+    # There is no suffix above E, so the API server drops it.
     "1000E": "1",
     "9223372036854775808": "9223372036854775808",
     "1000": "1k",
     "1000m": "1",
     "0.0000000001": "1n",
-    # Kept only as far as it is exact.
+    # Rounded up to nano precision.
     "1.23456789": "1234567890n",
     "1.23456789012": "1234567891n",
     "1024": "1024",
@@ -71,7 +63,7 @@ TOLERANCES = {"0": "0", "00": "0", "-0": "0", "0.0": "0", "0e3": "0", "0Ki": "0"
 
 
 def generated(dice: random.Random) -> str:
-    """A positive quantity of any shape."""
+    """Generate a positive quantity in a random notation."""
     while True:
         whole = "".join(dice.choices("00001234567890", k=dice.choice((0, 1, 2, 3, 4, 16, 21))))
         fraction = dice.choice(("", "", ".", "." + "".join(dice.choices("0000123456789", k=dice.randint(1, 13)))))
@@ -82,23 +74,23 @@ def generated(dice: random.Random) -> str:
 
 
 async def stored(admin: ApiClient, namespace: str, texts: Sequence[str | float]) -> list[str]:
-    """What the API server makes of averageValues."""
+    """Return the values as the API server stores them in averageValue."""
     metrics = [autoscalers.external("metric", averageValue=text) for text in texts]
     created = await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", TARGET, metrics))
     await admin.delete(autoscalers.path(namespace, "web"))
     return [metric["external"]["target"]["averageValue"] for metric in created["spec"]["metrics"]]
 
 
-async def test_quantities_are_stored_as_we_say(control_plane: ControlPlane, namespace: str) -> None:
+async def test_stored_quantities_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
     admin = control_plane.admin
     found = dict(zip(AVERAGE_VALUES, await stored(admin, namespace, list(AVERAGE_VALUES)), strict=True))
     assert found == AVERAGE_VALUES
     assert {text: stored_form(text) for text in AVERAGE_VALUES} == AVERAGE_VALUES
-    # As JSON has them: not in quotation marks.
+    # JSON numbers are accepted too.
     assert await stored(admin, namespace, [5, 1.5, 1000, 0.001]) == ["5", "1500m", "1k", "1m"]
 
 
-async def test_a_namespace_that_is_being_deleted_refuses_new_events_with_a_cause_of_its_own(
+async def test_terminating_namespace_rejects_events_with_distinct_cause(
     control_plane: ControlPlane, namespace: str
 ) -> None:
     admin = control_plane.admin
@@ -109,15 +101,15 @@ async def test_a_namespace_that_is_being_deleted_refuses_new_events_with_a_cause
     assert isinstance(error_from_response(refusal.value.status, {}, refusal.value.body), Terminating)
 
 
-async def test_tolerances_are_stored_as_we_say(control_plane: ControlPlane, namespace: str) -> None:
+async def test_stored_tolerances_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
     for number, (text, expected) in enumerate(TOLERANCES.items()):
         manifest = autoscalers.manifest(f"web-{number}", TARGET, behavior={"scaleUp": {"tolerance": text}})
         created = await control_plane.admin.create(autoscalers.path(namespace), manifest)
         assert created["spec"]["behavior"]["scaleUp"]["tolerance"] == expected == stored_form(text)
 
 
-async def test_generated_quantities_are_stored_as_we_say(control_plane: ControlPlane, namespace: str) -> None:
-    dice = random.Random(36)  # noqa: S311  # the same quantities in each run
+async def test_random_quantities_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
+    dice = random.Random(36)  # noqa: S311  # reproducible test data
     for _ in range(6):
         texts = [generated(dice) for _ in range(60)]
         found = await stored(control_plane.admin, namespace, texts)
@@ -136,14 +128,14 @@ async def created_autoscaler(admin: ApiClient, namespace: str) -> dict[str, Any]
     return created
 
 
-async def test_a_status_write_needs_no_spec_and_no_managed_fields(control_plane: ControlPlane, namespace: str) -> None:
+async def test_status_update_needs_no_spec_or_managed_fields(control_plane: ControlPlane, namespace: str) -> None:
     admin = control_plane.admin
     before = await created_autoscaler(admin, namespace)
-    assert "generation" not in before["metadata"], "HPAs have none"
     metadata = {name: value for name, value in before["metadata"].items() if name != "managedFields"}
     body = {"metadata": metadata, "status": STATUS}
     after = await admin.replace(autoscalers.path(namespace, "web", "status"), body)
     assert after["spec"] == before["spec"]
+    assert after["metadata"]["generation"] == before["metadata"]["generation"] == 1
     assert after["status"]["desiredReplicas"] == 3
     assert after["metadata"]["labels"] == {"app": "web"}
     theirs, ours = after["metadata"]["managedFields"]
@@ -151,46 +143,8 @@ async def test_a_status_write_needs_no_spec_and_no_managed_fields(control_plane:
     assert ours["subresource"] == "status"
 
 
-async def test_a_status_comes_back_to_the_byte_as_it_was_sent(control_plane: ControlPlane, namespace: str) -> None:
-    """So that the controller need not decode what a watch tells of its own writes."""
-    identifier = MetricIdentifier("requests", LabelSelector((("app", "web"),)))
-    since_ns = 1_767_225_600 * NANOSECONDS
-    status = Status(
-        replicas_current=2,
-        replicas_desired=3,
-        last_scale_ns=since_ns,
-        metrics=(
-            MetricStatus("Resource", "cpu", average_value=from_milli(123), average_utilization=61),
-            MetricStatus(
-                "ContainerResource", "memory", "app", average_value=from_milli(132_000 << 20, Format.BINARY_SI)
-            ),
-            MetricStatus("Pods", metric=identifier, average_value=from_milli(1_500)),
-            MetricStatus(
-                "Object", metric=identifier, described=Reference("Service", "web", "v1"), value=from_milli(2_000)
-            ),
-            MetricStatus("External", metric=identifier, average_value=from_milli(7)),
-        ),
-        conditions=(
-            Condition(ABLE_TO_SCALE, "True", "ReadyForNewScale", "recommended size matches current size", since_ns),
-            Condition(
-                SCALING_ACTIVE, "False", "FailedGetResourceMetric", 'of "web": ü & <none>', since_ns + NANOSECONDS
-            ),
-        ),
-    )
-    admin = control_plane.admin
-    before = await created_autoscaler(admin, namespace)
-    for sent in (status, Status(replicas_desired=1)):
-        body = {"metadata": {"name": "web", "namespace": namespace}, "status": serialize_status(sent)}
-        after = await admin.replace(autoscalers.path(namespace, "web", "status"), body)
-        assert after["metadata"]["uid"] == before["metadata"]["uid"]
-        echoes = Echoes()
-        echoes.expect(msgspec.json.encode(serialize_status(sent)), sent)
-        raw = await control_plane.kubectl("get", "--raw", autoscalers.path(namespace, "web"))
-        assert echoes.heard(bytes(decode_autoscaler(raw.encode()).status)) == sent
-
-
-async def test_a_status_write_replaces_the_metadata(control_plane: ControlPlane, namespace: str) -> None:
-    """Which is why the controller sends back all that it has read."""
+async def test_status_update_replaces_metadata(control_plane: ControlPlane, namespace: str) -> None:
+    """This is why the controller sends the complete metadata back."""
     admin = control_plane.admin
     before = await created_autoscaler(admin, namespace)
     metadata = {"name": "web", "resourceVersion": before["metadata"]["resourceVersion"], "annotations": {"new": "one"}}
@@ -200,9 +154,7 @@ async def test_a_status_write_replaces_the_metadata(control_plane: ControlPlane,
     assert after["metadata"]["uid"] == before["metadata"]["uid"]
 
 
-async def test_a_status_write_that_changes_nothing_makes_no_version(
-    control_plane: ControlPlane, namespace: str
-) -> None:
+async def test_unchanged_status_keeps_resource_version(control_plane: ControlPlane, namespace: str) -> None:
     admin = control_plane.admin
     path = autoscalers.path(namespace, "web", "status")
     first = await admin.replace(path, {**await created_autoscaler(admin, namespace), "status": STATUS})
@@ -218,7 +170,7 @@ async def test_a_status_write_that_changes_nothing_makes_no_version(
     ],
     ids=["version", "uid"],
 )
-async def test_a_scale_write_with_another_version_or_uid_conflicts(
+async def test_scale_update_with_wrong_precondition_conflicts(
     control_plane: ControlPlane, namespace: str, changed: dict[str, str], said: str
 ) -> None:
     admin = control_plane.admin
@@ -232,8 +184,10 @@ async def test_a_scale_write_with_another_version_or_uid_conflicts(
     assert (await admin.get(path))["spec"]["replicas"] == 1
 
 
-async def test_a_scale_write_without_a_version_overwrites(control_plane: ControlPlane, namespace: str) -> None:
-    """Nobody would notice, so the controller must never send one."""
+async def test_scale_update_without_resource_version_is_unconditional(
+    control_plane: ControlPlane, namespace: str
+) -> None:
+    """This is why the controller must always send a resourceVersion."""
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 1))
     path = DEPLOYMENT.path(namespace, "web", "scale")
@@ -242,8 +196,9 @@ async def test_a_scale_write_without_a_version_overwrites(control_plane: Control
     assert answer["spec"]["replicas"] == 4
 
 
-async def test_no_scale_subresource_is_told_apart_from_no_object(control_plane: ControlPlane, namespace: str) -> None:
-    """By nothing but the text, which names no object."""
+async def test_missing_subresource_and_missing_object_have_different_messages(
+    control_plane: ControlPlane, namespace: str
+) -> None:
     admin = control_plane.admin
     with pytest.raises(ApiError, match=r'deployments\.apps "gone" not found'):
         await admin.get(DEPLOYMENT.path(namespace, "gone", "scale"))

@@ -1,4 +1,4 @@
-"""A scale that the controller derives from an object is the one that the API server would answer."""
+"""A Scale derived from a cached workload equals the API server's scale subresource."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ REPLICAS = [None, 0, 1, 7, 2**31 - 1]
 
 
 def labels(dice: random.Random) -> dict[str, str]:
-    """One to six labels, in any order."""
+    """Generate one to six labels in random order."""
     return {key: dice.choice(VALUES) for key in dice.sample(KEYS[:6], dice.randint(1, 6))}
 
 
 def label_selector(dice: random.Random, own: dict[str, str]) -> dict[str, Any]:
-    """A selector of every shape that matches the labels."""
+    """Generate a selector that matches the labels."""
     chosen = dice.sample(sorted(own), dice.randint(0, len(own)))
     expressions = [expression(dice, own) for _ in range(dice.randint(0 if chosen else 1, 5))]
     selector: dict[str, Any] = {"matchLabels": {key: own[key] for key in chosen}} if chosen else {}
@@ -53,7 +53,7 @@ def label_selector(dice: random.Random, own: dict[str, str]) -> dict[str, Any]:
 
 
 def expression(dice: random.Random, own: dict[str, str]) -> dict[str, Any]:
-    """A requirement that the labels fulfil; values come in any order and more than once."""
+    """Generate a matching requirement. Its values may be unsorted and repeated."""
     absent = dice.choice([key for key in KEYS if key not in own])
     present = dice.choice(sorted(own))
     others = dice.choices([value for value in VALUES if value != own[present]], k=dice.randint(1, 4))
@@ -70,7 +70,7 @@ def expression(dice: random.Random, own: dict[str, str]) -> dict[str, Any]:
 
 
 def generated(dice: random.Random, kind: WorkloadKind, name: str) -> dict[str, Any]:
-    """An object as no person would write it, but as the API server takes it."""
+    """Generate a valid workload with unusual labels, selector and replica count."""
     own = labels(dice)
     manifest = kind.manifest(name, 1, labels=own)
     replicas = dice.choice(REPLICAS)
@@ -89,7 +89,7 @@ def generated(dice: random.Random, kind: WorkloadKind, name: str) -> dict[str, A
 
 
 async def compare(admin: ApiClient, kind: WorkloadKind, namespace: str, name: str) -> str:
-    """Asserts that both ways give the same, and returns the selector."""
+    """Assert that the derived and the served Scale are equal, and return the selector."""
     stored = await admin.get(kind.path(namespace, name))
     scale = await admin.get(kind.path(namespace, name, "scale"))
     shape: Literal["ReplicationController", "Deployment"] = (
@@ -110,9 +110,11 @@ async def compare(admin: ApiClient, kind: WorkloadKind, namespace: str, name: st
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.kind)
-async def test_derived_scales_equal_read_ones(control_plane: ControlPlane, namespace: str, kind: WorkloadKind) -> None:
+async def test_derived_scale_equals_subresource(
+    control_plane: ControlPlane, namespace: str, kind: WorkloadKind
+) -> None:
     admin = control_plane.admin
-    dice = random.Random(f"{kind.kind} 36")  # noqa: S311  # the same objects in each run
+    dice = random.Random(f"{kind.kind} 36")  # noqa: S311  # reproducible test data
 
     async def one(index: int) -> str:
         name = f"case-{index}"
@@ -133,8 +135,10 @@ async def test_derived_scales_equal_read_ones(control_plane: ControlPlane, names
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.kind)
-async def test_empty_selectors(control_plane: ControlPlane, namespace: str, kind: WorkloadKind) -> None:
-    """Only of ReplicationControllers the API server takes them, and then it puts the template's labels there."""
+async def test_empty_selector_is_defaulted_or_rejected(
+    control_plane: ControlPlane, namespace: str, kind: WorkloadKind
+) -> None:
+    """Only a ReplicationController accepts an empty selector, which defaults to the template's labels."""
     manifest = kind.manifest("empty", 1, labels={"b": "2", "a": "1"})
     manifest["spec"]["selector"] = {}
     create = control_plane.admin.create(kind.path(namespace), manifest)

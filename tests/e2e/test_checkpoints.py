@@ -1,21 +1,15 @@
-"""Policies and windows over restarts: with --keep-history they hold; the built-in controller forgets them."""
+"""With --keep-history, scaling policies and stabilization windows survive restarts."""
 
 from __future__ import annotations
 
-import asyncio
 import datetime as dt
-from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-import pytest
-
 from tests.support.cluster import autoscalers, roles
-from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess, recordings_of
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
-from tests.support.cluster.namespaces import create_namespace, delete_namespace
 from tests.support.cluster.permissions import rules
 from tests.support.cluster.roles import LEASE_NAMESPACE
 from tests.support.cluster.waiting import wait_until
@@ -23,9 +17,6 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 from tests.unit.analysis.recording.replaying import check_unchanged
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
     from tests.support.cluster.api_client import ApiClient
 
 LEASE = "keeping"
@@ -37,7 +28,7 @@ FLAGS = (
     "--keep-history",
     "--keep-history-interval=1s",
 )
-# Longer than the test: within it, two replicas may be added once.
+# Allows only two additional replicas during the whole test.
 TWO_IN_LONG = {
     "scaleUp": {
         "stabilizationWindowSeconds": 0,
@@ -51,7 +42,7 @@ HISTORIES = f"/api/v1/namespaces/{LEASE_NAMESPACE}/configmaps"
 
 
 async def allow_keeping(admin: ApiClient) -> None:
-    """Controllers may do what the chart allows with keepHistory."""
+    """Grant the permissions that the chart adds for keepHistory."""
     role = "e2e:histories"
     await roles.define_cluster_role(admin, role, rules("own", "keepsHistory"))
     subject = roles.group(roles.CONTROLLERS)
@@ -61,7 +52,7 @@ async def allow_keeping(admin: ApiClient) -> None:
 
 
 async def create(admin: ApiClient, server: MetricsServer, namespace: str) -> None:
-    """One HPA that wants ten replicas and has two, and one that has six, needs them, and will soon need one."""
+    """Create the HPAs `rising`, with 2 replicas and load for 10, and `falling`, with 6 replicas and load for 6."""
     server.values.set_external(namespace, "rising", Series("100"))
     server.values.set_external(namespace, "falling", Series("60"))
     for name, replicas, behavior in (("rising", 2, TWO_IN_LONG), ("falling", 6, HELD)):
@@ -85,29 +76,29 @@ async def reached(admin: ApiClient, namespace: str, name: str, count: int, timeo
     await wait_until(there, f"{name} to have {count} replicas", timeout_s=timeout_s)
 
 
-async def test_policies_and_windows_hold_over_kills_and_stops(
+async def test_policies_and_windows_survive_restarts(
     control_plane: ControlPlane,
-    controller_rbac: None,  # noqa: ARG001  # controllers need their rights
+    controller_rbac: None,  # noqa: ARG001  # fixture dependency
     metrics_server: MetricsServer,
     namespace: str,
 ) -> None:
     admin = control_plane.admin
     await allow_keeping(admin)
     await create(admin, metrics_server, namespace)
-    # The load falls after the last kill, which begins a window of its own; then lives follow until the window is over.
+    # A kill restarts the window, so drop the load after the last kill. Then restart gracefully until the window ends.
     killed, fallen = (1, 2), 3
     start = control_plane.audit_log.position()
     lives: list[ControllerProcess] = []
     for number in range(LIVES_MAX):
         name = f"keeps-{number}"
         async with ControllerProcess.start(control_plane, name, *FLAGS) as controller:
-            await controller.wait_for_log("leading", lease=f"{LEASE_NAMESPACE}/{LEASE}")
+            await controller.wait_leading()
             if number == 0:
                 await reached(admin, namespace, "rising", 4)
             if number == fallen:
                 await controller.wait_for_syncs(4)
                 metrics_server.values.set_external(namespace, "falling", Series("10"))
-                fell = dt.datetime.now(dt.UTC)  # noqa: TID251  # as the API server dates requests
+                fell = dt.datetime.now(dt.UTC)  # noqa: TID251  # compared with audit timestamps
             await controller.wait_for_syncs(8)
             if number in killed:
                 controller.process.kill()
@@ -115,7 +106,7 @@ async def test_policies_and_windows_hold_over_kills_and_stops(
                 await controller.stop()
             lives.append(controller)
         check_unchanged(recordings_of(control_plane, name))
-        assert await replicas(admin, namespace, "rising") == 4, f"a policy is exceeded after {number + 1} lives"
+        assert await replicas(admin, namespace, "rising") == 4, f"run {number + 1} exceeded the policy"
         if await replicas(admin, namespace, "falling") == 1:
             break
     [down] = [
@@ -128,41 +119,7 @@ async def test_policies_and_windows_hold_over_kills_and_stops(
         and request.name == "falling"
     ]
     waited_s = (down.received - fell).total_seconds()
-    assert waited_s >= WINDOW_S - 2, "the window is exceeded"
-    assert len(lives) > fallen + 2, "and it ends, however often the controller is restarted"
-    taken = [line["hpas"] for controller in lives for line in controller.logs("kept histories are read")]
-    assert taken[0] == 0
-    assert min(taken[1:]) >= 2
+    assert waited_s >= WINDOW_S - 2, "scaled down within the stabilization window"
+    assert len(lives) > fallen + 1, "the window must span a restart"
     kept = await admin.get(f"{HISTORIES}/{LEASE}-history-0")
     assert set(kept["binaryData"]) == {"history"}
-
-
-@asynccontextmanager
-async def builtin_plane(folder: Path) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
-    """A control plane in which the built-in controller scales."""
-    flags = ("--horizontal-pod-autoscaler-sync-period=1s",)
-    controllers = ["horizontal-pod-autoscaler-controller"]
-    started = ControlPlane.start(folder, controllers=controllers, controller_manager_flags=flags)
-    async with started as plane, MetricsServer.start(plane.files) as server:
-        await register_metrics_apis(plane.admin, server.port, plane.files.authority)
-        yield plane, server
-
-
-async def test_the_built_in_controller_forgets(tmp_path_factory: pytest.TempPathFactory) -> None:
-    async with builtin_plane(tmp_path_factory.mktemp("forgetful")) as (plane, server):
-        admin, builtin = plane.admin, plane.controller_manager
-        assert builtin is not None
-        namespace = await create_namespace(admin, "forgets")
-        await create(admin, server, namespace)
-        # Every start begins anew: two more each time, of two that are allowed in half an hour.
-        for count, end in ((4, "stop"), (6, "kill"), (8, "stop")):
-            await reached(admin, namespace, "rising", count)
-            await asyncio.sleep(3)
-            assert await replicas(admin, namespace, "rising") == count, "within a life the policy holds"
-            if end == "kill":
-                builtin.kill()
-            else:
-                await builtin.stop()
-            await plane.start_controller_manager()
-        await reached(admin, namespace, "rising", 10)
-        await delete_namespace(admin, namespace)

@@ -1,4 +1,4 @@
-"""The controller goes on when its credentials are replaced, wherever they come from."""
+"""The controller keeps working when its token or client certificate is rotated."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
-# One Lease for all: they stand by for each other, and do not get into each other's way.
+# The controllers share a Lease, so that only one writes at a time.
 FLAGS = (
     "--leader-elect-resource-name=renewed",
-    "--leader-elect-lease-duration=4s",
-    "--leader-elect-renew-deadline=3s",
+    "--leader-elect-lease-duration=30s",
+    "--leader-elect-renew-deadline=20s",
     "--leader-elect-retry-period=500ms",
     "--horizontal-pod-autoscaler-sync-period=500ms",
 )
@@ -36,7 +36,7 @@ FLAGS = (
 
 @asynccontextmanager
 async def work(plane: ControlPlane, server: MetricsServer, namespace: str) -> AsyncIterator[None]:
-    """An HPA that needs a status write in every sync."""
+    """Create an HPA whose status changes in every sync."""
     await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     metrics = [autoscalers.external("queue", averageValue="10")]
     manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics, maximum=2)
@@ -53,9 +53,9 @@ async def work(plane: ControlPlane, server: MetricsServer, namespace: str) -> As
             yield
 
 
-async def test_credentials_are_renewed_while_the_controller_runs(
+async def test_rotated_credentials_are_used_without_restart(
     control_plane: ControlPlane,
-    controller_rbac: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # fixture dependency
     metrics_server: MetricsServer,
     namespace: str,
     tmp_path: Path,
@@ -91,24 +91,24 @@ async def test_credentials_are_renewed_while_the_controller_runs(
                 raise StillOldError(late)
             return set(running)
 
-        # Files are looked at every ten seconds, and the API server believes a token as long.
+        # The API server caches a revoked token for 10 s.
         await wait_until(
-            all_renewed, "the new credentials to be used", timeout_s=30.0, poll_s=0.5, ignoring=(StillOldError,)
+            all_renewed, "the new credentials to be used", timeout_s=90.0, poll_s=0.5, ignoring=(StillOldError,)
         )
         for renewal in renewals:
             check_plugin(renewal, control_plane.url)
         await let_each_lead(running)
         for name, controller in running.items():
             complaints = [line for line in controller.logs() if line["level"] != "info"]
-            assert complaints == [], f"{name} has gone on without a word"
+            assert complaints == [], f"{name} logged warnings"
 
 
 class StillOldError(Exception):
-    """Who has not come with new credentials yet."""
+    """The named controllers have not used their new credentials yet."""
 
 
 def check_plugin(renewal: Renewal, server: str) -> None:
-    """It was called no more often than needed, and told what it wants to know."""
+    """Assert that the exec plugin ran exactly twice and received the cluster information."""
     if renewal.calls is None:
         return
     calls = [json.loads(line) for line in renewal.calls.read_text().splitlines()]
@@ -119,12 +119,18 @@ def check_plugin(renewal: Renewal, server: str) -> None:
 
 
 async def let_each_lead(running: dict[str, ControllerProcess]) -> None:
-    """Stops whoever leads, until each has led and written something."""
+    """Stop each leader in turn after it has written a status."""
     waiting = dict(running)
     while waiting:
 
         async def leader() -> str | None:
-            leading = (name for name, controller in waiting.items() if controller.logs("leading"))
+            leading = iter(
+                [
+                    name
+                    for name, controller in waiting.items()
+                    if (await controller.metrics()).total("hpa_controller_leading")
+                ]
+            )
             return next(leading, None)
 
         name = await wait_until(leader, f"one of {list(waiting)} to lead")

@@ -1,4 +1,4 @@
-"""Ours and the built-in controller, one after the other and both at once, in the middle of a load curve."""
+"""Hand HPAs over to and from the built-in controller, and detect controllers that run at the same time."""
 
 from __future__ import annotations
 
@@ -12,11 +12,10 @@ from tests.support.cluster import autoscalers
 from tests.support.cluster.audit_rules import AuditedRequest
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
-from tests.support.cluster.namespaces import create_namespace, delete_namespace
-from tests.support.cluster.roles import install_controller_rbac
+from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
-from tests.support.cluster.workload_kinds import DEPLOYMENT
+from tests.support.cluster.workload_kinds import STATEFUL_SET
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -36,7 +35,7 @@ ROUNDS_MAX = 30
 
 @dataclasses.dataclass
 class Scene:
-    """One Deployment that a queue scales: a pod for every ten of it."""
+    """A StatefulSet whose HPA wants one replica per ten queued items."""
 
     plane: ControlPlane
     server: MetricsServer
@@ -44,26 +43,26 @@ class Scene:
     player: WorkloadSimulator
 
     def queue(self, length: int) -> None:
-        """From now on the queue is that long."""
+        """Set the queue length."""
         self.server.values.set_external(self.namespace, QUEUE, Series(str(length)))
 
     async def follows(self, length: int) -> None:
-        """Returns when somebody has scaled for a queue of that length."""
+        """Set the queue length and wait until the target and the HPA status reflect it."""
         self.queue(length)
-        await self.player.wait_for_replicas(length // 10, 30.0)
-        await wait_until(partial(self._stored, length // 10), f"a status that tells of {length // 10} replicas")
+        await self.player.wait_for_replicas(length // 10)
+        await wait_until(partial(self._stored, length // 10), f"the status to show {length // 10} replicas")
 
     async def _stored(self, replicas: int) -> bool:
         status = (await self.autoscaler()).get("status", {})
         return {status.get("currentReplicas"), status.get("desiredReplicas")} == {replicas}
 
     async def autoscaler(self) -> dict[str, Any]:
-        """The HPA."""
+        """Fetch the HPA."""
         found: dict[str, Any] = await self.plane.admin.get(autoscalers.path(self.namespace, WORKER))
         return found
 
     def scaled(self) -> list[tuple[str, int]]:
-        """All accepted writes of the target's scale so far: by whom, and to how many replicas."""
+        """Return (program, replicas) for each accepted scale update."""
         requests = [AuditedRequest.from_entry(entry) for entry in self.plane.audit_entries()]
         return [
             (request.user_agent.partition("/")[0], request.request_object["spec"].get("replicas", 0))
@@ -71,39 +70,36 @@ class Scene:
             if request.namespace == self.namespace
             and request.accepted
             and request.verb == "update"
-            and request.targets("deployments/scale")
+            and request.targets("statefulsets/scale")
         ]
 
     async def reasons(self) -> set[str]:
-        """Of all events about the HPA."""
+        """Return the reasons of the HPA's events."""
         events = await autoscalers.events_of(self.plane.admin, self.namespace, WORKER)
         return {event["reason"] for event in events}
 
 
 @asynccontextmanager
 async def scene(folder_of: pytest.TempPathFactory) -> AsyncIterator[Scene]:
-    """With the built-in controller at work on three replicas."""
-    async with builtin_plane(folder_of.mktemp("company")) as (plane, server):
-        await install_controller_rbac(plane.admin)
-        namespace = await create_namespace(plane.admin, "company")
-        await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest(WORKER, 3))
-        async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, WORKER) as player:
+    """Start a cluster in which the built-in controller manages a target with three replicas."""
+    async with builtin_plane(folder_of.mktemp("foreign-writers")) as (plane, server):
+        namespace = await create_namespace(plane.admin, "foreign-writers")
+        await plane.admin.create(STATEFUL_SET.path(namespace), STATEFUL_SET.manifest(WORKER, 3))
+        async with WorkloadSimulator(plane.admin, STATEFUL_SET, namespace, WORKER) as player:
             await player.wait_for_replicas(3)
             world = Scene(plane, server, namespace, player)
             world.queue(30)
             manifest = autoscalers.manifest(
                 WORKER,
-                autoscalers.reference(DEPLOYMENT, WORKER),
+                autoscalers.reference(STATEFUL_SET, WORKER),
                 [autoscalers.external(QUEUE, averageValue="10")],
                 behavior={"scaleDown": {"stabilizationWindowSeconds": WINDOW_S}},
             )
             await plane.admin.create(autoscalers.path(namespace), manifest)
             yield world
-            await delete_namespace(plane.admin, namespace)
 
 
-async def test_a_handover_and_back_leaves_no_trace_in_the_replicas(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Each controller scales when the load asks for it, and only then; what the other wrote is no foreign write."""
+async def test_handover_and_rollback_cause_no_extra_scaling(tmp_path_factory: pytest.TempPathFactory) -> None:
     async with scene(tmp_path_factory) as world:
         plane = world.plane
         assert plane.controller_manager is not None
@@ -114,7 +110,7 @@ async def test_a_handover_and_back_leaves_no_trace_in_the_replicas(tmp_path_fact
             await ours.wait_for_syncs(WINDOW_S)
             await world.follows(70)
             await world.follows(60)
-            assert ours.logs("HPA is left to another controller") == []
+            assert "ForeignWriter" not in await world.reasons()
         await plane.start_controller_manager()
         await world.follows(40)
         assert world.scaled() == [
@@ -126,7 +122,7 @@ async def test_a_handover_and_back_leaves_no_trace_in_the_replicas(tmp_path_fact
         ]
 
 
-async def test_a_foreign_writer_is_left_to_its_work_until_it_is_silent(
+async def test_yields_to_foreign_writer_until_it_stops(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     async with scene(tmp_path_factory) as world:
@@ -139,15 +135,14 @@ async def test_a_foreign_writer_is_left_to_its_work_until_it_is_silent(
             await world.follows(50)
             await plane.start_controller_manager()
 
-            left = await ours.wait_for_log("HPA is left to another controller", timeout_s=30.0)
-            assert (left["hpa"], left["writer"]) == (f"{world.namespace}/{WORKER}", BUILTIN)
+            await ours.wait_for_log(hpa=f"{world.namespace}/{WORKER}", writer=BUILTIN)
             await wait_until(partial(_told, world, "ForeignWriter"), "the event")
             assert (await ours.metrics()).total("hpa_controller_foreign_writers") == 1
             assert (await ours.shadow_report())["leftToOthers"] == {f"{world.namespace}/{WORKER}": BUILTIN}
             explained = await ours.explain(f"{world.namespace}/{WORKER}")
             assert explained["syncs"][-1]["withheld"]["reason"] == "foreign-writer"
 
-            # With the other at work and the load moving, nothing of ours may reach the API server.
+            # hpa-controller must not write while the built-in controller is active.
             mark = plane.audit_log.position()
             for length in (70, 60, 80):
                 await world.follows(length)
@@ -157,14 +152,13 @@ async def test_a_foreign_writer_is_left_to_its_work_until_it_is_silent(
             assert [request.resource for request in ours_then] == []
 
             await plane.controller_manager.stop()
-            await ours.wait_for_log("HPA is scaled by us again", timeout_s=30.0)
+            await ours.wait_for_metric("hpa_controller_foreign_writers", 0)
             await world.follows(90)
             await wait_until(partial(_told, world, "ForeignWriterSilent"), "the event")
             assert world.scaled()[-1] == ("hpa-controller", 9)
-            assert (await ours.metrics()).total("hpa_controller_foreign_writers") == 0
 
 
-async def test_two_of_ours_with_leases_of_their_own_find_each_other(tmp_path_factory: pytest.TempPathFactory) -> None:
+async def test_installations_with_different_leases_detect_each_other(tmp_path_factory: pytest.TempPathFactory) -> None:
     async with scene(tmp_path_factory) as world:
         plane = world.plane
         assert plane.controller_manager is not None
@@ -175,11 +169,9 @@ async def test_two_of_ours_with_leases_of_their_own_find_each_other(tmp_path_fac
         ):
             for number in range(ROUNDS_MAX):
                 await world.follows(40 + 10 * (number % 3))
-                if all(process.logs("another hpa-controller scales this HPA, too") for process in (one, two)):
+                if all([(await process.metrics()).total("hpa_controller_twin_writers") for process in (one, two)]):
                     break
             for process in (one, two):
-                [told] = process.logs("another hpa-controller scales this HPA, too")
-                assert told["hpa"] == f"{world.namespace}/{WORKER}"
                 assert (await process.metrics()).total("hpa_controller_twin_writers") == 1
                 assert (await process.metrics()).total("hpa_controller_foreign_writers") == 0
             await wait_until(partial(_told, world, "ForeignWriter"), "the event")

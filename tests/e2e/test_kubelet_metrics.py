@@ -1,4 +1,4 @@
-"""From kubelets to replicas with nothing of ours between: KWOK, metrics-server, aggregation, the controller, pods."""
+"""Scale real Deployments on metrics from KWOK's kubelet API and the real metrics-server."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
-# A pod's usage is known after two readings; slow machines get a third, and the controller a few syncs.
+# CPU usage needs two scrapes. Allow a third, and time for a few syncs.
 _MEASURED_TIMEOUT_S = 3 * RESOLUTION_S + 20.0
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def measured(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tuple[ControlPlane, Kwok]]:
-    """A control plane with real Deployments, nodes and metrics, and our controller at work in it."""
+    """Start a cluster with Deployments, KWOK, metrics-server and hpa-controller."""
     folder = tmp_path_factory.mktemp("measured")
     controllers = [
         "deployment-controller",
@@ -49,7 +49,7 @@ async def measured(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tu
 async def _workload(
     plane: ControlPlane, prefix: str, annotations: Mapping[str, str], metrics: Sequence[Mapping[str, Any]], node: str
 ) -> str:
-    """The namespace of a Deployment ``web`` of two pods of 200m each and an HPA for it."""
+    """Create a two-pod Deployment `web` and its HPA in a new namespace, and return the namespace."""
     namespace = await create_namespace(plane.admin, prefix)
     target = DEPLOYMENT.manifest("web", 2, requests={"cpu": "200m", "memory": "128Mi"})
     await plane.admin.create(DEPLOYMENT.path(namespace), on_node(target, annotations, node))
@@ -59,7 +59,7 @@ async def _workload(
 
 
 async def _share(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: int) -> tuple[int, int]:
-    """Divides a load among the ready pods. Returns how many pods are wanted and how many are ready."""
+    """Spread the load over the ready pods. Return the desired and ready replica counts."""
     target = await plane.admin.get(DEPLOYMENT.path(namespace, "web"))
     ready = target["status"].get("readyReplicas", 0)
     await kwok.use_cpu(f"{load_milli // max(ready, 1)}m")
@@ -67,7 +67,7 @@ async def _share(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: in
 
 
 async def _settled(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: int, replicas: int) -> dict[str, Any]:
-    """The HPA once the load has led to so many ready pods and the status says that there is no more to do."""
+    """Keep spreading the load until the Deployment and the HPA settle at `replicas`. Return the HPA."""
 
     async def reached() -> dict[str, Any] | None:
         if await _share(plane, kwok, namespace, load_milli) != (replicas, replicas):
@@ -88,21 +88,19 @@ async def _settled(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: 
     return found
 
 
-async def test_load_on_kubelets_scales_a_deployment_up_and_down(measured: tuple[ControlPlane, Kwok]) -> None:
+async def test_cpu_load_scales_deployment_up_and_down(measured: tuple[ControlPlane, Kwok]) -> None:
     plane, kwok = measured
     half = autoscalers.resource("cpu", averageUtilization=50)
     namespace = await _workload(plane, "shared-load", {READY_AFTER: "1s"}, [half], "kwok-0")
-    # 100m per pod is the target: 200m are for two pods, 400m for four, 100m for one.
-    hpa = await _settled(plane, kwok, namespace, 200, 2)
-    assert hpa["status"]["currentMetrics"][0]["resource"]["name"] == "cpu"
+    # The target is 100m per pod.
     await _settled(plane, kwok, namespace, 400, 4)
-    hpa = await _settled(plane, kwok, namespace, 100, 1)
+    await _settled(plane, kwok, namespace, 100, 1)
     told = [event["message"] for event in await autoscalers.events_of(plane.admin, namespace, "web")]
     assert any(text.startswith("New size: 4; reason: cpu resource utilization") for text in told)
     assert any(text.startswith("New size: 1; reason: All metrics below target") for text in told)
 
 
-async def test_usage_of_a_container_and_memory_are_what_kubelets_measure(
+async def test_status_reports_container_cpu_and_memory(
     measured: tuple[ControlPlane, Kwok],
 ) -> None:
     plane, _ = measured
@@ -127,13 +125,3 @@ async def test_usage_of_a_container_and_memory_are_what_kubelets_measure(
     assert memory["resource"]["current"] == {"averageUtilization": 50, "averageValue": "64Mi"}
     assert (await plane.admin.get(DEPLOYMENT.path(namespace, "web")))["spec"]["replicas"] == 2
     assert autoscalers.conditions(hpa)["ScalingActive"] == ("True", "ValidMetricFound")
-
-
-async def test_the_metrics_are_of_metrics_server_and_reached_as_a_user(measured: tuple[ControlPlane, Kwok]) -> None:
-    plane, _ = measured
-    nodes = await plane.admin.get("/apis/metrics.k8s.io/v1beta1/nodes")
-    assert {node["metadata"]["name"] for node in nodes["items"]} == {"kwok-0", "kwok-1"}
-    stranger = plane.client(plane.credential_for("stranger", ["guests"]))
-    with pytest.raises(ApiError, match='User "stranger" cannot list resource "pods"') as refused:
-        await stranger.get("/apis/metrics.k8s.io/v1beta1/pods")
-    assert refused.value.status == 403

@@ -1,4 +1,4 @@
-"""A person who scales by hand, in whatever moment, is seen before the controller writes."""
+"""A manual scale that races with the controller's update is never overwritten blindly."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ async def proxy(control_plane: ControlPlane) -> AsyncIterator[HoldingProxy]:
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def held(
     control_plane: ControlPlane,
-    controller_rbac: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # fixture dependency
     proxy: HoldingProxy,
 ) -> AsyncIterator[ControllerProcess]:
-    """A controller whose requests go through the proxy."""
+    """Run a controller behind the proxy."""
     account = await controller_account(control_plane, NAME, proxy.url)
     quick = "--horizontal-pod-autoscaler-sync-period=500ms"
     start = ControllerProcess.start(control_plane, NAME, quick, kubeconfig=account.kubeconfig, user=account.user)
@@ -49,7 +49,7 @@ async def held(
 
 
 @pytest.mark.parametrize("by_hand", [0, 6])
-async def test_a_manual_scale_is_never_undone_unseen(
+async def test_conflict_with_manual_scale_causes_new_decision(
     control_plane: ControlPlane,
     metrics_server: MetricsServer,
     namespace: str,
@@ -65,14 +65,14 @@ async def test_a_manual_scale_is_never_undone_unseen(
         metrics = [autoscalers.external("queue", averageValue="10")]
         manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics)
         await admin.create(autoscalers.path(namespace), manifest)
-        # From the second sync on the scale comes from the cache, and a write is the first request about it.
+        # After the first sync the scale comes from the informer, so the next scale request is the update.
         await held.wait_for_syncs(2)
         start = control_plane.audit_log.position()
         with proxy.holding("PUT", f"/namespaces/{namespace}{SCALE_END}") as hold:
             metrics_server.values.set_external(namespace, "queue", Series("40"))
             await hold.caught()
             await control_plane.kubectl("scale", "deployment/web", f"--replicas={by_hand}", "-n", namespace)
-        # Whoever scales to zero pauses the HPA; anybody else is overruled, but by a decision that knows of it.
+        # Scaling to zero pauses the HPA. Any other count is corrected by a new decision.
         replicas, desired = (0, 0) if by_hand == 0 else (4, 4)
         await player.wait_for_replicas(replicas)
 
@@ -80,8 +80,7 @@ async def test_a_manual_scale_is_never_undone_unseen(
             status = (await admin.get(autoscalers.path(namespace, "web")))["status"]
             return (status.get("currentReplicas", 0), status["desiredReplicas"]) == (replicas, desired)
 
-        await wait_until(concluded, "the HPA to have seen it")
-        # Nothing more follows.
+        await wait_until(concluded, "the HPA status to settle")
         await held.wait_for_syncs(2)
         await player.wait_for_replicas(replicas)
         found = await admin.get(autoscalers.path(namespace, "web"))
@@ -92,11 +91,11 @@ async def test_a_manual_scale_is_never_undone_unseen(
     accepted = [request for request in requests if request.is_write and request.accepted]
     assert len(accepted) == (0 if by_hand == 0 else 1)
     assert all(saw(requests, write, by_hand) for write in accepted)
-    assert next(request.code for request in requests) == 409, "the held write came too late"
+    assert next(request.code for request in requests) == 409, "the delayed update must conflict"
 
 
 def saw(requests: list[AuditedRequest], write: AuditedRequest, replicas: int) -> bool:
-    """Whether what was written had been read before, and showed so many replicas."""
+    """Return whether the update is based on an earlier GET that returned `replicas`."""
     version = write.request_object["metadata"]["resourceVersion"]
     return any(
         read.verb == "get"

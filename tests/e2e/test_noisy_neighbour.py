@@ -1,7 +1,8 @@
-"""Beside somebody who asks an API server for far too much, the leader goes on leading and HPAs go on being scaled."""
+"""The controller keeps its Lease and keeps scaling while another client overloads the API server."""
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from pathlib import Path
 
@@ -14,15 +15,16 @@ from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.server_process import ServerProcess
+from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
 WORKER, QUEUE = "worker", "queue"
-# A small API server. Its priority and fairness queue some 300 requests of one user, and refuse what is beyond that.
+# With these limits, API Priority and Fairness queues about 300 requests per user and rejects the rest.
 SMALL = ("--max-requests-inflight=12", "--max-mutating-requests-inflight=6")
 SHORT_LEASE = (
-    "--leader-elect-lease-duration=4s",
-    "--leader-elect-renew-deadline=3s",
+    "--leader-elect-lease-duration=8s",
+    "--leader-elect-renew-deadline=6s",
     "--leader-elect-retry-period=500ms",
 )
 _OBJECTS = 400
@@ -48,8 +50,8 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
         metric = autoscalers.external(QUEUE, averageValue="10")
         manifest = autoscalers.manifest(WORKER, autoscalers.reference(DEPLOYMENT, WORKER), [metric], maximum=50)
         await admin.create(autoscalers.path(namespace), manifest)
-        # A service account of kube-system, to which API servers give priority by themselves; the chart's FlowSchema
-        # does that for any other one.
+        # kube-system ServiceAccounts have priority by default. The chart's FlowSchema does the same for other
+        # namespaces.
         account = await controller_account(plane, "beside-noise", plane.url)
         noisy = plane.credential_for("noisy-neighbour")
         reads = {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["list"]}
@@ -67,12 +69,13 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
             await controller.wait_for_syncs()
             noise.start()
             try:
+                await wait_until(lambda: asyncio.to_thread(log.read_text), "the first 429 response")
                 for replicas in (5, 9, 14):
                     server.values.set_external(namespace, QUEUE, Series(str(10 * replicas)))
                     await player.wait_for_replicas(replicas, 60.0)
                 await controller.wait_for_syncs(10, timeout_s=60.0)
             finally:
                 noise.kill()
-            assert "refused" in noise.log.read_text(), "without anybody being refused this shows nothing"
-            assert len(controller.logs("leading")) == 1
+            assert "throttled" in noise.log.read_text(), "the API server was not overloaded"
+            assert {line["term"] for line in controller.logs() if "term" in line} == {1}
             assert (await controller.metrics()).total("hpa_controller_leading") == 1

@@ -1,4 +1,4 @@
-"""A controller in a pod is asked through kube-apiserver and the kubelet's own port-forwarding, which KWOK serves."""
+"""`explain` reaches the leader's pod through the API server's port forwarding, with KWOK as the kubelet."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _LEASES = "/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def listener() -> AsyncIterator[Listener]:
-    """What the pod's introspection port leads to."""
+    """Serve /explain in place of the pod's introspection port."""
     listening = Listener("127.0.0.1:0", {PATH: page()})
     await listening.start()
     yield listening
@@ -53,7 +53,7 @@ async def listener() -> AsyncIterator[Listener]:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def plane(tmp_path_factory: pytest.TempPathFactory, listener: Listener) -> AsyncIterator[ControlPlane]:
-    """A control plane with a node that forwards port 8082 of every pod, and no other one."""
+    """Start a cluster whose node forwards only pod port 8082."""
     target = {"address": "127.0.0.1", "port": listener.port}
     forward = {
         "apiVersion": "kwok.x-k8s.io/v1alpha1",
@@ -70,7 +70,7 @@ async def plane(tmp_path_factory: pytest.TempPathFactory, listener: Listener) ->
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def holder(plane: ControlPlane) -> str:
-    """The pod that holds the Lease, as a controller in it would."""
+    """Create a pod and a Lease that names it as the holder. Return the pod's `namespace/name`."""
     namespace = await create_namespace(plane.admin, "controlling")
     await plane.admin.create(DEPLOYMENT.path(namespace), on_node(DEPLOYMENT.manifest("hpa-controller", 1), {}))
 
@@ -97,26 +97,26 @@ def _told(kubeconfig: Path, *arguments: str) -> tuple[int, str, str]:
     return code, out.getvalue(), err.getvalue()
 
 
-async def test_the_rights_that_are_written_down_suffice(plane: ControlPlane, holder: str) -> None:
+async def test_documented_permissions_are_sufficient(plane: ControlPlane, holder: str) -> None:
     assert holder
     code, out, err = await asyncio.to_thread(_told, plane.kubeconfig_for("asker"), "--output", "json")
     assert (code, err) == (0, "")
-    assert json.loads(out)["syncs"][0]["explained"]["summary"].startswith("Scaled from 3 to 6 replicas")
+    assert "from 3 to 6" in json.loads(out)["syncs"][0]["explained"]["summary"]
 
 
-async def test_without_them_it_is_one_line(plane: ControlPlane, holder: str) -> None:
+async def test_missing_permission_is_reported(plane: ControlPlane, holder: str) -> None:
     assert holder
-    code, _, err = await asyncio.to_thread(_told, plane.kubeconfig_for("nobody"))
+    code, _, err = await asyncio.to_thread(_told, plane.kubeconfig_for("unknown"))
     assert (code, err.count("\n")) == (3, 1)
     assert 'cannot list resource "leases"' in err
     await define_cluster_role(plane.admin, "e2e:looks-only", _RULES[:2])
     await bind_cluster_role(plane.admin, "e2e:looks-only", user("looker"))
     code, _, err = await asyncio.to_thread(_told, plane.kubeconfig_for("looker"))
     assert (code, err.count("\n")) == (3, 1)
-    assert "that takes the verbs get and create on pods/portforward" in err
+    assert "pods/portforward" in err
 
 
-async def test_a_port_that_is_not_forwarded_is_one_line(plane: ControlPlane, holder: str) -> None:
+async def test_closed_port_is_reported(plane: ControlPlane, holder: str) -> None:
     namespace, _, name = holder.partition("/")
     door = PodPort(namespace, name, 8083)
     access = load(str(plane.kubeconfig_for("asker")), environment={})

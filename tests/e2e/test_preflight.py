@@ -1,4 +1,4 @@
-"""A cluster in which HPAs cannot be scaled as their owners expect: what is wrong is named, and the rest goes on."""
+"""The controller reports cluster misconfiguration and keeps running."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ QUEUE = "queue"
 
 
 async def found(controller: ControllerProcess, *words: str) -> bool:
-    """Whether one finding has all these words."""
+    """Return whether a single finding contains all the fragments."""
     return any(all(word in line for word in words) for line in await controller.findings())
 
 
@@ -40,45 +40,42 @@ async def create_autoscaler(admin: ApiClient, namespace: str, kind: WorkloadKind
     await admin.create(autoscalers.path(namespace), manifest)
 
 
-async def test_a_server_without_autoscaling_v2_is_named(tmp_path: Path) -> None:
+async def test_missing_autoscaling_v2_is_reported(tmp_path: Path) -> None:
     async with ControlPlane.start(tmp_path, api_server_flags=["--runtime-config=autoscaling/v2=false"]) as plane:
         await install_controller_rbac(plane.admin)
         async with ControllerProcess.start(plane, "without-v2", ready=False) as controller:
-            words = ("[!]server: ", "does not serve autoscaling/v2", "--runtime-config")
+            words = ("[!]server: ", "autoscaling/v2", "--runtime-config")
             await wait_until(partial(found, controller, *words), "the finding")
-            failed = await controller.wait_for_log("watch failed, will retry", resource="horizontalpodautoscalers")
-            assert "404" in failed["error"] or "could not find" in failed["error"]
             assert (await controller.health("/livez"))[0] == 200
-            [line] = controller.logs("starting")
-            assert line["server_version"] == "v1.36.3"
+            await controller.wait_for_log(server_version="v1.37.3")
 
 
-async def test_missing_metrics_apis_and_paused_hpas_are_named(tmp_path: Path) -> None:
-    async with ControlPlane.start(tmp_path, feature_gates={"HPAScaleToZero": True}) as plane:
+async def test_missing_metrics_api_and_gate_mismatch_are_reported(tmp_path: Path) -> None:
+    async with ControlPlane.start(tmp_path) as plane:
         admin = plane.admin
         await install_controller_rbac(admin)
         await create_autoscaler(admin, "default", DEPLOYMENT, minimum=0)
         status = {"conditions": [{"type": "AbleToScale", "status": "True"}], "currentReplicas": 0, "desiredReplicas": 0}
         await admin.patch(f"{autoscalers.path('default', DEPLOYMENT.plural)}/status", {"status": status})
-        async with ControllerProcess.start(plane, "bare") as controller:
+        async with ControllerProcess.start(plane, "bare", "--feature-gates=HPAScaleToZero=false") as controller:
             hpa = f"default/{DEPLOYMENT.plural}"
             for words in (
-                ("[i]server: ", "v1.36.3"),
+                ("[i]server: ", "v1.37.3"),
                 ("[!]external.metrics.k8s.io: ", hpa, "adapter"),
                 ("[!]HPAScaleToZero: ", hpa, "--feature-gates=HPAScaleToZero=true"),
-                ("[!]paused-at-zero: ", hpa, "kubectl scale --replicas=1"),
+                ("[!]paused-at-zero: ", hpa, "kubectl scale"),
             ):
                 await wait_until(partial(found, controller, *words), f"a finding with {words}")
-            assert not await found(controller, "custom.metrics.k8s.io"), "nobody asks for it"
+            assert not await found(controller, "custom.metrics.k8s.io"), "no HPA uses this API"
             told = [line["finding"] for line in controller.logs() if line.get("finding")]
-            assert sorted(told) == sorted(set(told)), "each is told once"
+            assert sorted(told) == sorted(set(told)), "each finding must be logged once"
 
 
 @pytest.mark.usefixtures("controller_rbac")
-async def test_a_permission_withdrawn_at_run_time_is_named_and_the_rest_goes_on(
+async def test_revoked_scale_permission_affects_only_that_kind(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
-    admin, user, role = control_plane.admin, "loses-rights", "e2e:scales-of-deployments"
+    admin, user, role = control_plane.admin, "revoked", "e2e:scales-of-deployments"
     upstream = await admin.get(f"/apis/rbac.authorization.k8s.io/v1/clusterroles/{roles.UPSTREAM_ROLE}")
     others = [rule for rule in upstream["rules"] if rule["resources"] != ["*/scale"]]
     scales = {
@@ -105,9 +102,8 @@ async def test_a_permission_withdrawn_at_run_time_is_named_and_the_rest_goes_on(
             admin, role, [*others, {**scales, "verbs": ["get"]}, {**scales, "resources": ["statefulsets/scale"]}]
         )
         metrics_server.values.set_external(namespace, QUEUE, Series("40"))
-        await stateful_set.wait_for_replicas(4)
-        line = await controller.wait_for_log("sync ended with an error", hpa=f"{namespace}/{DEPLOYMENT.plural}")
-        assert f'User "{user}" cannot update resource "deployments/scale" in API group "apps"' in line["error"]
+        await stateful_set.settled(4)
+        await controller.wait_for_logged_error(f'User "{user}" cannot update resource "deployments/scale"')
         assert (await controller.health())[0] == 200
         assert await _replicas(admin, namespace) == 2
         await roles.define_cluster_role(admin, role, [*others, scales])

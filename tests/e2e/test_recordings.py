@@ -1,8 +1,9 @@
-"""A run records itself: what it writes and what it streams replays to what it did, and holds nothing secret."""
+"""Recordings from --record and from `record` replay identically and contain no secrets."""
 
 from __future__ import annotations
 
 import asyncio
+import base64
 import gzip
 import json
 import secrets
@@ -32,7 +33,7 @@ RECORD = "/record/{namespace}/{name}"
 
 
 def planted(manifest: dict[str, Any], secret: str) -> dict[str, Any]:
-    """The manifest with a secret wherever people put them: annotations, environment, arguments."""
+    """Add a secret to the manifest's annotations, environment variables and arguments."""
     annotations = {"note": secret}
     manifest["metadata"].setdefault("annotations", {}).update(annotations)
     template = manifest["spec"].get("template")
@@ -45,21 +46,24 @@ def planted(manifest: dict[str, Any], secret: str) -> dict[str, Any]:
 
 
 def read(folder: Path) -> bytes:
-    """All that is in the recordings of a folder."""
+    """Return the decompressed contents of all recordings in a directory."""
     return b"".join(gzip.decompress(path.read_bytes()) for path in find([folder]))
 
 
-async def test_a_run_records_itself_and_nothing_secret(
+async def test_recordings_replay_and_contain_no_secrets(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str, tmp_path: Path
 ) -> None:
     admin, name, secret = control_plane.admin, "controller-that-records", secrets.token_hex()
     case = resource_cases(metrics_server.values, namespace)[0]
     load = Load(case.publish, case.high_milli)
     streamed = tmp_path / "streamed.jsonl.gz"
+    credential = control_plane.credential_for(name, [CONTROLLERS])
+    kubeconfig = control_plane.kubeconfig(credential)
+    key = credential.key.read_bytes()
     await admin.create(case.kind.path(namespace), planted(case.target(), secret))
     async with (
         WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=load.seen) as player,
-        ControllerProcess.start(control_plane, name) as controller,
+        ControllerProcess.start(control_plane, name, kubeconfig=kubeconfig) as controller,
     ):
         await player.wait_for_replicas(2)
         await admin.create(autoscalers.path(namespace), planted(case.autoscaler(), secret))
@@ -84,7 +88,8 @@ async def test_a_run_records_itself_and_nothing_secret(
     for folder in (recordings_of(control_plane, name), tmp_path):
         told = read(folder)
         assert check_recordings(folder) >= 2
-        assert secret.encode() not in told
+        for sensitive in (secret.encode(), key.splitlines()[1], base64.b64encode(key)):
+            assert sensitive not in told
         assert f"{namespace}/{case.name}".encode() in told
     scaled = [
         json.loads(line)["outcome"]["scaledTo"] for line in read(recordings_of(control_plane, name)).splitlines()[1:]
@@ -92,7 +97,7 @@ async def test_a_run_records_itself_and_nothing_secret(
     assert {4, 1} <= set(scaled), scaled
 
 
-async def test_a_run_that_is_killed_leaves_what_it_recorded(
+async def test_recording_is_usable_after_sigkill(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     admin, name = control_plane.admin, "controller-that-is-killed-recording"
@@ -106,27 +111,4 @@ async def test_a_run_that_is_killed_leaves_what_it_recorded(
     result = check_file(path)
     assert result.compared >= 1
     assert result.differing == 0
-    [note] = result.notes
-    assert note.endswith(f"partial: the {result.compared} syncs before are used")
-
-
-async def test_no_secret_of_the_connection_is_recorded(control_plane: ControlPlane, namespace: str) -> None:
-    """The key of the certificate that the controller connects with, and where it is kept."""
-    name = "controller-with-a-key"
-    kubeconfig = control_plane.kubeconfig_for(name, [CONTROLLERS])
-    await control_plane.admin.create(
-        autoscalers.path(namespace),
-        autoscalers.manifest("nothing", {"apiVersion": "apps/v1", "kind": "Deployment", "name": "nothing"}),
-    )
-    async with ControllerProcess.start(control_plane, name, kubeconfig=kubeconfig, user=name) as controller:
-        await controller.wait_for_syncs(2)
-    told = read(recordings_of(control_plane, name))
-    assert f"{namespace}/nothing".encode() in told
-    keys = [
-        line
-        for line in kubeconfig.read_text().splitlines()
-        if "-data:" in line or "token:" in line or "client-" in line
-    ]
-    assert keys
-    for line in keys:
-        assert line.split(": ", 1)[1].strip().encode() not in told
+    assert len(result.notes) == 1, "the truncation must be reported"

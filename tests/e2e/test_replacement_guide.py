@@ -1,4 +1,4 @@
-"""docs/replace-the-built-in-controller.md: its lists of controllers and its commands do what the page says."""
+"""The --controllers values and the commands in the guide to replacing the built-in controller work."""
 
 from __future__ import annotations
 
@@ -23,33 +23,33 @@ _DISABLED = '"Warning: controller is disabled" controller="{}"'
 
 
 def commands(heading: str) -> list[str]:
-    """The commands of the first block under a heading, without their remarks."""
+    """Return the commands in the first code block under a heading, without comments."""
     block = PAGE.partition(f"## {heading}\n")[2].partition("```\n")[2].partition("```")[0]
     return [line.partition(" #")[0].strip() for line in block.splitlines() if line.strip()]
 
 
-def test_the_page_has_lists_for_every_kind_of_cluster() -> None:
-    assert len(LISTS) == 3, "kubeadm, kind and minikube; k3s; a plain one"
+def test_guide_covers_each_distribution() -> None:
+    assert len(LISTS) == 3, "expected values for kubeadm-based clusters, k3s and the default"
     assert any("bootstrapsigner,tokencleaner" in one for one in LISTS)
 
 
 @pytest.mark.parametrize("controllers", LISTS)
-async def test_each_list_switches_the_controller_off_and_nothing_else(tmp_path: Path, controllers: str) -> None:
+async def test_controllers_flag_disables_hpa_controller(tmp_path: Path, controllers: str) -> None:
     async with ControlPlane.start(tmp_path, controllers=controllers.split(",")) as plane:
         assert plane.controller_manager is not None
         said = partial(_said, plane.controller_manager.log)
         await wait_until(partial(said, '"Starting controller" controller="deployment"'), "the others to start")
         assert await said(_DISABLED.format("horizontal-pod-autoscaler-controller"))
         for word, controller in (("bootstrapsigner", "bootstrap-signer"), ("tokencleaner", "token-cleaner")):
-            # Off by default: what a list names stays, what it leaves out is gone.
+            # These controllers are disabled by default and run only if listed.
             assert await said(_DISABLED.format(f"{controller}-controller")) != (f",{word}" in controllers)
-        # How the page looks it up on a node; here the process is told by its id.
+        # Run the guide's ps command, restricted to this test's process.
         [line] = [one for one in PAGE.splitlines() if one.strip().startswith("`ps -ww ")]
         command = line.strip().strip("`;").replace("-C kube-controller-manager", f"-p {plane.controller_manager.pid}")
         assert (await run_process("/bin/sh", "-c", command)).checked_output().strip() == f"--controllers={controllers}"
 
 
-async def test_the_commands_that_show_whether_it_worked_are_good_ones(control_plane: ControlPlane) -> None:
+async def test_verification_commands_succeed(control_plane: ControlPlane) -> None:
     await control_plane.ensure_running()
     namespace = "default"
     metric = autoscalers.external("queue", averageValue="10")

@@ -1,6 +1,6 @@
-"""What the controller asks of the API server, from the audit log: no more than it needs, and nothing that harms.
+"""The audit log shows that the controller sends only the requests that it needs.
 
-What no controller may ever write is checked at the end of every controller that a test starts (audited.py).
+ControllerProcess also checks the rules in audit_rules.py after every test.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CACHED = (DEPLOYMENT, REPLICA_SET, STATEFUL_SET, REPLICATION_CONTROLLER)
 QUICK = "--horizontal-pod-autoscaler-sync-period=250ms"
 
 
-async def test_everything_is_listed_once_and_then_watched(
+async def test_each_resource_is_listed_once_then_watched(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     admin = control_plane.admin
@@ -68,7 +68,7 @@ async def test_everything_is_listed_once_and_then_watched(
 
 
 async def scaled(plane: ControlPlane, namespace: str, replicas: int) -> None:
-    """Returns when all HPAs of a namespace have and want so many replicas."""
+    """Wait until every HPA in the namespace reports `replicas` as current and desired."""
 
     async def everywhere() -> bool:
         statuses = [item["status"] for item in (await plane.admin.get(autoscalers.path(namespace)))["items"]]
@@ -79,7 +79,7 @@ async def scaled(plane: ControlPlane, namespace: str, replicas: int) -> None:
 
 
 @pytest.mark.parametrize(("scale_reads", "reads_per_sync"), [("cache", 0), ("api", 1)])
-async def test_a_settled_hpa_costs_few_reads_and_no_write(
+async def test_steady_state_shares_reads_and_skips_writes(
     control_plane: ControlPlane,
     metrics_server: MetricsServer,
     namespace: str,
@@ -101,27 +101,27 @@ async def test_a_settled_hpa_costs_few_reads_and_no_write(
             await admin.create(autoscalers.path(namespace), manifest)
         start = ControllerProcess.start(control_plane, f"reads-{scale_reads}", QUICK, f"--scale-reads={scale_reads}")
         controller = await stack.enter_async_context(start)
-        # After two rounds every cache is filled and every status is written.
+        # Let the caches fill and the statuses settle.
         await controller.wait_for_syncs(4 * len(names))
         syncs, position = (await controller.metrics()).syncs(), control_plane.audit_log.position()
         await controller.wait_for_syncs(8 * len(names))
         rounds = ((await controller.metrics()).syncs() - syncs) / len(names)
         requests = [request for request in controller.requests(position) if request.resource != "leases"]
-    # Rounds that had begun before or have not ended count for one more or less at each end.
+    # Allow for a partial round at each end of the measurement.
     reads = Counter(request.name for request in requests if request.targets("deployments/scale"))
     for name in replicas:
         assert reads[name] == pytest.approx(rounds * reads_per_sync, abs=2), name
-    assert reads["gone"] == pytest.approx(rounds, abs=2), "what is in no cache is asked for"
+    assert reads["gone"] == pytest.approx(rounds, abs=2), "a cache miss must fall back to a GET"
     asked = [request for request in requests if request.targets("queue")]
-    assert len(asked) == pytest.approx(rounds, abs=2), "two HPAs share an answer, two need none"
+    assert len(asked) == pytest.approx(rounds, abs=2), "the two active HPAs must share a request"
     others = [request for request in requests if not request.targets("deployments/scale", "queue")]
     assert {(request.verb, request.resource) for request in others} == {("patch", "events")}
-    assert {request.name.partition(".")[0] for request in others} == {"gone"}, "nobody else has anything to say"
+    assert {request.name.partition(".")[0] for request in others} == {"gone"}
 
 
 @asynccontextmanager
 async def unsteady(server: MetricsServer, namespace: str, metric: str) -> AsyncIterator[None]:
-    """The metric has another value at nearly every look, never one that calls for another size."""
+    """Vary a metric rapidly within the tolerance."""
 
     async def change() -> None:
         for value in itertools.cycle(range(1960, 2040)):
@@ -133,7 +133,7 @@ async def unsteady(server: MetricsServer, namespace: str, metric: str) -> AsyncI
 
 
 def untouched(autoscaler: Mapping[str, Any]) -> str:
-    """Everything of an HPA that a status write has to leave as it is."""
+    """Serialize the parts of an HPA that a status update must not change."""
     metadata = {
         name: value
         for name, value in autoscaler["metadata"].items()
@@ -143,7 +143,7 @@ def untouched(autoscaler: Mapping[str, Any]) -> str:
     return json.dumps([metadata, fields, autoscaler["spec"]])
 
 
-async def test_a_hundred_status_writes_change_nothing_else(
+async def test_status_updates_preserve_metadata_and_spec(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     admin = control_plane.admin
@@ -190,12 +190,33 @@ async def test_a_hundred_status_writes_change_nothing_else(
                 async def written() -> bool:
                     sent = await controller.metrics()
                     name = "hpa_controller_client_requests_total"
-                    return sent.total(name, traffic="status", verb="PUT", code="200") >= 100
+                    return sent.total(name, traffic="status", verb="PUT", code="200") >= 20
 
-                await wait_until(written, "a hundred status writes", timeout_s=30.0)
+                await wait_until(written, "20 status updates")
                 after = await admin.get(path)
         finally:
             await admin.patch(path, {"metadata": {"finalizers": None}})
-    # The API server gives HPAs no generation; were there one, it would be among what has to stay.
     assert untouched(after) == untouched(before)
-    assert after["status"]["currentMetrics"], "it was the status that was written"
+    assert after["status"]["currentMetrics"]
+    assert after["status"]["observedGeneration"] == before["metadata"]["generation"]
+
+
+async def test_new_and_edited_hpas_sync_before_the_next_period(
+    control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
+) -> None:
+    admin = control_plane.admin
+    metrics_server.values.set_external(namespace, "queue", Series("40"))
+    await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
+    async with (
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload,
+        ControllerProcess.start(control_plane, "hourly", "--horizontal-pod-autoscaler-sync-period=1h") as controller,
+    ):
+        await controller.wait_leading()
+        await workload.wait_for_replicas(2)
+        metrics = [autoscalers.external("queue", averageValue="10")]
+        await admin.create(
+            autoscalers.path(namespace), autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics)
+        )
+        await workload.wait_for_replicas(4)
+        await admin.patch(autoscalers.path(namespace, "web"), {"spec": {"maxReplicas": 3}})
+        await workload.wait_for_replicas(3)

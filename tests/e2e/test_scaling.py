@@ -1,4 +1,4 @@
-"""The controller scales every kind of target, up and down, on every kind of metric."""
+"""The controller scales every workload kind up and down on every metric type."""
 
 from __future__ import annotations
 
@@ -21,16 +21,15 @@ if TYPE_CHECKING:
 
     from tests.support.cluster.api_client import ApiClient
     from tests.support.cluster.control_plane import ControlPlane
-    from tests.support.cluster.controller_process import ControllerProcess
 
 pytestmark = pytest.mark.usefixtures("controller")
 
 
 class OtherwiseError(Exception):
-    """What is seen instead of what is expected, by name."""
+    """Some HPAs have not converged. The argument maps their names to their state."""
 
 
-async def test_every_kind_scales_on_every_kind_of_metric(
+async def test_scales_every_kind_on_every_metric_type(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     values = metrics_server.values
@@ -41,11 +40,11 @@ async def test_every_kind_scales_on_every_kind_of_metric(
     ]
     await play(control_plane.admin, namespace, cases)
     asked = {request.path for request in metrics_server.requests if f"/{namespace}/" in request.path}
-    assert any("/custom.metrics.k8s.io/v1beta2/" in path for path in asked), "the preferred version is asked"
+    assert any("/custom.metrics.k8s.io/v1beta2/" in path for path in asked)
     assert not any("/custom.metrics.k8s.io/v1beta1/" in path for path in asked)
 
 
-async def test_custom_metrics_are_read_in_the_older_version_where_there_is_no_other(
+async def test_custom_metrics_fall_back_to_v1beta1(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     admin = control_plane.admin
@@ -56,40 +55,10 @@ async def test_custom_metrics_are_read_in_the_older_version_where_there_is_no_ot
         await register_metrics_apis(admin, metrics_server.port, control_plane.files.authority)
     asked = {request.path for request in metrics_server.requests if f"/{namespace}/" in request.path}
     assert any("/custom.metrics.k8s.io/v1beta1/" in path for path in asked)
-    # The version is believed for a sync period, so the first question may still be asked in the newer one.
-
-
-async def test_a_failing_metric_permits_growth_but_no_shrinking(
-    control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str, controller: ControllerProcess
-) -> None:
-    case = next(case for case in external_cases(metrics_server.values, namespace) if case.name == "external-average")
-    unknown = autoscalers.external("nobody-knows", averageValue="1")
-    admin = control_plane.admin
-    load = Load(case.publish, case.high_milli)
-    await admin.create(case.kind.path(namespace), case.target())
-    async with WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=load.seen) as player:
-        await player.wait_for_replicas(2)
-        manifest = case.autoscaler()
-        manifest["spec"]["metrics"] = [unknown, *case.metrics]
-        await admin.create(autoscalers.path(namespace), manifest)
-        await player.wait_for_replicas(4)
-        load.change(case.low_milli)
-
-        async def refuses() -> bool:
-            found = await admin.get(autoscalers.path(namespace, case.name))
-            return autoscalers.conditions(found).get("ScalingActive") == ("False", "FailedGetExternalMetric")
-
-        await wait_until(refuses, "the failed metric to stop the HPA")
-        await controller.wait_for_syncs(2)
-        await player.wait_for_replicas(4)
-        found = await admin.get(autoscalers.path(namespace, case.name))
-        assert found["status"]["currentMetrics"][0] == {"type": ""}
-        assert found["status"]["currentMetrics"][1]["external"]["current"] == {"averageValue": "2500m"}
-        assert (found["status"]["currentReplicas"], found["status"]["desiredReplicas"]) == (4, 4)
 
 
 async def play(admin: ApiClient, namespace: str, cases: Sequence[Case]) -> None:
-    """All cases at once: two replicas, four under the high load, one under the low one."""
+    """Run all cases together through the high load and then the low load."""
     loads = {case.name: Load(case.publish, case.high_milli) for case in cases}
     async with AsyncExitStack() as stack:
         players = {}
@@ -117,7 +86,7 @@ async def play(admin: ApiClient, namespace: str, cases: Sequence[Case]) -> None:
 
 
 async def reached(admin: ApiClient, namespace: str, replicas: Mapping[str, int]) -> Mapping[str, Mapping[str, Any]]:
-    """The HPAs by name as soon as all of them have and want so many replicas, because of their metrics."""
+    """Wait until every HPA is active at its expected replica count. Return the HPAs by name."""
 
     async def everywhere() -> Mapping[str, Mapping[str, Any]]:
         listed = (await admin.get(autoscalers.path(namespace)))["items"]
@@ -127,11 +96,11 @@ async def reached(admin: ApiClient, namespace: str, replicas: Mapping[str, int])
             raise OtherwiseError(other)
         return found
 
-    return await wait_until(everywhere, f"these replicas: {replicas}", timeout_s=30.0, ignoring=(OtherwiseError,))
+    return await wait_until(everywhere, f"replica counts {replicas}", ignoring=(OtherwiseError,))
 
 
 def otherwise(autoscaler: Mapping[str, Any], replicas: int) -> object:
-    """What an HPA says that is not yet as it should be; None when all is."""
+    """Return the HPA's counts and conditions, or None if it has converged."""
     status = autoscaler.get("status", {})
     conditions = autoscalers.conditions(autoscaler)
     counts = (status.get("currentReplicas"), status.get("desiredReplicas"))

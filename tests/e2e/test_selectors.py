@@ -1,4 +1,4 @@
-"""Label selectors as the API server reads them, which has them from the library that upstream's controller uses."""
+"""The label selector parser agrees with the API server, which uses the same library as upstream's controller."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ PIECES: Final = (
 
 
 def written(dice: random.Random) -> str:
-    """A selector, or what somebody took for one."""
+    """Generate a selector string, which is usually invalid."""
     return dice.choice(("", " ")).join(dice.choices(PIECES, k=dice.randint(1, 7)))
 
 
 def ours(text: str) -> str | None:
-    """What we say is wrong with it."""
+    """Return our parser's error, or None."""
     try:
         selectors.parse(text)
     except selectors.SelectorError as error:
@@ -34,7 +34,7 @@ def ours(text: str) -> str | None:
 
 
 async def theirs(admin: ApiClient, path: str, text: str) -> str | None:
-    """What the API server says is wrong with it."""
+    """Return the API server's error, or None."""
     try:
         await admin.get(path, {"labelSelector": text, "limit": "1"})
     except ApiError as error:
@@ -44,8 +44,8 @@ async def theirs(admin: ApiClient, path: str, text: str) -> str | None:
     return None
 
 
-async def test_they_are_refused_alike(control_plane: ControlPlane, namespace: str) -> None:
-    """§5.2, §15.3: the same ones, and what differs in their messages differs in ours, and nothing else does."""
+async def test_rejects_same_selectors_as_api_server(control_plane: ControlPlane, namespace: str) -> None:
+    """The messages must also map one to one, because a changed message causes a status write."""
     path, dice = f"/api/v1/namespaces/{namespace}/configmaps", random.Random(1)  # noqa: S311 - a fixed sequence
     texts = sorted({written(dice) for _ in range(COUNT)})
     said = [(text, ours(text), await theirs(control_plane.admin, path, text)) for text in texts]

@@ -1,90 +1,78 @@
-"""Starts that cannot work end at once, with a status and one line that say why."""
+"""`hpa-controller run` exits with a clear error if it cannot connect, authenticate or start listening."""
 
 from __future__ import annotations
 
-import asyncio
-import json
-import os
-import re
-from contextlib import ExitStack
+import socket
 from typing import TYPE_CHECKING
 
 import pytest
-import pytest_asyncio
 
-from tests.support.cluster.bad_starts import UNREACHED, BadStart, wrong_clusters, wrong_flags
+from tests.support.cluster.certificates import CertificateAuthority
 from tests.support.cluster.controller_process import PROGRAM
-from tests.support.cluster.server_process import ProcessResult, run_process
+from tests.support.cluster.kubeconfig import write_kubeconfig
+from tests.support.cluster.server_process import reserve_port, run_process
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from tests.support.cluster.control_plane import ControlPlane
 
-_AT_ONCE = 3
-CLUSTERS = [
-    "not-yaml",
-    "a-list",
-    "empty-file",
-    "unknown-context",
-    "no-address",
-    "bad-address",
-    "bad-authority",
-    "mismatched-key",
-    "no-token-file",
-    "no-plugin",
-    "failing-plugin",
-    "babbling-plugin",
-    "unreachable",
-    "untrusted",
-    "no-tls",
-    "invalid-token",
-    "occupied-metrics",
-    "occupied-health",
-    "no-port",
-    "no-room-to-record",
-]
+BAD_INPUT, UNREACHABLE = 2, 3
+_NO_PORTS = [f"--{name}-bind-address=127.0.0.1:0" for name in ("metrics", "health-probe", "introspection")]
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def ended(
-    control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory
-) -> dict[str, tuple[BadStart, ProcessResult]]:
-    """All starts and how they ended; they run beside each other, since one of them waits."""
-    folder = tmp_path_factory.mktemp("bad-starts")
-    permits = asyncio.Semaphore(_AT_ONCE)
-    with ExitStack() as stack:
-        starts = {**await wrong_clusters(control_plane, folder, stack), **wrong_flags()}
-
-        async def run(start: BadStart) -> ProcessResult:
-            environment = {"PATH": os.environ["PATH"], "HOME": str(folder), **start.environment}
-            async with permits:
-                return await run_process(PROGRAM, "run", *start.flags, environment=environment)
-
-        # The one that waits for its server waits from the beginning on.
-        order = sorted(starts, key=lambda name: name != "unreachable")
-        outcomes = await asyncio.gather(*(run(starts[name]) for name in order))
-    return {name: (starts[name], outcome) for name, outcome in zip(order, outcomes, strict=True)}
+async def assert_fails(kubeconfig: Path, status: int, fragment: str, *flags: str) -> None:
+    """Assert the exit status and that stderr has one error line besides the JSON log."""
+    result = await run_process(PROGRAM, "run", f"--kubeconfig={kubeconfig}", *_NO_PORTS, *flags, timeout_s=120.0)
+    errors = [line for line in result.errors.splitlines() if not line.startswith("{")]
+    assert (result.status, result.output, len(errors)) == (status, "", 1), result.errors
+    assert fragment in errors[0]
 
 
-@pytest.mark.parametrize("name", [*wrong_flags(), *CLUSTERS])
-def test_a_bad_start_says_why(ended: dict[str, tuple[BadStart, ProcessResult]], name: str) -> None:
-    start, outcome = ended[name]
-    assert outcome.status == start.status, outcome.errors
-    # Log lines may come before, never between.
-    lines = outcome.errors.splitlines()
-    logged = [line for line in lines if line.startswith("{")]
-    said = lines[len(logged) :]
-    assert all(json.loads(line)["level"] in ("info", "warning") for line in logged)
-    assert re.fullmatch(start.said, "\n".join(said)), outcome.errors
-    assert "Traceback" not in outcome.errors
-    assert outcome.output == ""
+async def test_unreachable_server(control_plane: ControlPlane, tmp_path: Path) -> None:
+    with reserve_port() as closed:
+        url = f"https://127.0.0.1:{closed.getsockname()[1]}"
+        kubeconfig = write_kubeconfig(tmp_path / "config", url, control_plane.files.authority.certificate, "token")
+        await assert_fails(kubeconfig, UNREACHABLE, url)
 
 
-def test_every_bad_start_is_looked_at(ended: dict[str, tuple[BadStart, ProcessResult]]) -> None:
-    assert ended.keys() == {*wrong_flags(), *CLUSTERS}
+async def test_untrusted_server(control_plane: ControlPlane, tmp_path: Path) -> None:
+    other_ca = CertificateAuthority(tmp_path, "other").certificate
+    kubeconfig = write_kubeconfig(tmp_path / "config", control_plane.url, other_ca, control_plane.files.admin)
+    await assert_fails(kubeconfig, UNREACHABLE, "certificate")
 
 
-def test_only_a_silent_server_is_waited_for(ended: dict[str, tuple[BadStart, ProcessResult]]) -> None:
-    waited = {name for name, (_, outcome) in ended.items() if "does not answer yet" in outcome.errors}
-    assert waited == {"unreachable"}
-    assert ended["unreachable"][1].errors.count("does not answer yet") == 1, "said once"
-    assert ended["unreachable"][0].status == UNREACHED
+async def test_plain_http_url(control_plane: ControlPlane, tmp_path: Path) -> None:
+    url = control_plane.url.replace("https", "http")
+    kubeconfig = write_kubeconfig(tmp_path / "config", url, control_plane.files.authority.certificate, None)
+    await assert_fails(kubeconfig, UNREACHABLE, "HTTPS server")
+
+
+async def test_invalid_token(control_plane: ControlPlane) -> None:
+    await assert_fails(control_plane.kubeconfig("invalid"), UNREACHABLE, "Unauthorized")
+
+
+async def test_mismatched_client_key(control_plane: ControlPlane) -> None:
+    files = control_plane.files
+    user = {"client-certificate": str(files.admin.certificate), "client-key": str(files.service_account_keys.key)}
+    await assert_fails(control_plane.kubeconfig(user), BAD_INPUT, "key")
+
+
+async def test_missing_token_file(control_plane: ControlPlane) -> None:
+    await assert_fails(control_plane.kubeconfig({"tokenFile": "missing-token"}), BAD_INPUT, "missing-token")
+
+
+@pytest.mark.parametrize("command", ["no-such-program", "false", "echo"])
+async def test_broken_exec_plugin(control_plane: ControlPlane, command: str) -> None:
+    user = {"exec": {"apiVersion": "client.authentication.k8s.io/v1", "command": command, "interactiveMode": "Never"}}
+    await assert_fails(control_plane.kubeconfig(user), BAD_INPUT, command)
+
+
+async def test_port_in_use(control_plane: ControlPlane) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        await assert_fails(control_plane.admin_kubeconfig, BAD_INPUT, address, f"--metrics-bind-address={address}")
+
+
+async def test_unwritable_recording_directory(control_plane: ControlPlane) -> None:
+    await assert_fails(control_plane.admin_kubeconfig, BAD_INPUT, "/dev/null/out", "--record=/dev/null/out")

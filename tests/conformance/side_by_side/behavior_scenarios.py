@@ -1,6 +1,6 @@
-"""Scenarios of windows, policies, tolerances and bounds.
+"""Scenarios for stabilization windows, policies, tolerances and replica limits.
 
-Without behavior the scale-down window is that of the flag in runner.py; where a step is not about windows, it is 0.
+HPAs without `behavior` use DOWNSCALE_STABILIZATION_S from runner.py.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from tests.support.cluster import autoscalers
 
 
 def _policies(*policies: tuple[str, int], select: str = "Max", window_s: int = 0) -> dict[str, Any]:
-    """Rules of a direction whose periods outlast every scenario."""
+    """Build HPAScalingRules whose policy periods are longer than any scenario."""
     written = [{"type": kind, "value": value, "periodSeconds": 600} for kind, value in policies]
     return {"policies": written, "selectPolicy": select, "stabilizationWindowSeconds": window_s}
 

@@ -1,4 +1,4 @@
-"""What many scenarios have in common."""
+"""Metrics and behaviors shared by the scenarios."""
 
 from __future__ import annotations
 
@@ -14,5 +14,5 @@ AT_ONCE: Final = {"scaleDown": {"stabilizationWindowSeconds": 0}}
 
 
 def queue(value: str) -> ExternalValue:
-    """The value of QUEUE's metric from now on."""
+    """Build an action that sets the QUEUE metric."""
     return ExternalValue("queue", [value])

@@ -1,4 +1,4 @@
-"""What two controllers made of the same scenarios, compared step by step. Pure: observations in, text out."""
+"""Compare the observations of two controllers, step by step."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True)
 class Observed:
-    """The world at the end of a step; fields by name, each a JSON value."""
+    """The cluster state at the end of a step, as JSON values by field name."""
 
     step: str
     fields: Mapping[str, object]
@@ -23,7 +23,7 @@ class Observed:
 
 @dataclasses.dataclass(frozen=True)
 class Difference:
-    """A field that is not the same at the end of a step; None means that it is not there."""
+    """A field that differs at the end of a step. None means that the field is absent."""
 
     scenario: str
     step: str
@@ -39,7 +39,7 @@ class Difference:
 
 
 def compare(reference: Recording, other: Recording) -> list[Difference]:
-    """Every field that differs. A scenario or step that only one of the two has differs in the field ``step``."""
+    """Return all differences. A missing scenario or step is reported under the field name `step`."""
     found: list[Difference] = []
     for scenario in [*reference, *(name for name in other if name not in reference)]:
         before, after = reference.get(scenario, ()), other.get(scenario, ())
@@ -51,7 +51,7 @@ def compare(reference: Recording, other: Recording) -> list[Difference]:
 
 
 def report(reference: Recording, other: Recording) -> str:
-    """A table of every scenario × step with the desired count of both, then the differences in full."""
+    """Format a table of desired replicas per step, followed by the differences."""
     differences = compare(reference, other)
     lines = [f"{'scenario':32} {'step':32} {'reference':>9} {'other':>9}  verdict"]
     for scenario, steps in reference.items():

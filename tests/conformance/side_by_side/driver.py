@@ -1,4 +1,4 @@
-"""Plays one scenario in a namespace of its own and notes what the controller makes of each step."""
+"""Run one scenario and record the cluster state after each step."""
 
 from __future__ import annotations
 
@@ -29,19 +29,19 @@ _Value: TypeAlias = (
 PERIOD_S = 1.0
 """The sync period of the controllers under comparison."""
 
-# All scenarios are looked at by one process: more often, and looking is most of the load.
+# One process polls all scenarios, so faster polling would dominate the load.
 _POLL_S = 0.5
 _QUIET_PERIODS = 2
 _UNTOLD_PERIODS = 3
-# A step whose world never comes to rest is noted as it is then; the comparison will show it.
-_RESTLESS_PERIODS = 12
+# A step that does not settle within this many extra periods is recorded as it is.
+_RESTLESS_PERIODS = 30
 _OLD = dt.timedelta(minutes=10)
-# An edit or deletion that meets a status write: whether it does hangs on milliseconds, not on what was decided.
+# Whether an edit conflicts with a status write depends only on timing.
 _BY_CHANCE = "FailedUpdateStatus"
 
 
 class Stage:
-    """One scenario on one control plane; ``await Stage(…).run()`` plays it."""
+    """A driver for one scenario in one namespace."""
 
     def __init__(self, admin: ApiClient, server: MetricsServer, namespace: str, scenario: play.Scenario) -> None:
         self._admin = admin
@@ -66,7 +66,7 @@ class Stage:
         )
 
     async def run(self) -> list[Observed]:
-        """What is seen at the end of each step. Raises ApiError, and what breaks the player of the target."""
+        """Run all steps and return the observation after each."""
         scenario = self._scenario
         observed = []
         player = self._player
@@ -83,10 +83,8 @@ class Stage:
                 observed.append(await self._hold(step))
         return observed
 
-    # --- the world ---
-
     async def _act(self, actions: Sequence[play.Action]) -> None:
-        """All changes of values first and at once, so that no sync sees half of them."""
+        """Apply all metric changes atomically, then send the API requests."""
         for action in actions:
             self._set(action)
         self._publish()
@@ -137,9 +135,9 @@ class Stage:
             case play.CreateAutoscaler():
                 await self._create_autoscaler()
             case play.AddRival():
-                await self._create_autoscaler("rival")
+                await self._create_autoscaler("duplicate")
             case play.RemoveRival():
-                await admin.delete(autoscalers.path(self._namespace, "rival"))
+                await admin.delete(autoscalers.path(self._namespace, "duplicate"))
             case play.PodStates():
                 await self._restate()
             case play.Surge(pods):
@@ -151,7 +149,7 @@ class Stage:
 
     @staticmethod
     def _check_is_value(action: _Value) -> None:
-        """Nothing is left to do for these; mypy sees here that no other action was forgotten."""
+        """Let mypy verify that every action is handled."""
 
     async def _create_target(self, replicas: int) -> None:
         scenario = self._scenario
@@ -175,28 +173,26 @@ class Stage:
         await self._admin.create(autoscalers.path(self._namespace), manifest)
 
     async def _surge(self, pods: int) -> None:
-        """Pods that match the selector and that no player counts, old and ready."""
+        """Replace the extra ready pods, which match the selector but have no owner."""
         present = await self._admin.get(self._pods_path, {"labelSelector": "revision=old"})
         for pod in present["items"]:
             await self._admin.delete(f"{self._pods_path}/{pod['metadata']['name']}", {"gracePeriodSeconds": "0"})
         for index in range(pods):
             container = {"name": "app", "image": "unused", "resources": {"requests": dict(self._scenario.requests)}}
             metadata = {"name": f"old-{index}", "labels": {**self._labels, "revision": "old"}}
-            spec = {"containers": [container], "nodeName": "on-paper"}
+            spec = {"containers": [container], "nodeName": "fake-node"}
             pod = await self._admin.create(self._pods_path, {"metadata": metadata, "spec": spec})
             status = running_status(pod, since=_moment() - _OLD)
             await self._admin.patch(f"{self._pods_path}/old-{index}/status", {"status": status})
 
-    # --- pods ---
-
     def _state(self, name: str) -> str:
-        """Only a StatefulSet numbers its pods; those of other kinds are all in the first state."""
+        """Return a pod's state by StatefulSet ordinal. Pods of other kinds get the first state."""
         number = name.removeprefix(f"{play.TARGET}-")
         index = int(number) if number.isdecimal() else 0
         return self._states[min(index, len(self._states) - 1)]
 
     def _status_of_pod(self, pod: Mapping[str, Any]) -> Mapping[str, Any] | None:
-        """Old enough for no rule about young pods to apply by chance."""
+        """Build a pod status that is backdated beyond the CPU initialization period."""
         state = self._state(pod["metadata"]["name"])
         if state == "pending":
             return None
@@ -205,7 +201,7 @@ class Stage:
     async def _restate(self) -> None:
         for pod in (await self._admin.get(self._pods_path))["items"]:
             status = self._status_of_pod(pod) or {"phase": "Pending", "conditions": []}
-            with suppress(ApiError):  # it went meanwhile; anything else shows as a difference
+            with suppress(ApiError):  # the pod may have been deleted
                 await self._admin.patch(f"{self._pods_path}/{pod['metadata']['name']}/status", {"status": status})
 
     def _seen(self, pods: Sequence[Mapping[str, Any]]) -> None:
@@ -213,11 +209,11 @@ class Stage:
         self._publish()
 
     def _publish(self) -> None:
-        """Sets the samples of the pods there are; those of pods that went are forgotten."""
+        """Publish samples for the current pods and remove the samples of deleted pods."""
         values, namespace = self._server.values, self._namespace
         containers: dict[str, dict[str, dict[str, str]]] = {}
         for (container, resource), usage in self._usages.items():
-            names = [*self._pods, *(f"nobody-{index}" for index in range(usage.superfluous))]
+            names = [*self._pods, *(f"absent-{index}" for index in range(usage.superfluous))]
             for index, name in enumerate(names):
                 milli = _at(usage.milli, index if index < len(self._pods) else 0)
                 if milli is not None:
@@ -234,12 +230,10 @@ class Stage:
                 if milli is not None:
                     values.set_custom(pod_object(namespace, name, self._labels), metric, Series(f"{milli}m"))
 
-    # --- what is seen ---
-
     async def _hold(self, step: play.Step) -> Observed:
-        """Holds the world for the step's periods and until it is at rest.
+        """Wait for the step's periods and until the state stops changing.
 
-        Where metrics are read, periods are counted in reads, too: a controller that gets no time makes no syncs.
+        Periods are also counted in metrics requests, because a CPU-starved controller syncs less often.
         """
         clock = asyncio.get_running_loop().time
         began = changed = clock()
@@ -257,7 +251,7 @@ class Stage:
                 quiet = now - changed >= _QUIET_PERIODS * PERIOD_S
                 quiet = quiet and reads - reads_changed >= _QUIET_PERIODS * reads_per_sync
             else:
-                # Nothing tells of syncs; at least one has to have been made of each HPA.
+                # Without metrics requests to count, require that every HPA has been synced at least once.
                 held = held and all(seen[name] for name in seen if name.endswith("conditions"))
                 quiet = now - changed >= _UNTOLD_PERIODS * PERIOD_S
             if (held and quiet) or now - began >= (step.hold_periods + _RESTLESS_PERIODS) * PERIOD_S:
@@ -275,11 +269,12 @@ class Stage:
             status = item.get("status", {})
             fields[f"{prefix}desired"] = status.get("desiredReplicas")
             fields[f"{prefix}current"] = status.get("currentReplicas")
+            fields[f"{prefix}observedGeneration"] = status.get("observedGeneration")
             fields[f"{prefix}conditions"] = [
                 [one["type"], one["status"], one["reason"]] for one in status.get("conditions", ())
             ]
             fields[f"{prefix}metrics"] = _measured(status)
-        for name in (play.TARGET, *(["rival"] if self._scenario.has_rival else [])):
+        for name in (play.TARGET, *(["duplicate"] if self._scenario.has_rival else [])):
             events = await autoscalers.events_of(self._admin, self._namespace, name)
             by_chance = (_BY_CHANCE, *self._scenario.by_chance)
             fields[f"{name} events"] = sorted({_told(event) for event in events if event["reason"] not in by_chance})
@@ -292,7 +287,7 @@ class Stage:
 
 
 def _measured(status: Mapping[str, Any]) -> object:
-    """The current metrics; without pods an average over them is undefined (docs/behaviour.md, §7.4) and left out."""
+    """Return currentMetrics, omitting per-pod averages at zero replicas, where upstream divides by zero."""
     metrics = status.get("currentMetrics")
     if status.get("currentReplicas", 0) > 0 or metrics is None:
         return metrics
@@ -303,7 +298,7 @@ def _measured(status: Mapping[str, Any]) -> object:
 
 
 def _told(event: Mapping[str, Any]) -> str:
-    """The reason of an event; that of a rescale with its text, which the specification gives word by word."""
+    """Format an event's type and reason. Only the SuccessfulRescale message must match upstream."""
     if event["reason"] == "SuccessfulRescale":
         return f"{event['type']} {event['reason']}: {event['message']}"
     return f"{event['type']} {event['reason']}"

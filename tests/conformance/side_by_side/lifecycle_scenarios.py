@@ -1,4 +1,4 @@
-"""Scenarios of what goes wrong, of what people do, and of targets that change by themselves."""
+"""Scenarios for failures, user edits, rollouts and scale to zero."""
 
 from __future__ import annotations
 
@@ -138,12 +138,12 @@ REAL: Final = [
             Step("a revision that is well", [RollOut({READY: None, READY_AFTER: None})], hold_periods=4),
             Step("less load", [Usage(20)]),
         ],
-        # The revision that is well replaces all pods at once: a sync within that second finds none old enough to tell.
+        # The healthy revision replaces all pods at once. A sync in that second finds no usable CPU sample.
         by_chance=("FailedGetResourceMetric", "FailedComputeMetricsReplicas"),
         kind=DEPLOYMENT,
         replicas=3,
         minimum=2,
-        # As far as four more pods go; what may come after their fifteen seconds is not waited for.
+        # Stay within the default policy of four pods per 15 s, so that the result does not depend on timing.
         maximum=7,
         behavior=AT_ONCE,
         annotations={READY_AFTER: "1s"},

@@ -1,4 +1,4 @@
-"""Scenarios of the kinds of metrics and of the groups of pods."""
+"""Scenarios for each metric type and for missing and unready pods."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ METRIC_KINDS: Final = [
             Step("below", [queue("5")]),
         ],
         behavior=AT_ONCE,
-        # As far as four more pods go; what may come after their fifteen seconds is not waited for.
+        # Stay within the default policy of four pods per 15 s, so that the result does not depend on timing.
         maximum=6,
     ),
 ]
@@ -154,7 +154,7 @@ PODS: Final = [
         [HALF_OF_CPU],
         [
             Step("at rest", [Usage(100)]),
-            # Pods first: they do not come in the moment in which values change.
+            # Add the pods in a separate step, because pods and metrics cannot change atomically.
             Step("two old pods, unmeasured", [Surge(2)]),
             Step("more load", [Usage(150)]),
             Step("the old are gone", [Surge(0), Usage(100)]),

@@ -1,4 +1,4 @@
-"""All scenarios at once under one controller: the built-in one, ours, or a build of ours that is broken."""
+"""Run scenarios concurrently under the built-in controller, hpa-controller or its broken builds."""
 
 from __future__ import annotations
 
@@ -9,46 +9,44 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.conformance.side_by_side.driver import Stage
-from tests.conformance.side_by_side.scenarios import SCENARIOS, ZERO_SCENARIOS
+from tests.conformance.side_by_side.scenarios import SCENARIOS
+from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.audit_rules import ForbiddenRequestError, check_rules
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kwok import Kwok
 from tests.support.cluster.metrics_server import MetricsServer
-from tests.support.cluster.namespaces import create_namespace, delete_namespace
+from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.roles import SHADOWS, install_controller_rbac, install_shadow_rbac
 from tests.support.cluster.workload_kinds import FLEET, SWARM, create_custom_kind
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping, Sequence
+    from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
 
     import pytest
 
     from tests.conformance.side_by_side.compare import Observed, Recording
     from tests.conformance.side_by_side.scenario import Scenario
 
-# What makes a Deployment real; the nodes are KWOK's.
 _WORKLOADS = ("deployment-controller", "replicaset-controller")
 
-# The gate of ZERO_SCENARIOS.
-ZERO_GATES = {"HPAScaleToZero": True}
 
-# Our controller with all broken builds; it finds them, as the tests do, at the root of the project.
 BROKEN = (sys.executable, "-m", "tests.conformance.side_by_side.broken")
 _ENVIRONMENT = {"PYTHONPATH": str(Path(__file__).parents[3])}
 
-# Long enough that every step held for three periods ends well within, short enough to be waited for.
+# Much longer than an ordinary step, but short enough to wait for.
 DOWNSCALE_STABILIZATION_S = 12
 
-# What differs for once is played again: how a busy machine shares out its time differs each time, logic does not.
+# Scenarios that differ are retried. Differences caused by timing go away, but differences in logic do not.
 ATTEMPTS = 3
 
-# What decides, the same for both; all else is the default.
+# Both controllers get the same flags.
 _FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=1s",
     f"--horizontal-pod-autoscaler-downscale-stabilization={DOWNSCALE_STABILIZATION_S}s",
-    # Ends within a scenario; the pods that a test plays itself are older.
+    # Short enough to expire during a scenario. Simulated pods are backdated beyond it.
     "--horizontal-pod-autoscaler-cpu-initialization-period=15s",
     "--horizontal-pod-autoscaler-initial-readiness-delay=30s",
     "--concurrent-horizontal-pod-autoscaler-syncs=50",
@@ -57,73 +55,41 @@ _FLAGS = (
 )
 
 
-@asynccontextmanager
-async def builtin_plane(
-    folder: Path, gates: Mapping[str, bool] | None = None
-) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
-    """A control plane of its own in which the built-in controller runs, and the stub of its metrics.
-
-    Deployments are real, with KWOK as their node. gates are feature gates of both Kubernetes programs.
-    """
-    controllers = ["horizontal-pod-autoscaler-controller", *_WORKLOADS]
-    async with _plane(folder, controllers, gates or {}) as made:
-        yield made
+def builtin_plane(directory: Path) -> AbstractAsyncContextManager[tuple[ControlPlane, MetricsServer]]:
+    """Start a cluster that runs the built-in HPA controller."""
+    return start_cluster(directory, "horizontal-pod-autoscaler-controller")
 
 
 @asynccontextmanager
-async def our_plane(
-    folder: Path, gates: Mapping[str, bool] | None = None
-) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
-    """The same without a controller of HPAs, and with the roles for ours."""
-    async with _plane(folder, _WORKLOADS, gates or {}) as (plane, server):
+async def start_cluster(directory: Path, *controllers: str) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
+    """Start a cluster with real Deployments, a KWOK node, the fake metrics server and any extra `controllers`."""
+    start = ControlPlane.start(directory, controllers=[*_WORKLOADS, *controllers], controller_manager_flags=_FLAGS)
+    async with start as plane, MetricsServer.start(plane.files) as server, Kwok.start(plane):
+        for kind in (FLEET, SWARM):
+            await create_custom_kind(plane.admin, kind)
+        await register_metrics_apis(plane.admin, server.port, plane.files.authority)
         await install_controller_rbac(plane.admin)
         yield plane, server
 
 
-@asynccontextmanager
-async def _plane(
-    folder: Path, controllers: Sequence[str], gates: Mapping[str, bool]
-) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
-    started = ControlPlane.start(folder, controllers=controllers, controller_manager_flags=_FLAGS, feature_gates=gates)
-    async with started as plane, MetricsServer.start(plane.files) as server, Kwok.start(plane):
-        for kind in (FLEET, SWARM):
-            await create_custom_kind(plane.admin, kind)
-        await register_metrics_apis(plane.admin, server.port, plane.files.authority)
-        yield plane, server
-
-
-async def record_builtin(plane: ControlPlane, server: MetricsServer, scenarios: Sequence[Scenario]) -> Recording:
-    """What the controller that runs in the control plane makes of the scenarios."""
-    return await _play(plane, server, scenarios)
-
-
 async def record_reference(
-    folders: pytest.TempPathFactory, names: set[str] | None = None
+    directories: pytest.TempPathFactory, names: set[str] | None = None
 ) -> dict[str, Sequence[Observed]]:
-    """What the built-in controller makes of all scenarios, or of those named, on control planes of their own."""
-
-    async def record(scenarios: Sequence[Scenario], gates: Mapping[str, bool]) -> Recording:
-        if not scenarios:
-            return {}
-        async with builtin_plane(folders.mktemp("builtin"), gates) as (plane, server):
-            return await record_builtin(plane, server, scenarios)
-
-    plain, zero = await asyncio.gather(
-        record(chosen(SCENARIOS, names), {}), record(chosen(ZERO_SCENARIOS, names), ZERO_GATES)
-    )
-    return {**plain, **zero}
+    """Run the named scenarios, or all if None, under the built-in controller in a new cluster."""
+    async with builtin_plane(directories.mktemp("builtin")) as (plane, server):
+        return dict(await _play(plane, server, select_scenarios(names)))
 
 
-def chosen(scenarios: Sequence[Scenario], names: set[str] | None) -> list[Scenario]:
-    """Those of the names; all if there are none."""
-    return [scenario for scenario in scenarios if names is None or scenario.name in names]
+def select_scenarios(names: Collection[str] | None) -> list[Scenario]:
+    """Return the named scenarios, or all if None."""
+    return [scenario for scenario in SCENARIOS if names is None or scenario.name in names]
 
 
 @asynccontextmanager
 async def shadowing(
     plane: ControlPlane, name: str, program: Sequence[str | Path] = ()
 ) -> AsyncIterator[ControllerProcess]:
-    """A controller that may only read and compares itself with the one at work. program: another build of it."""
+    """Run a controller with --shadow and read-only permissions. `program` selects a modified build."""
     await install_shadow_rbac(plane.admin)
     kubeconfig = plane.kubeconfig_for(name, [SHADOWS])
     async with ControllerProcess.start(
@@ -137,18 +103,10 @@ async def record_ours(
     server: MetricsServer,
     scenarios: Sequence[Scenario],
     name: str,
-    gates: Mapping[str, bool] | None = None,
 ) -> Recording:
-    """What our controller makes of the scenarios. It must be the only one in the control plane.
-
-    name must be new there.
-    """
-    async with ControllerProcess.start(plane, name, *_FLAGS, *_gate_flags(gates or {})):
+    """Run the scenarios under hpa-controller. `name` must be unique in the cluster."""
+    async with ControllerProcess.start(plane, name, *_FLAGS):
         return await _play(plane, server, scenarios)
-
-
-def _gate_flags(gates: Mapping[str, bool]) -> list[str]:
-    return [f"--feature-gates={name}={str(value).lower()}" for name, value in gates.items()]
 
 
 async def record_broken(
@@ -156,17 +114,18 @@ async def record_broken(
     server: MetricsServer,
     parts: Mapping[str, Sequence[Scenario]],
     name: str,
-    gates: Mapping[str, bool] | None = None,
 ) -> tuple[dict[str, Recording], dict[str, str]]:
-    """By build what it makes of its scenarios, and by build the rule of audited.py that it broke, if any.
+    """Run each broken build's scenarios, all in one controller process.
 
-    One process plays all at once; it takes the build from the beginning of a namespace's name. Else as record_ours.
+    Returns:
+        The observations by build, and the first audit rule violation of each build that has one.
     """
-    flags = (*_FLAGS, *_gate_flags(gates or {}))
     broken: dict[str, str] = {}
-    # That rules are broken is no surprise here; which builds do is looked up request by request.
+    # Violations are expected here. The loop below attributes them to builds.
     with suppress(ForbiddenRequestError):
-        async with ControllerProcess.start(plane, name, *flags, program=BROKEN, environment=_ENVIRONMENT) as controller:
+        async with ControllerProcess.start(
+            plane, name, *_FLAGS, program=BROKEN, environment=_ENVIRONMENT
+        ) as controller:
             recordings = await play_parts(plane, server, parts)
             await controller.stop()
             for request in controller.requests():
@@ -181,16 +140,16 @@ async def record_broken(
 async def play_parts(
     plane: ControlPlane, server: MetricsServer, parts: Mapping[str, Sequence[Scenario]]
 ) -> dict[str, Recording]:
-    """By part what whoever is at work makes of its scenarios; their namespaces begin with the part's name."""
+    """Run groups of scenarios concurrently. Each group's name is the prefix of its namespaces."""
     async with asyncio.TaskGroup() as group:
         tasks = {part: group.create_task(_play(plane, server, scenarios, part)) for part, scenarios in parts.items()}
     return {part: task.result() for part, task in tasks.items()}
 
 
 async def _play(
-    plane: ControlPlane, server: MetricsServer, scenarios: Sequence[Scenario], prefix: str = "whole"
+    plane: ControlPlane, server: MetricsServer, scenarios: Sequence[Scenario], prefix: str = "control"
 ) -> Recording:
-    """All scenarios at once, each in a new namespace that is gone afterwards."""
+    """Run the scenarios concurrently, each in a new namespace."""
     names = [await create_namespace(plane.admin, f"{prefix}-{scenario.name}") for scenario in scenarios]
     try:
         async with asyncio.TaskGroup() as group:
@@ -200,6 +159,7 @@ async def _play(
             ]
     finally:
         for name in names:
+            # Deleting only the HPAs stops all activity and is much cheaper than emptying the namespace.
+            await plane.admin.delete(autoscalers.path(name))
             server.forget(name)
-            await delete_namespace(plane.admin, name)
     return {scenario.name: task.result() for scenario, task in zip(scenarios, tasks, strict=True)}

@@ -1,4 +1,4 @@
-"""What a scenario is made of: a target, an HPA, and steps that change the world they live in."""
+"""The data model of a scenario: a target, an HPA and steps that change the cluster."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ if TYPE_CHECKING:
     from tests.support.cluster.metrics_server import Fault, MetricsApi
 
 TARGET = "web"
-"""The name of every target and of the HPA that scales it; each scenario has a namespace of its own."""
+"""The name of the target and of its HPA. Each scenario has its own namespace."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Usage:
-    """What pods use of a resource, in thousandths: one number for all, or one per pod in the order of their names.
+    """Set resource usage in milli-units: one value for all pods, or one per pod in name order.
 
-    None means that nothing is known of a pod; the last entry of a sequence goes for all further pods.
+    None means that the pod has no sample. The last value also applies to any remaining pods.
     """
 
     milli: int | Sequence[int | None]
     resource: str = "cpu"
     container: str = "app"
     superfluous: int = 0
-    """So many samples beside those: of pods with the same labels that do not exist, using as much as the first."""
+    """The number of extra samples for pods that do not exist. They repeat the first pod's value."""
 
 
 @dataclasses.dataclass(frozen=True)
 class PodValue:
-    """A custom metric of each pod, in thousandths, as in Usage."""
+    """Set a Pods metric. `milli` works as in Usage."""
 
     metric: str
     milli: int | Sequence[int | None]
@@ -40,7 +40,7 @@ class PodValue:
 
 @dataclasses.dataclass(frozen=True)
 class ObjectValue:
-    """A custom metric of the Service ``front``."""
+    """Set an Object metric of the Service `front`."""
 
     metric: str
     value: str
@@ -48,7 +48,7 @@ class ObjectValue:
 
 @dataclasses.dataclass(frozen=True)
 class ExternalValue:
-    """The series of an external metric."""
+    """Set the series of an External metric."""
 
     metric: str
     values: Sequence[str]
@@ -56,7 +56,7 @@ class ExternalValue:
 
 @dataclasses.dataclass(frozen=True)
 class Glimpse:
-    """An external metric that has one value when it is next asked for, and another one ever after."""
+    """Set an External metric to `value` for exactly one request, and to `then` afterwards."""
 
     metric: str
     value: str
@@ -65,7 +65,7 @@ class Glimpse:
 
 @dataclasses.dataclass(frozen=True)
 class Break:
-    """A metrics API fails from now on."""
+    """Make a metrics API fail."""
 
     api: MetricsApi
     fault: Fault
@@ -73,74 +73,74 @@ class Break:
 
 @dataclasses.dataclass(frozen=True)
 class Repair:
-    """A metrics API works again."""
+    """Clear a metrics API's fault."""
 
     api: MetricsApi
 
 
 @dataclasses.dataclass(frozen=True)
 class PodStates:
-    """How pods are, in the order of their names: ``ready``, ``unready`` or ``pending``; the last goes for the rest."""
+    """Set pods to `ready`, `unready` or `pending`, in name order. The last state applies to remaining pods."""
 
     states: Sequence[str]
 
 
 @dataclasses.dataclass(frozen=True)
 class EditAutoscaler:
-    """A merge patch of the HPA's spec."""
+    """Apply a merge patch to the HPA's spec."""
 
     spec: Mapping[str, Any]
 
 
 @dataclasses.dataclass(frozen=True)
 class SetReplicas:
-    """Somebody else scales the target."""
+    """Scale the target manually."""
 
     replicas: int
 
 
 @dataclasses.dataclass(frozen=True)
 class DeleteTarget:
-    """The target goes with its pods."""
+    """Delete the target and its pods."""
 
 
 @dataclasses.dataclass(frozen=True)
 class CreateTarget:
-    """The target comes back."""
+    """Recreate the target."""
 
     replicas: int
 
 
 @dataclasses.dataclass(frozen=True)
 class DeleteAutoscaler:
-    """The HPA goes."""
+    """Delete the HPA."""
 
 
 @dataclasses.dataclass(frozen=True)
 class CreateAutoscaler:
-    """The HPA comes back as it was at first."""
+    """Recreate the HPA with its original spec."""
 
 
 @dataclasses.dataclass(frozen=True)
 class AddRival:
-    """A second HPA, ``rival``, for the same target."""
+    """Create a second HPA, `duplicate`, for the same target."""
 
 
 @dataclasses.dataclass(frozen=True)
 class RemoveRival:
-    """The second HPA goes."""
+    """Delete the second HPA."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Surge:
-    """So many pods of an older revision beside those that the target counts, as in a rolling update; 0 ends it."""
+    """Set the number of extra pods that match the selector but are not in the target's replica count."""
 
     pods: int
 
 
 @dataclasses.dataclass(frozen=True)
 class RollOut:
-    """A new revision of a real Deployment, whose pods have these annotations changed; None removes one."""
+    """Roll out a real Deployment by changing pod annotations. None removes an annotation."""
 
     annotations: Mapping[str, str | None]
 
@@ -169,7 +169,7 @@ Action: TypeAlias = (
 
 @dataclasses.dataclass(frozen=True)
 class Step:
-    """What happens at once, and how long the world then stays as it is."""
+    """Actions to apply together, and the minimum number of sync periods to wait afterwards."""
 
     name: str
     actions: Sequence[Action]
@@ -178,7 +178,7 @@ class Step:
 
 @dataclasses.dataclass(frozen=True)
 class Scenario:
-    """A target and its HPA, which come with the actions of the first step, and what happens to them."""
+    """A target, its HPA and a sequence of steps. The first step's actions apply before the HPA is created."""
 
     name: str
     metrics: Sequence[Mapping[str, Any]]
@@ -191,20 +191,20 @@ class Scenario:
     containers: Sequence[str] = ("app",)
     requests: Mapping[str, str] = dataclasses.field(default_factory=lambda: {"cpu": "200m", "memory": "128Mi"})
     annotations: Mapping[str, str] | None = None
-    """If given, the target is a real Deployment whose pods KWOK plays as these tell (kwok_stages.py)."""
+    """Pod annotations from kwok_stages.py. If not None, the target is a real Deployment on KWOK."""
     by_chance: Sequence[str] = ()
-    """Reasons of events that hang on when a sync comes: before the first pod does, or in the midst of a rollout."""
+    """Event reasons that depend on sync timing and are not compared."""
     sample_window: str = "30s"
-    """The time that a pod's usage is told to be measured over: so long after getting ready a pod is young."""
+    """The PodMetrics window. A new pod's CPU sample is ignored for this long after it becomes ready."""
 
     @property
     def has_glimpse(self) -> bool:
-        """Whether a value is there for one look only, so that of two controllers one would not see it."""
+        """Whether a value is served only once, so that two concurrent controllers cannot both read it."""
         return self._has(Glimpse)
 
     @property
     def has_rival(self) -> bool:
-        """Whether a second HPA comes."""
+        """Whether the scenario creates a second HPA."""
         return self._has(AddRival)
 
     def _has(self, kind: type[Action]) -> bool:

@@ -1,4 +1,4 @@
-"""The scenarios: what is played under both controllers. Data only; how it is played stands in stage.py."""
+"""The list of all side-by-side scenarios."""
 
 from __future__ import annotations
 
@@ -8,8 +8,4 @@ from tests.conformance.side_by_side.behavior_scenarios import RULES
 from tests.conformance.side_by_side.lifecycle_scenarios import FAILURES, LIVES, REAL, TO_ZERO
 from tests.conformance.side_by_side.metric_scenarios import METRIC_KINDS, PODS
 
-SCENARIOS: Final = [*METRIC_KINDS, *PODS, *RULES, *FAILURES, *LIVES, *REAL]
-"""Those that are played with the feature gates as they are by default."""
-
-ZERO_SCENARIOS: Final = TO_ZERO
-"""Those that are played with the feature gate HPAScaleToZero on."""
+SCENARIOS: Final = [*METRIC_KINDS, *PODS, *RULES, *FAILURES, *LIVES, *REAL, *TO_ZERO]

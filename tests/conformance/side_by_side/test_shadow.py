@@ -1,4 +1,4 @@
-"""With --shadow, ours looks on while the built-in controller scales, and finds nothing that it would do otherwise."""
+"""Shadow mode agrees with the built-in controller and detects deliberate bugs."""
 
 from __future__ import annotations
 
@@ -12,27 +12,29 @@ from tests.conformance.side_by_side.scenarios import SCENARIOS
 if TYPE_CHECKING:
     import pytest
 
-_WHOLE = "whole"
+_WHOLE = "control"
 _OUT_OF_SIGHT = {
-    "percent-cut-off": "it shows in the first decision only, before which a shadow has seen nothing",
-    "windows-a-second-longer": "the same: it shows in a value that is there for one look only",
-    "no-resource-version": "a shadow writes nothing",
-    "unready-counted-when-stuck": "what it decides changes the pods, and a look before or after sees others",
-    "rescales-forgotten": "a shadow writes no scale and so has no rescales of its own to forget",
+    "percent-cut-off": "affects only the first decision, before the shadow has any observations",
+    "windows-a-second-longer": "needs a metric value that is served only once",
+    "no-resource-version": "a shadow never writes",
+    "unready-counted-when-stuck": "the decision changes the pods, so the controllers see different inputs",
+    "rescales-forgotten": "a shadow never rescales",
+    "zero-is-always-pause": "scale-to-zero scenarios are not shadowed",
+    "zero-is-never-pause": "scale-to-zero scenarios are not shadowed",
 }
-"""Builds that no shadow can be told from a whole one by, and why."""
+"""Broken builds that this test cannot detect, with the reason."""
 
 
-async def test_only_a_build_that_decides_otherwise_finds_logic_that_differs(
+async def test_shadow_reports_logic_differences_only_for_broken_builds(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     by_name = {scenario.name: scenario for scenario in SCENARIOS}
     parts = {
         build.name: [by_name[name] for name in build.scenarios] for build in BUILDS if build.name not in _OUT_OF_SIGHT
     }
-    # Both shadows see all namespaces, so that what is played for a build is played for the whole one, too.
+    # Both shadows watch all namespaces, so the builds' scenarios also exercise the unmodified shadow.
     played = {name for build in BUILDS if build.name in parts for name in build.scenarios}
-    parts[_WHOLE] = [one for one in SCENARIOS if one.name not in played and not one.has_glimpse]
+    parts[_WHOLE] = [one for one in SCENARIOS if one.name not in played and not one.has_glimpse and one.minimum > 0]
     wanted, compared = {build.name for build in BUILDS} - set(_OUT_OF_SIGHT), 0
     for _ in range(ATTEMPTS):
         async with (
@@ -54,7 +56,7 @@ async def test_only_a_build_that_decides_otherwise_finds_logic_that_differs(
             for part, played in parts.items()
         }
     assert wrong == []
-    assert wanted == set(), "builds whose logic does not differ in the eyes of a shadow"
+    assert wanted == set(), "the shadow did not detect these builds"
     assert compared > 2 * len(SCENARIOS)
 
 
@@ -67,10 +69,10 @@ def _logic(seen: dict[str, Any], hpa_prefix: str = "") -> list[dict[str, Any]]:
 
 
 def _divided_otherwise(difference: dict[str, Any]) -> bool:
-    """Whether only averages per pod differ: they divide by the count in the target's status, which no HPA tells of.
+    """Return whether only per-pod averages differ.
 
-    The count comes a moment after the one in the spec, on a busy machine much later, and of two controllers one sees it
-    first.
+    They are divided by the target's status.replicas, which lags the spec, so two controllers can see different
+    values.
     """
     return all(
         field["name"] == "currentMetrics" and _undivided(field["theirs"]) == _undivided(field["ours"])

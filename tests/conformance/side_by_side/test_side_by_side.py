@@ -1,57 +1,100 @@
-"""Our controller does in every scenario what the built-in one does."""
+"""hpa-controller matches the built-in controller in every scenario, and the comparison detects deliberate bugs."""
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
+import pytest_asyncio
+
+from tests.conformance.side_by_side.broken.builds import BUILDS
 from tests.conformance.side_by_side.compare import compare, report
-from tests.conformance.side_by_side.runner import ATTEMPTS, ZERO_GATES, chosen, record_ours, record_reference
-from tests.conformance.side_by_side.scenarios import SCENARIOS, ZERO_SCENARIOS
+from tests.conformance.side_by_side.runner import (
+    ATTEMPTS,
+    record_broken,
+    record_ours,
+    record_reference,
+    select_scenarios,
+    start_cluster,
+)
+from tests.conformance.side_by_side.scenarios import SCENARIOS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
+    from collections.abc import AsyncIterator, Sequence
 
     import pytest
 
-    from tests.conformance.side_by_side.compare import Observed
+    from tests.conformance.side_by_side.compare import Difference, Observed, Recording
     from tests.conformance.side_by_side.findings import Findings
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
+# No build has this name, so the patched process behaves correctly in namespaces with this prefix.
+_CONTROL = "control"
 
-async def test_every_step_of_every_scenario_is_the_same(
-    ours: tuple[tuple[ControlPlane, MetricsServer], tuple[ControlPlane, MetricsServer]],
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def reference(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Sequence[Observed]]:
+    """Record all scenarios under the built-in controller."""
+    return await record_reference(tmp_path_factory)
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="session")
+async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
+    """Start a cluster without an HPA controller."""
+    async with start_cluster(tmp_path_factory.mktemp("side-by-side")) as started:
+        yield started
+
+
+async def test_every_step_matches_builtin_controller(
     reference: dict[str, Sequence[Observed]],
+    cluster: tuple[ControlPlane, MetricsServer],
     findings: Findings,
-    tmp_path: Path,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     recorded: dict[str, Sequence[Observed]] = {}
-    again = {scenario.name for scenario in (*SCENARIOS, *ZERO_SCENARIOS)}
+    pending = {scenario.name for scenario in SCENARIOS}
     for attempt in range(ATTEMPTS):
         if attempt:
-            reference |= await record_reference(tmp_path_factory, again)
-        recorded |= await _record_ours(ours, again, f"side-by-side-{attempt}")
-        again = {difference.scenario for difference in compare(reference, recorded)}
-        if not again:
+            reference |= await record_reference(tmp_path_factory, pending)
+        recorded |= await record_ours(*cluster, select_scenarios(pending), f"side-by-side-{attempt}")
+        differences = compare(reference, recorded)
+        pending = {difference.scenario for difference in differences}
+        if not pending:
             break
-        print(f"attempt {attempt + 1} differs in {', '.join(sorted(again))}")  # noqa: T201  # the same
-    text = report(reference, recorded)
-    (tmp_path / "report.txt").write_text(text)
-    print(text)  # noqa: T201  # pytest shows it when the test fails, and with -s
-    assert not compare(reference, recorded), text
-    assert sum(map(len, recorded.values())) == sum(len(one.steps) for one in (*SCENARIOS, *ZERO_SCENARIOS))
-    findings.reference, findings.ours = reference, recorded
+        print(f"attempt {attempt + 1}:", *differences, sep="\n")  # noqa: T201  # shown on failure and with -s
+    assert not pending, report(reference, recorded)
+    assert sum(map(len, recorded.values())) == sum(len(scenario.steps) for scenario in SCENARIOS)
+    assert [step.fields["observedGeneration"] for step in recorded["edited-in-flight"]] == [1, 2, 3, 4, 5]
+    findings.reference, findings.ours = dict(reference), recorded
 
 
-async def _record_ours(
-    planes: tuple[tuple[ControlPlane, MetricsServer], tuple[ControlPlane, MetricsServer]], names: set[str], name: str
-) -> dict[str, Sequence[Observed]]:
-    plain, zero = planes
-    halves = await asyncio.gather(
-        record_ours(*plain, chosen(SCENARIOS, names), name),
-        record_ours(*zero, chosen(ZERO_SCENARIOS, names), name, ZERO_GATES),
-    )
-    return {scenario: steps for half in halves for scenario, steps in half.items()}
+async def test_every_broken_build_is_detected(
+    reference: dict[str, Sequence[Observed]],
+    cluster: tuple[ControlPlane, MetricsServer],
+    findings: Findings,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    def diff(recording: Recording) -> list[Difference]:
+        return compare({name: reference[name] for name in recording}, recording)
+
+    caught: dict[str, list[str]] = {}
+    pending = list(BUILDS)
+    unstable: set[str] = set()
+    for attempt in range(ATTEMPTS):
+        if unstable:
+            reference |= await record_reference(tmp_path_factory, unstable)
+        groups = {build.name: select_scenarios(build.scenarios) for build in pending}
+        groups[_CONTROL] = select_scenarios({name for build in pending for name in build.scenarios})
+        recordings, violations = await record_broken(*cluster, groups, f"broken-builds-{attempt}")
+        assert _CONTROL not in violations
+        # A difference only counts if the same scenario matches the reference without the bug.
+        unstable = {difference.scenario for difference in diff(recordings.pop(_CONTROL))}
+        for name, recording in recordings.items():
+            caught[name] = list(dict.fromkeys(f"{item.scenario} / {item.step}" for item in diff(recording)))
+            if name in violations:
+                caught[name].append(f"audit log: {violations[name]}")
+        pending = [build for build in pending if not caught[build.name] or unstable.intersection(build.scenarios)]
+        if not pending:
+            break
+    assert [build.name for build in pending] == [], f"undetected builds; unstable scenarios: {unstable}"
+    findings.caught = caught

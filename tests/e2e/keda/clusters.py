@@ -1,4 +1,4 @@
-"""Two control planes that are alike but for who controls HPAs, each with KEDA, Prometheus, KWOK and metrics-server."""
+"""Two clusters with KEDA, Prometheus, KWOK and metrics-server that differ only in their HPA controller."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ FLAGS = (
     "--horizontal-pod-autoscaler-cpu-initialization-period=0s",
     "--horizontal-pod-autoscaler-initial-readiness-delay=0s",
 )
-"""What decides, the same for both controllers; all else is the default."""
+"""The flags passed to both controllers."""
 
 _WORKLOADS = ("deployment-controller", "replicaset-controller")
 _BUILTIN = "horizontal-pod-autoscaler-controller"
@@ -41,14 +41,14 @@ _WRITES = "writes"
 
 @asynccontextmanager
 async def builtin_side(folder: Path) -> AsyncIterator[Side]:
-    """The built-in controller is at work in it."""
+    """Start a cluster that runs the built-in HPA controller."""
     async with _side(folder, (_BUILTIN, *_WORKLOADS), _BUILTIN_USER) as side:
         yield side
 
 
 @asynccontextmanager
 async def our_side(folder: Path, user: str) -> AsyncIterator[Side]:
-    """No controller of HPAs is at work in it; there are the roles for ours, which will be the user."""
+    """Start a cluster with RBAC for hpa-controller, which the caller then starts as `user`."""
     async with _side(folder, _WORKLOADS, user) as side:
         await install_controller_rbac(side.plane.admin)
         yield side
@@ -74,9 +74,10 @@ async def _side(folder: Path, controllers: Sequence[str], user: str) -> AsyncIte
 async def play(
     sides: Sequence[Side], stories: Sequence[Story], prefix: str = "with"
 ) -> tuple[list[dict[str, Sequence[Observed]]], list[str]]:
-    """By side what was seen of all stories, played at once, and what did not come to where its story says.
+    """Run all scenarios in all clusters concurrently, in namespaces that start with `prefix`.
 
-    Who wrote which sizes is a last step of its own. The namespaces' names begin with prefix.
+    Returns:
+        The observations per cluster, with the scale updates as an extra final step, and the unmet expectations.
     """
     schedule = Schedule.soon()
     stages = [[Stage(side, story, schedule, prefix) for story in stories] for side in sides]
@@ -92,14 +93,14 @@ async def play(
             shown = turns(found) if story.shared_load else found
             astray += [f"{side.user}: {line}" for line in reached(story, task.result())]
             if shown != list(story.writes):
-                astray.append(f"{side.user}: {story.name}: not written as meant, but {_listed(found)}")
+                astray.append(f"{side.user}: {story.name}: unexpected scale updates: {_listed(found)}")
             recording[story.name] = [*task.result(), Observed(_WRITES, {_WRITES: _listed(shown)})]
         recordings.append(recording)
     return recordings, astray
 
 
 def written_sizes(recording: Recording) -> dict[str, object]:
-    """By story who wrote which sizes."""
+    """Return each scenario's scale updates, formatted as `writer replicas`."""
     return {story: steps[-1].fields[_WRITES] for story, steps in recording.items()}
 
 

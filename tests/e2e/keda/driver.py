@@ -1,4 +1,4 @@
-"""Plays one story on one side and notes what has become of it after each step."""
+"""Run one KEDA scenario in one cluster and record the state after each step."""
 
 from __future__ import annotations
 
@@ -34,24 +34,24 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
 
 KEPT_FINALIZER = "e2e.example.com/kept"
-"""What the test adds to HPAs: KEDA gives them labels, annotations and an owner, but no finalizer."""
+"""A finalizer that the test adds to each HPA, because KEDA sets none."""
 
-# Longer than a high recommendation, of which there is one at the start, holds the size; KEDA looks every second.
+# Longer than the stabilization window plus KEDA's polling interval.
 _QUIET_S = DOWNSCALE_STABILIZATION_S + 2.0
 _POLL_S = 0.5
 _APPEARS_TIMEOUT_S = 30.0
-# A tenth of what a pod asks for: of any number of pods one is enough, whatever is lost in measuring.
+# 10% of the CPU request, low enough that CPU never asks for more than one pod.
 _IDLE = "20m"
-# An edit that meets a status write: whether it does hangs on milliseconds.
+# Whether an edit conflicts with a status write depends only on timing.
 _BY_CHANCE = "FailedUpdateStatus"
-# Two parts of KEDA write a ScaledObject's conditions at first, and either may find this one unset.
+# Two KEDA components race to initialize this ScaledObject condition.
 _OWN_RACE = "Fallback"
 _SCALED_OBJECTS = "/apis/keda.sh/v1alpha1/namespaces/{}/scaledobjects"
 
 
 @dataclasses.dataclass
 class Side:
-    """A control plane with KEDA and all it needs, and a controller of HPAs, which is `user` at the API server."""
+    """A cluster with KEDA. `user` is the username of its HPA controller."""
 
     plane: ControlPlane
     kwok: Kwok
@@ -59,16 +59,16 @@ class Side:
     prometheus: str
     user: str
     backlogs: dict[str, int] = dataclasses.field(default_factory=dict)
-    """What the page says, by namespace."""
+    """The exported backlog by namespace."""
 
     def set_backlog(self, namespace: str, count: int) -> None:
-        """From now on so much is to be done in a namespace."""
+        """Set a namespace's backlog metric."""
         self.backlogs[namespace] = count
         self.page.lines = [f'backlog{{namespace="{name}"}} {value}' for name, value in self.backlogs.items()]
 
 
 class Stage:
-    """One story on one side; ``await Stage(…).run()`` plays it in a new namespace, ``namespace`` from then on."""
+    """A driver for one scenario. `run` creates `namespace`."""
 
     def __init__(self, side: Side, story: Story, schedule: Schedule, prefix: str) -> None:
         self.namespace = ""
@@ -79,7 +79,7 @@ class Stage:
         self._prefix = prefix
 
     async def run(self) -> list[Observed]:
-        """What is seen at the end of each step. Raises ApiError, and TimeoutError when KEDA makes no HPA."""
+        """Run all steps and return the observation after each."""
         story = self._story
         self.namespace = await create_namespace(self._admin, f"{self._prefix}-{story.name}")
         first, *others = story.steps
@@ -97,8 +97,6 @@ class Stage:
             observed.append(await self._hold(step))
         return observed
 
-    # --- the world ---
-
     def _place(self) -> Place:
         return Place(self.namespace, self._side.prometheus, self._schedule)
 
@@ -114,7 +112,7 @@ class Stage:
             await self._admin.patch(f"{_SCALED_OBJECTS.format(self.namespace)}/{TARGET}", {"spec": changes})
 
     async def _adorn(self) -> None:
-        """Gives the HPA a finalizer as soon as KEDA has made it."""
+        """Wait for KEDA to create the HPA and add a finalizer to it."""
         path = autoscalers.path(self.namespace, HPA)
 
         async def adorned() -> bool:
@@ -124,14 +122,12 @@ class Stage:
         await wait_until(adorned, f"KEDA to make {path}", timeout_s=_APPEARS_TIMEOUT_S, ignoring=(ApiError,))
 
     async def _share(self, target: Mapping[str, Any], load_milli: int) -> None:
-        """Divides a load among the ready pods."""
+        """Spread the CPU load over the ready pods."""
         ready = target["status"].get("readyReplicas", 0)
         await self._side.kwok.use_cpu(f"{load_milli // max(ready, 1)}m", self._story.node)
 
-    # --- what is seen ---
-
     async def _hold(self, step: Step) -> Observed:
-        """The world at rest where the step says that it comes to rest; as it is then if it never does."""
+        """Observe the cluster once it is stable in the expected state, or when the step times out."""
         clock = asyncio.get_running_loop().time
         began = changed = clock()
         last: Mapping[str, object] = {}
@@ -160,7 +156,7 @@ class Stage:
             "desired": status.get("desiredReplicas"),
             "current": status.get("currentReplicas", 0),
             "conditions": _conditions(status),
-            "of KEDA": [one for one in _conditions(scaled.get("status", {})) if one[0] != _OWN_RACE],
+            "ScaledObject conditions": [one for one in _conditions(scaled.get("status", {})) if one[0] != _OWN_RACE],
         }
         if self._story.by_cpu:
             fields["measured"] = await self._measured() if step.replicas else 0
@@ -171,13 +167,13 @@ class Stage:
         return fields
 
     async def _measured(self) -> int:
-        """Of how many pods the CPU is known. Until it is of all, an HPA takes none away, and KEDA may be first."""
+        """Count the pods with CPU samples. Missing samples delay the HPA's scale-down, so KEDA could act first."""
         items = (await self._admin.get(f"/apis/metrics.k8s.io/v1beta1/namespaces/{self.namespace}/pods"))["items"]
         return sum(bool(item["containers"]) for item in items)
 
 
 def reached(story: Story, steps: Sequence[Observed]) -> list[str]:
-    """The steps that did not come to where the story says that they come, with what was there instead."""
+    """Describe the steps that did not reach their expected state."""
     return [
         f"{story.name} / {step.name}: not {step.replicas} replicas, but {dict(seen.fields)}"
         for step, seen in zip(story.steps, steps, strict=True)
@@ -198,6 +194,6 @@ def _conditions(status: Mapping[str, Any]) -> list[list[str]]:
 
 
 def _told(event: Mapping[str, Any]) -> str:
-    """The reason of an event; that of a rescale with its text, which names the metric."""
+    """Format an event's type and reason, and the message of SuccessfulRescale."""
     text = f": {event['message']}" if event["reason"] == "SuccessfulRescale" else ""
     return f"{event['type']} {event['reason']}{text}"

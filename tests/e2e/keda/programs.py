@@ -1,4 +1,4 @@
-"""The real KEDA on a control plane: its manifests as they are, its operator and metrics server as processes."""
+"""Install KEDA from its own manifests and run its operator and metrics server as processes."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 
 NAMESPACE = "keda"
 USER = f"system:serviceaccount:{NAMESPACE}:keda-operator"
-"""Who both programs are at the API server: KEDA's own manifests give them one service account."""
+"""The ServiceAccount that both KEDA processes share."""
 
 FINALIZER = "finalizer.keda.sh"
-"""What KEDA puts on every ScaledObject."""
+"""The finalizer that KEDA adds to every ScaledObject."""
 
 _OPERATOR = "keda-operator"
 _METRICS_SERVER = "keda-metrics-apiserver"
-# In the order in which they need each other; all of them are files of KEDA's module.
+# Paths in KEDA's Go module, in dependency order.
 _MANIFESTS = (
     "config/general/namespace.yaml",
     "config/service_account/service_account.yaml",
@@ -48,10 +48,7 @@ _READY_TIMEOUT_S = 60.0
 
 @asynccontextmanager
 async def keda(plane: ControlPlane) -> AsyncIterator[None]:
-    """KEDA at work in the control plane, with the rights of its manifests and no more, behind external.metrics.k8s.io.
-
-    Raises ServerError when it does not serve, ProgramError without its programs or Go, KubectlError.
-    """
+    """Run KEDA and register it for external.metrics.k8s.io."""
     await _install(plane)
     token = await plane.service_account_token(NAMESPACE, "keda-operator")
     kubeconfig = plane.kubeconfig(token, "keda")
@@ -61,11 +58,11 @@ async def keda(plane: ControlPlane) -> AsyncIterator[None]:
         "KEDA_CLUSTER_OBJECT_NAMESPACE": NAMESPACE,
         "WATCH_NAMESPACE": "",
     }
-    # They authenticate each other: one as a server, the other as a client.
+    # The metrics server connects to the operator with mutual TLS.
     authority = plane.files.authority
     serving = _folder(plane, _OPERATOR, authority.issue_server(_OPERATOR, []))
     asking = _folder(plane, _METRICS_SERVER, authority.issue_client(_METRICS_SERVER, _METRICS_SERVER))
-    # The operator cannot share a port with the socket that holds it, so the ports are let go just before.
+    # The operator does not set SO_REUSEPORT, so release the ports first.
     with reserve_port() as first, reserve_port() as second:
         health, service = (f"127.0.0.1:{holder.getsockname()[1]}" for holder in (first, second))
     command = _operator_command(health, service, serving)
@@ -93,7 +90,6 @@ async def _metrics_server(
 ) -> AsyncIterator[None]:
     authority = plane.files.authority
     identity = authority.issue_server(f"{_METRICS_SERVER}-serving", [f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"])
-    # Held while it runs: it can share the port with the socket that keeps it.
     with reserve_port() as holder:
         port = int(holder.getsockname()[1])
         flags = {
@@ -108,7 +104,7 @@ async def _metrics_server(
             "tls-private-key-file": identity.key,
             "cert-dir": certificates,
             "metrics-service-address": operator,
-            # Its page about itself, which nobody reads: any port will do.
+            # KEDA's own Prometheus endpoint is not used.
             "port": 0,
         }
         command = [str(find_program(_METRICS_SERVER)), *(f"--{name}={value}" for name, value in flags.items())]
@@ -137,7 +133,7 @@ def _operator_command(health: str, service: str, certificates: Path) -> list[str
 
 
 def _folder(plane: ControlPlane, name: str, credential: Credential) -> Path:
-    """The folder with certificates as KEDA expects to find them in a mounted secret."""
+    """Lay out certificates like the Secret volume that KEDA expects, and return the directory."""
     folder = plane.files.certificates / name
     folder.mkdir(mode=0o700)
     for source, target in (

@@ -1,4 +1,4 @@
-"""What is played with KEDA: ScaledObjects, what happens to their triggers, and what has to become of their targets."""
+"""ScaledObjects, changes to their triggers and the expected replica counts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HPA = f"keda-hpa-{TARGET}"
 """The name that KEDA gives the HPA of a ScaledObject ``web``."""
 
 DOWNSCALE_STABILIZATION_S = 5
-# Long enough that the HPA has come down to one pod before KEDA takes the last one.
+# Long enough for the HPA to reach one replica before KEDA scales to zero.
 _COOLDOWN_S = 15
 _BACKLOG_PER_POD = 10
 _CPU_REQUEST_MILLI = 200
@@ -28,18 +28,18 @@ ANNOTATIONS = {
     "shop.example.com/empty": "",
     "kubectl.kubernetes.io/last-applied-configuration": '{"apiVersion":"keda.sh/v1alpha1","kind":"ScaledObject"}\n',
 }
-"""KEDA passes labels and annotations of a ScaledObject on to its HPA."""
+"""KEDA copies a ScaledObject's labels and annotations to its HPA."""
 
 
 class Writer(enum.StrEnum):
-    """Who changes the number of replicas."""
+    """The component that updated a scale."""
 
     KEDA = "KEDA"
     HPA = "HPA"
 
 
 class Trigger(enum.Enum):
-    """Of what a ScaledObject scales."""
+    """A ScaledObject trigger type."""
 
     PROMETHEUS = enum.auto()
     CRON = enum.auto()
@@ -48,14 +48,14 @@ class Trigger(enum.Enum):
 
 @dataclasses.dataclass(frozen=True)
 class Schedule:
-    """A time of some minute of today, as cron triggers are told of it."""
+    """The start and end expressions of a cron trigger."""
 
     start: str
     end: str
 
     @classmethod
     def soon(cls) -> Schedule:
-        """The minute that begins in one to two minutes, so that what comes before it has time."""
+        """Build a one-minute window that starts in one to two minutes."""
         now = dt.datetime.now(dt.UTC)  # noqa: TID251  # KEDA's cron trigger goes by the wall clock
         start = (now + _LEAD).replace(second=0, microsecond=0)
         return cls(*(f"{at.minute} {at.hour} * * *" for at in (start, start + dt.timedelta(minutes=1))))
@@ -63,7 +63,7 @@ class Schedule:
 
 @dataclasses.dataclass(frozen=True)
 class Place:
-    """Where a story is played: what its triggers have to name."""
+    """The run-specific values that triggers refer to."""
 
     namespace: str
     prometheus: str
@@ -72,54 +72,54 @@ class Place:
 
 @dataclasses.dataclass(frozen=True)
 class Step:
-    """What changes, and the number of replicas at which all has come to rest after it."""
+    """A change and the expected replica count afterwards."""
 
     name: str
     replicas: int
     backlog: int | None = None
-    """From here on Prometheus counts so much; a pod is to have ten."""
+    """The new Prometheus backlog. The target is 10 per pod."""
     load_milli: int | None = None
-    """From here on ready pods share so much CPU; a pod is to use 100m."""
+    """The new total CPU load. The target is 100m per pod."""
     edit: Mapping[str, Any] | None = None
     """A merge patch of the ScaledObject's spec."""
     answerable: bool | None = None
-    """Whether, from here on, Prometheus understands what the trigger asks."""
+    """If set, switches the trigger to a valid or an invalid PromQL query."""
     scaling: str = ""
-    """The reason of the condition ScalingActive at the end; that of an HPA that works unless given."""
+    """The expected ScalingActive reason. Defaults to ValidMetricFound, or ScalingDisabled at zero replicas."""
     timeout_s: float = 60.0
 
 
 @dataclasses.dataclass(frozen=True)
 class Story:
-    """One ScaledObject and its fate."""
+    """A ScaledObject and the steps applied to it."""
 
     name: str
     minimum: int
     triggers: tuple[Trigger, ...]
     steps: tuple[Step, ...]
     writes: tuple[tuple[Writer, int], ...]
-    """Who gives the target which size, in order; of `shared_load` only the sizes at which it turns."""
+    """The expected scale updates in order. With `shared_load`, only the turning points."""
     maximum: int = 6
     advanced: Mapping[str, Any] = dataclasses.field(default_factory=dict)
 
     @property
     def by_cpu(self) -> bool:
-        """Whether CPU takes part, whose readings, and what is told of them, hang on the moments of measuring."""
+        """Whether there is a CPU trigger, whose values and events depend on scrape timing."""
         return Trigger.CPU in self.triggers
 
     @property
     def shared_load(self) -> bool:
-        """Whether pods share a load: sizes on the way to where it comes to rest hang on the moments of measuring."""
+        """Whether pods share a CPU load, which makes intermediate replica counts depend on scrape timing."""
         return any(step.load_milli is not None for step in self.steps)
 
     @property
     def node(self) -> str:
-        """The node of its pods; a load is set for a node, so that is a node of its own."""
+        """The pods' node. CPU load is set per node, so a shared load gets its own node."""
         return "kwok-1" if self.shared_load else "kwok-0"
 
 
 def manifest(story: Story, place: Place) -> dict[str, Any]:
-    """The story's ScaledObject."""
+    """Build the scenario's ScaledObject."""
     spec: dict[str, Any] = {
         "scaleTargetRef": {"name": TARGET},
         "pollingInterval": 1,
@@ -135,12 +135,12 @@ def manifest(story: Story, place: Place) -> dict[str, Any]:
 
 
 def requests() -> dict[str, str]:
-    """What each pod asks for."""
+    """Return each pod's resource requests."""
     return {"cpu": f"{_CPU_REQUEST_MILLI}m"}
 
 
 def prometheus_trigger(place: Place, *, answerable: bool = True) -> dict[str, Any]:
-    """A trigger that asks Prometheus for the backlog, or something that no Prometheus can answer."""
+    """Build a trigger with the backlog query or with invalid PromQL."""
     query = f'sum(backlog{{namespace="{place.namespace}"}})' if answerable else "sum("
     metadata = {"serverAddress": place.prometheus, "query": query, "threshold": str(_BACKLOG_PER_POD)}
     return {"type": "prometheus", "metadata": metadata}

@@ -1,4 +1,4 @@
-"""HPAs of KEDA's making: ours scales them as the built-in controller does, and leaves alone what KEDA wrote."""
+"""hpa-controller scales KEDA's HPAs like the built-in controller and preserves their metadata."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
     from tests.support.cluster.audit_rules import AuditedRequest
 
 NAME = "with-keda"
-# The builds find themselves, as the tests do, at the root of the project.
+# The broken builds are imported from the repository root.
 ENVIRONMENT = {"PYTHONPATH": str(Path(__file__).parents[3])}
 KEPT = ("labels", "annotations", "ownerReferences")
 
 
 @dataclasses.dataclass(frozen=True)
 class Played:
-    """All stories on both sides; `ours` is the side of our controller, which has ended."""
+    """The results from both clusters. `ours` is still running, but its controller has stopped."""
 
     builtin: dict[str, Sequence[Observed]]
     other: dict[str, Sequence[Observed]]
@@ -48,7 +48,7 @@ class Played:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def played(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Played]:
-    """What differs for once is played again: how a busy machine shares out its time differs each time."""
+    """Run the scenarios in both clusters. Retry differences, which can be caused by timing."""
     async with AsyncExitStack() as stack:
         builtin = await stack.enter_async_context(builtin_side(tmp_path_factory.mktemp("builtin")))
         ours = await stack.enter_async_context(our_side(tmp_path_factory.mktemp("ours"), NAME))
@@ -73,29 +73,28 @@ def _names(lines: Sequence[str], story: str) -> bool:
     return any(f": {story} /" in line or f": {story}:" in line for line in lines)
 
 
-async def test_every_step_is_the_same_and_comes_to_where_it_is_meant_to(played: Played) -> None:
+async def test_every_step_matches_builtin_controller(played: Played) -> None:
     text = "\n".join([report(played.builtin, played.other), *played.astray])
-    print(text)  # noqa: T201  # the same
+    print(text)  # noqa: T201  # shown with -s
     assert not compare(played.builtin, played.other), text
     assert not played.astray, text
     assert set(played.other) == {story.name for story in STORIES}
 
 
-async def test_keda_and_hpa_hand_the_target_to_each_other_between_zero_and_one(played: Played) -> None:
+async def test_only_keda_scales_between_zero_and_one(played: Played) -> None:
     for recording in (played.builtin, played.other):
         written = written_sizes(recording)
         for story in (one for one in STORIES if one.minimum == 0):
             text = str(written[story.name])
-            # Away from zero and back to it is KEDA's, all above one the HPA's.
             assert text.startswith(f"{Writer.KEDA} 1, {Writer.HPA} "), story.name
             assert f"{Writer.HPA} 1, {Writer.KEDA} 0" in text, story.name
             assert f"{Writer.HPA} 0" not in text, story.name
         assert all(Writer.KEDA not in str(written[story.name]) for story in STORIES if story.minimum == 1), (
-            "above zero it is the HPA's alone"
+            "KEDA must not scale targets with a minimum of one"
         )
 
 
-async def test_status_writes_leave_alone_what_keda_wrote(played: Played) -> None:
+async def test_status_updates_preserve_keda_metadata(played: Played) -> None:
     written = {request.namespace for request in status_writes(played.written, NAME)}
     assert len(written) >= len(STORIES)
     assert changed_metadata(played.written, NAME) == []
@@ -114,14 +113,14 @@ async def test_status_writes_leave_alone_what_keda_wrote(played: Played) -> None
         assert now["metadata"]["annotations"] == ANNOTATIONS
         (owner,) = now["metadata"]["ownerReferences"]
         assert (owner["kind"], owner["name"], owner["controller"]) == ("ScaledObject", TARGET, True)
-        # When KEDA itself writes an HPA anew, a finalizer that others gave it goes.
+        # KEDA drops other finalizers when it updates an HPA.
         if not _edited(namespace):
             assert now["metadata"]["finalizers"] == [KEPT_FINALIZER]
         scaled = await _scaled_object(played.ours, namespace)
         assert scaled["metadata"]["finalizers"] == [FINALIZER]
 
 
-async def test_keda_is_taken_for_no_foreign_writer_when_it_edits_its_hpas(played: Played) -> None:
+async def test_keda_edits_are_not_foreign_writes(played: Played) -> None:
     edits = [
         request
         for user, request in played.written
@@ -132,7 +131,7 @@ async def test_keda_is_taken_for_no_foreign_writer_when_it_edits_its_hpas(played
     assert events["items"] == []
 
 
-async def test_a_status_write_that_drops_labels_would_be_noticed(played: Played) -> None:
+async def test_dropped_labels_are_detected(played: Played) -> None:
     admin = played.ours.plane.admin
     namespace = next(request.namespace for request in status_writes(played.written, NAME))
     autoscaler = await admin.get(autoscalers.path(namespace, HPA))
@@ -148,8 +147,7 @@ async def test_a_status_write_that_drops_labels_would_be_noticed(played: Played)
     assert any(line.startswith(f"{namespace}/{HPA}: labels was ") for line in lines)
 
 
-async def test_a_controller_that_does_not_pause_at_zero_would_be_noticed(played: Played) -> None:
-    """By its conditions, and by what KEDA makes of them."""
+async def test_controller_that_never_pauses_is_detected(played: Played) -> None:
     whole = STORIES[0]
     (first, *_) = whole.steps
     story = dataclasses.replace(whole, steps=(dataclasses.replace(first, timeout_s=15.0),), writes=())
@@ -159,11 +157,11 @@ async def test_a_controller_that_does_not_pause_at_zero_would_be_noticed(played:
     assert any(f": {story.name} / {first.name}: not 0 replicas" in line for line in astray)
     shown, meant = recording[story.name][0], played.builtin[story.name][0]
     differing = {one.field for one in compare({story.name: [meant]}, {story.name: [shown]})}
-    assert {"conditions", "of KEDA"} <= differing
+    assert {"conditions", "ScaledObject conditions"} <= differing
 
 
 def _edited(namespace: str) -> bool:
-    """Whether it belongs to a story in which KEDA has to change its HPA."""
+    """Return whether the namespace's scenario makes KEDA update its HPA."""
     return any(f"-{story.name}-" in namespace and any(step.edit for step in story.steps) for story in STORIES)
 
 

@@ -1,4 +1,4 @@
-"""Who wrote what, by the audit log: sizes of targets, and what status writes made of an HPA's metadata."""
+"""Extract scale updates and HPA metadata changes from the audit log."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 
 _HPAS = "horizontalpodautoscalers"
 _STATUS = f"{_HPAS}/status"
-# A status write gives the object a new version, and itself a place in the list of who owns which fields.
+# Every status update changes these fields.
 _MEANT_TO_CHANGE = {"resourceVersion", "managedFields"}
 
 
 def accepted(plane: ControlPlane) -> list[tuple[str, AuditedRequest]]:
-    """Every write that was accepted so far, with the name of the user."""
+    """Return (username, request) for every accepted write."""
     entries = {entry["auditID"]: entry for entry in plane.audit_entries()}
     requests = ((str(entry["user"].get("username")), AuditedRequest.from_entry(entry)) for entry in entries.values())
     return [(user, request) for user, request in requests if request.accepted and request.is_write]
@@ -29,7 +29,7 @@ def accepted(plane: ControlPlane) -> list[tuple[str, AuditedRequest]]:
 def sizes(
     written: Iterable[tuple[str, AuditedRequest]], namespace: str, writers: Mapping[str, Writer]
 ) -> list[tuple[Writer, int]]:
-    """Who gave the namespace's target which size, in order. Raises KeyError for a user who is no writer."""
+    """Return (writer, replicas) for the target's scale updates in order. Raise KeyError for an unknown user."""
     found = [
         (int(_version(request.response_object)), writers[user], int(request.response_object["spec"].get("replicas", 0)))
         for user, request in written
@@ -39,7 +39,7 @@ def sizes(
 
 
 def turns(written: Sequence[tuple[Writer, int]]) -> list[tuple[Writer, int]]:
-    """The sizes after which the next goes into the other direction, and the last."""
+    """Return the updates after which scaling changes direction, and the last update."""
     counts = [1, *(size for _, size in written)]
     turned = [
         (before - here) * (here - after) < 0
@@ -49,15 +49,14 @@ def turns(written: Sequence[tuple[Writer, int]]) -> list[tuple[Writer, int]]:
 
 
 def status_writes(written: Iterable[tuple[str, AuditedRequest]], user: str) -> list[AuditedRequest]:
-    """The writes of HPAs' statuses by a user."""
+    """Return a user's HPA status updates."""
     return [request for who, request in written if who == user and request.resource == _STATUS]
 
 
 def changed_metadata(written: Sequence[tuple[str, AuditedRequest]], user: str) -> list[str]:
-    """What a user's status writes have changed of HPAs' metadata beside the version: one line each, with both values.
+    """Describe each metadata field that the user's status updates changed.
 
-    Each write is held against the version that it replaced. Of managedFields all entries but those of statuses must
-    stay. Raises KeyError for a write that replaced a version nobody made.
+    resourceVersion and the managedFields entries of the status subresource are ignored.
     """
     versions = {
         _version(request.response_object): request.response_object["metadata"]
@@ -77,7 +76,6 @@ def changed_metadata(written: Sequence[tuple[str, AuditedRequest]], user: str) -
 
 
 def _version(written: Mapping[str, Any]) -> str:
-    """No two writes in a cluster make the same."""
     return str(written["metadata"]["resourceVersion"])
 
 

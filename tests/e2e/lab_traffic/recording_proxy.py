@@ -1,4 +1,4 @@
-"""A proxy that writes down every request and its answer, whichever server answers."""
+"""A proxy that records every request and response."""
 
 from __future__ import annotations
 
@@ -19,30 +19,30 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass
 class Exchange:
-    """One request and what has come of its answer so far."""
+    """A request and the part of its response received so far."""
 
     method: str
     path: str
     query: Mapping[str, str]
     headers: Mapping[str, str]
-    """Of the request."""
+    """The request headers."""
     sent: bytes
     code: int = 0
-    """The status of the answer; 0 as long as there is none."""
+    """The HTTP status, or 0 before the response starts."""
     answer_headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
     got: bytearray = dataclasses.field(default_factory=bytearray)
 
     @property
     def watches(self) -> bool:
-        """Whether the answer is a stream of events, one on each line."""
+        """Whether the request is a watch."""
         return self.query.get("watch") == "true"
 
     def sent_object(self) -> Any:
-        """What was sent, decoded; None if nothing was. Raises ValueError if it is not JSON."""
+        """Decode the JSON request body. Return None if it is empty."""
         return json.loads(self.sent) if self.sent else None
 
     def answered(self) -> list[Any]:
-        """The events of a watch, or the one object of another answer, which is text where it is no JSON."""
+        """Return the watch events, or a list with the single response body. Non-JSON bodies are strings."""
         body = bytes(self.got)
         if self.answer_headers.get("Content-Encoding") == "gzip":
             body = gzip.decompress(body)
@@ -54,10 +54,7 @@ class Exchange:
 
 
 class RecordingProxy:
-    """Speaks plain HTTP; ``async with RecordingProxy.start(…) as proxy`` runs one on a loopback port at ``url``.
-
-    ``exchanges`` are the requests in the order in which they came.
-    """
+    """A plain HTTP proxy at `url` that appends to `exchanges` in arrival order."""
 
     def __init__(self, server: str, context: ssl.SSLContext | None) -> None:
         self.url = ""
@@ -67,7 +64,7 @@ class RecordingProxy:
     @classmethod
     @asynccontextmanager
     async def start(cls, server: str, context: ssl.SSLContext | None = None) -> AsyncIterator[Self]:
-        """A proxy before a server; with a context that has a client certificate it asks as that client."""
+        """Start a proxy to `server`. `context` supplies the upstream CA and client certificate."""
         proxy = cls(server, context)
         async with aclosing(proxy._forwarder), serving(proxy._record) as proxy.url:
             yield proxy

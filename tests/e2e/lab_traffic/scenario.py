@@ -1,4 +1,4 @@
-"""One small story that is played before two API servers, kube-apiserver and the lab, in the same words."""
+"""A short scaling scenario that runs unchanged against kube-apiserver and the lab."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ if TYPE_CHECKING:
     from tests.support.cluster.load import Publish
 
 HIGH, LOW = 4, 1
-UNKNOWN = "nobody-knows"
+UNKNOWN = "empty-metric"
 FAILING = {
     "gone": ("AbleToScale", "FailedGetScale"),
     "stranger": ("AbleToScale", "FailedGetScale"),
     "blind": ("ScalingActive", "FailedGetExternalMetric"),
 }
-"""The HPAs that cannot be followed, with the condition that says so."""
+"""The expected condition type and reason of each failing HPA."""
 
 
 class FeedingValues(MetricsValues):
-    """Values that the lab's metrics APIs answer with."""
+    """An adapter that sends metric values to the lab's metrics APIs."""
 
     def __init__(self, feed: MetricsFeed) -> None:
         super().__init__()
@@ -65,7 +65,7 @@ def _sample(series: Series) -> Sample:
 
 @dataclasses.dataclass(frozen=True)
 class _Followed:
-    """A target whose HPA follows a load of its own."""
+    """A target, its metric and the load that one replica handles."""
 
     kind: WorkloadKind
     metric: Mapping[str, Any]
@@ -74,13 +74,13 @@ class _Followed:
 
 
 class Story:
-    """The story before one API server: targets of two replicas in a namespace, each with an HPA."""
+    """Four working and three failing HPAs in one namespace."""
 
     def __init__(self, client: ApiClient, values: MetricsValues, namespace: str) -> None:
         self._client = client
         self._namespace = namespace
         get, mail = {"verb": "GET"}, {"queue": "mail"}
-        # Adapters differ in what they say of a metric that they do not know, so it is known and has no value.
+        # Adapters respond differently to unknown metrics, so define this one without series.
         values.set_external(namespace, UNKNOWN)
         fleet = autoscalers.reference(FLEET, "parcels")
         described = DescribedObject(namespace, "fleets.e2e.example.com", "parcels", "Fleet", FLEET.api_version)
@@ -117,7 +117,7 @@ class Story:
 
     @asynccontextmanager
     async def begun(self) -> AsyncIterator[None]:
-        """Everything is there, under the high load; no controller has to be."""
+        """Create the workloads and HPAs at high load."""
         async with AsyncExitStack() as stack:
             for name, target in self._followed.items():
                 manifest = target.kind.manifest(name, 2, requests={"cpu": "200m"})
@@ -137,13 +137,13 @@ class Story:
             yield
 
     async def played(self, controller: ControllerProcess) -> dict[str, dict[str, Any]]:
-        """The status of every HPA by name and chapter, after the load was high, low, and an HPA is deleted."""
+        """Apply high load, then low load, then delete an HPA. Return the statuses by phase and HPA name."""
         told = {}
         for chapter, replicas in (("high", HIGH), ("low", LOW)):
             for name, target in self._followed.items():
                 self._loads[name].change(replicas * target.milli_per_replica)
             await wait_until(partial(self._told, replicas), f"all HPAs to have {replicas} replicas", timeout_s=30.0)
-            # What a rescale leaves in conditions and events is over after further looks.
+            # Let conditions and events settle after the rescale.
             await controller.wait_for_syncs(4 * (len(self._followed) + len(FAILING)))
             told[chapter] = await self._statuses()
         await self._client.delete(autoscalers.path(self._namespace, "gone"))
@@ -178,7 +178,7 @@ class Story:
 
 
 def _timeless(status: Any) -> Any:
-    """A status without the moments in it."""
+    """Replace the timestamps in a status with placeholders."""
     if isinstance(status, dict):
         times = ("lastTransitionTime", "lastScaleTime")
         return {name: name if name in times else _timeless(value) for name, value in status.items()}

@@ -1,4 +1,4 @@
-"""The lab answers the controller as kube-apiserver does: the same story before both, and all that was said compared."""
+"""The controller's traffic with the lab matches its traffic with kube-apiserver for the same scenario."""
 
 from __future__ import annotations
 
@@ -31,54 +31,54 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True)
 class Known:
-    """A difference between the lab and kube-apiserver that is as it should be."""
+    """An accepted difference between the lab and kube-apiserver."""
 
     asked: str
-    """A pattern of what was asked."""
+    """A regular expression for the request line."""
     fact: str
-    """A pattern of the fact that holds for one of them only."""
+    """A regular expression for the differing fact."""
     reason: str
 
     def covers(self, asked: str, fact: str) -> bool:
-        """Whether a fact is this difference."""
+        """Return whether this entry explains the difference."""
         return re.match(self.asked, asked) is not None and re.fullmatch(self.fact, fact) is not None
 
 
-# Each field of each event of the watch.
-_POD = r"- answer 200 (ADDED|MODIFIED|DELETED) \.spec\."
+# Matches pod spec fields in watch events.
+_POD = r"- response 200 (ADDED|MODIFIED|DELETED) \.spec\."
 KNOWN_DIFFERENCES = (
     Known(
         r"GET /api/v1/pods\?",
         _POD + r"(containers\[\]\.volumeMounts|volumes)\[\]\..*|" + _POD + "serviceAccount(Name)?: str",
-        "the admission plugin ServiceAccount mounts a token, which nobody in the lab would use",
+        "the lab has no ServiceAccount admission plugin",
     ),
     Known(
         r"GET /api/v1/pods\?",
         _POD + r"tolerations\[\]\..*",
-        "the admission plugin DefaultTolerationSeconds is about nodes that fail, which those of the lab do not",
+        "the lab has no DefaultTolerationSeconds admission plugin",
     ),
     Known(
         r"GET /api/v1/pods\?",
         _POD + r"(priority: int|preemptionPolicy: str)",
-        "the admission plugin Priority is about preemption, which the lab does not play",
+        "the lab has no Priority admission plugin",
     ),
     Known(
         r"GET /apis/apps/v1/(deployments|replicasets|statefulsets)\?",
-        r"- answer 200 BOOKMARK \.spec\.(replicas: int|selector: null)",
-        "of a bookmark's object only the metadata means anything; here the rest is what Go makes of an empty one",
+        r"- response 200 BOOKMARK \.spec\.(replicas: int|selector: null)",
+        "only a bookmark's metadata matters; the rest is Go's zero value",
     ),
     Known(
         r"GET /apis/e2e\.example\.com/v1$",
-        r"- answer 200 \.resources\[\]\.storageVersionHash: str",
-        "it is for those who migrate stored objects",
+        r"- response 200 \.resources\[\]\.storageVersionHash: str",
+        "only storage migration uses this field",
     ),
 )
 FOLLOWED = 4
-"""How many targets follow a load."""
+"""The number of targets that scale in the scenario."""
 
 
 class Told:
-    """What came of the story before one server."""
+    """The traffic and HPA statuses recorded against one server."""
 
     def __init__(self, exchanges: list[Exchange], namespace: str, statuses: dict[str, Any]) -> None:
         self.exchanges = exchanges
@@ -89,7 +89,7 @@ class Told:
 async def told(plane: ControlPlane, proxy: RecordingProxy, story: Story, namespace: str, name: str) -> Told:
     kubeconfig = write_kubeconfig(plane.files.kubeconfigs / name, proxy.url, plane.files.authority.certificate, None)
     async with story.begun():
-        # The Lease has the same name before both.
+        # The Lease name is part of the compared paths.
         lease = "--leader-elect-resource-name=traffic"
         async with ControllerProcess.start(plane, name, lease, kubeconfig=kubeconfig) as controller:
             statuses = await story.played(controller)
@@ -117,10 +117,10 @@ async def before_the_lab(plane: ControlPlane) -> Told:
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def both(
     control_plane: ControlPlane,
-    controller_rbac: None,  # noqa: ARG001  # it defines the roles
+    controller_rbac: None,  # noqa: ARG001  # fixture dependency
     registered_metrics_server: MetricsServer,
 ) -> AsyncIterator[tuple[Told, Told]]:
-    """The story before kube-apiserver and before the lab."""
+    """Run the scenario against kube-apiserver and then against the lab."""
     await control_plane.ensure_running()
     await wait_available(control_plane.admin)
     namespace = await create_namespace(control_plane.admin, "e2e")
@@ -132,7 +132,7 @@ async def both(
     yield real, await before_the_lab(control_plane)
 
 
-def test_the_same_is_asked_and_answered(both: tuple[Told, Told]) -> None:
+def test_request_and_response_shapes_match(both: tuple[Told, Told]) -> None:
     found = traffic.differences(*(traffic.talk(told.exchanges, told.namespace) for told in both))
     unused = set(KNOWN_DIFFERENCES)
     unexpected: dict[str, list[str]] = {}
@@ -143,29 +143,29 @@ def test_the_same_is_asked_and_answered(both: tuple[Told, Told]) -> None:
             if not known:
                 unexpected.setdefault(asked, []).append(fact)
     sys.stdout.write(json.dumps({asked: sorted(facts) for asked, facts in sorted(found.items())}, indent=1))
-    assert not unexpected, f"- is what the lab lacks, + is what it alone has: {json.dumps(unexpected, indent=1)}"
-    assert not unused, "a difference that is no more has to leave the list"
+    assert not unexpected, f"missing from the lab (-) or only in the lab (+): {json.dumps(unexpected, indent=1)}"
+    assert not unused, "remove obsolete entries from KNOWN_DIFFERENCES"
 
 
-def test_the_same_is_done_in_the_same_order(both: tuple[Told, Told]) -> None:
+def test_request_order_matches(both: tuple[Told, Told]) -> None:
     real, lab = (traffic.sequences(told.exchanges, told.namespace) for told in both)
     found = {path: (real.get(path), steps) for path, steps in lab.items()}
-    assert {path: each for path, each in found.items() if each[0] != each[1]} == {}, "of the real one, and of the lab"
+    assert {path: each for path, each in found.items() if each[0] != each[1]} == {}, "(kube-apiserver, lab)"
     assert lab.keys() == real.keys()
-    # The story has happened, failures included.
+    # The scenario must include the failure cases.
     gone = "/apis/apps/v1/namespaces/{namespace}/deployments/gone/scale"
     assert real[gone] == ["GET 404"]
     assert real["/apis/gadgets.example.com"] == ["GET 404"]
     assert real["/api/v1/namespaces/{namespace}/events/gone.{id}"] == ["PATCH 200"]
 
 
-def test_the_same_is_written_to_targets(both: tuple[Told, Told]) -> None:
+def test_scale_updates_match(both: tuple[Told, Told]) -> None:
     real, lab = (traffic.scale_writes(told.exchanges, told.namespace) for told in both)
     assert lab == real
     assert list(real.values()) == [[HIGH, LOW]] * FOLLOWED
 
 
-def test_the_same_is_told_to_users(both: tuple[Told, Told]) -> None:
+def test_statuses_and_events_match(both: tuple[Told, Told]) -> None:
     real, lab = both
     assert lab.statuses == real.statuses
     assert real.statuses.keys() == {"high", "low"}

@@ -1,4 +1,4 @@
-"""What a controller and an API server said to each other, without what differs from one time to the next."""
+"""Normalize recorded API traffic so that two runs can be compared."""
 
 from __future__ import annotations
 
@@ -11,36 +11,33 @@ if TYPE_CHECKING:
 
     from tests.e2e.lab_traffic.recording_proxy import Exchange
 
-# Their values are numbers of the server, or times.
+# Query parameters whose values change between runs.
 _VARYING_QUERIES = {"resourceVersion", "timeoutSeconds"}
-# Objects whose keys are data.
+# Fields that are maps, not structs.
 _MAPS = {"labels", "annotations", "fieldsV1", "usage", "matchLabels", "requests", "nodeSelector", "metricLabels"}
 
 
 def talk(exchanges: Sequence[Exchange], namespace: str) -> dict[str, set[str]]:
-    """Facts about the traffic by what was asked: method, path and query with the namespace left out.
-
-    The facts are the headers that matter, the status, and each path into a JSON body with the type found there.
-    """
+    """Return facts by normalized request line: content headers, status codes and the type of each JSON path."""
     facts: dict[str, set[str]] = defaultdict(set)
     for exchange in exchanges:
         if not exchange.code:
-            continue  # cut off by the end
+            continue  # still in flight at shutdown
         known = facts[_asked(exchange, namespace)]
         for name in ("Accept", "Content-Type"):
             known.add(f"request header {name}: {exchange.headers.get(name, '-')}")
         known.update(f"request body {fact}" for fact in _shape(exchange.sent_object()))
         known.add(f"status {exchange.code}")
-        known.add(f"answer header Content-Type: {exchange.answer_headers.get('Content-Type', '-')}")
+        known.add(f"response header Content-Type: {exchange.answer_headers.get('Content-Type', '-')}")
         for body in exchange.answered():
-            known.update(f"answer {exchange.code} {fact}" for fact in _answer_shape(exchange, body))
+            known.update(f"response {exchange.code} {fact}" for fact in _answer_shape(exchange, body))
     return dict(facts)
 
 
 def sequences(exchanges: Iterable[Exchange], namespace: str) -> dict[str, list[str]]:
-    """Methods and statuses in their order, by path, each once for as often as it is repeated at a stretch.
+    """Return the sequence of methods and status codes by path, without consecutive duplicates.
 
-    A conflict, and the read that answers it, are left out: whether another's write came between is chance.
+    A conflict and the GET that follows it depend on timing and are omitted.
     """
     found: dict[str, list[str]] = defaultdict(list)
     conflicted = set()
@@ -58,7 +55,7 @@ def sequences(exchanges: Iterable[Exchange], namespace: str) -> dict[str, list[s
 
 
 def scale_writes(exchanges: Iterable[Exchange], namespace: str) -> dict[str, list[int]]:
-    """The replicas that were accepted, by path of the scale."""
+    """Return the accepted replica counts by scale path."""
     written: dict[str, list[int]] = defaultdict(list)
     for exchange in exchanges:
         if exchange.method == "PUT" and exchange.path.endswith("/scale") and exchange.code == 200:
@@ -67,7 +64,7 @@ def scale_writes(exchanges: Iterable[Exchange], namespace: str) -> dict[str, lis
 
 
 def events(exchanges: Iterable[Exchange], namespace: str) -> set[tuple[str, str, str, str]]:
-    """Object, type, reason and message of all events that were created."""
+    """Return (object, type, reason, message) for every created event."""
     created = set()
     for exchange in exchanges:
         if exchange.method == "POST" and exchange.path.endswith("/events") and exchange.code == 201:
@@ -78,16 +75,13 @@ def events(exchanges: Iterable[Exchange], namespace: str) -> set[tuple[str, str,
 
 
 def differences(real: Mapping[str, set[str]], other: Mapping[str, set[str]]) -> dict[str, set[str]]:
-    """The facts that hold for one side only, each with ``+`` if the other side alone has it and ``-`` if it lacks it.
-
-    Of what was asked of one side only, all that is said is that.
-    """
+    """Return the facts that are only in `other` (prefix `+`) or only in `real` (prefix `-`), by request line."""
     found = {}
     for asked in real.keys() | other.keys():
         if asked not in other:
-            found[asked] = {"- never asked"}
+            found[asked] = {"- never requested"}
         elif asked not in real:
-            found[asked] = {"+ never asked of the real one"}
+            found[asked] = {"+ requested only here"}
         else:
             lacks = {f"- {fact}" for fact in real[asked] - other[asked]}
             if facts := lacks | {f"+ {fact}" for fact in other[asked] - real[asked]}:
@@ -97,7 +91,7 @@ def differences(real: Mapping[str, set[str]], other: Mapping[str, set[str]]) -> 
 
 def _path(exchange: Exchange, namespace: str) -> str:
     path = exchange.path.replace(f"/{namespace}", "/{namespace}")
-    # An event's name ends in a number that is made anew for each.
+    # Event names end in a unique suffix.
     return re.sub(r"(/events/[^.]+)\..*", r"\1.{id}", path)
 
 
@@ -116,7 +110,7 @@ def _answer_shape(exchange: Exchange, body: Any) -> Iterator[str]:
 
 
 def _shape(value: Any, at: str = "") -> Iterator[str]:
-    """Each path into a value with the type that is found there."""
+    """Yield each JSON path with the type of its value."""
     match value:
         case {} if not value:
             yield f"{at}: empty"

@@ -1,4 +1,4 @@
-"""One question, asked of prometheus-adapter over its API and of our source, as values that can be compared."""
+"""Read a metric from prometheus-adapter and from our Prometheus client in a comparable form."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KINDS = {
     "namespaces": ("v1", "Namespace"),
     "services": ("v1", "Service"),
 }
-"""The kinds that rules of the comparison describe; an HPA names kinds, the adapter resources."""
+"""The apiVersion and kind of each resource used by the test rules."""
 
 SELECTORS: dict[str, LabelSelector | None] = {
     "": None,
@@ -36,20 +36,20 @@ SELECTORS: dict[str, LabelSelector | None] = {
     ),
     "!code": LabelSelector((), (LabelSelectorRequirement("code", "DoesNotExist"),)),
 }
-"""Selectors of series as the API takes them and as HPAs write them."""
+"""Metric selectors in query-string form and in HPA form."""
 
 _SUFFIXES = {"m": "0.001", "": "1", "k": "1e3", "M": "1e6", "G": "1e9", "T": "1e12", "Ki": "1024", "Mi": "1048576"}
 
 _OF_NAN = -(2**63)
 
 Values = dict[str, int]
-"""Milli-units by name of what was measured; empty where there is no answer."""
+"""Milli-units by object name. Empty if the request failed."""
 
 
 async def adapter_custom(
     client: ApiClient, namespace: str, resource: str, name: str, metric: str, sought: str
 ) -> Values:
-    """What the adapter says of objects of a resource; for pods, name is the selector."""
+    """Read a custom metric from the adapter. For pods, `name` is a label selector."""
     prefix = f"/apis/custom.metrics.k8s.io/v1beta1/namespaces/{namespace}"
     query = {"metricLabelSelector": sought} if sought else {}
     match resource:
@@ -64,16 +64,16 @@ async def adapter_custom(
 
 
 async def adapter_external(client: ApiClient, namespace: str, metric: str, sought: str) -> list[int]:
-    """The values of all series that the adapter gives, sorted."""
+    """Read an external metric from the adapter as sorted milli-units."""
     query = {"labelSelector": sought} if sought else {}
     answer = await _got(client, f"/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{metric}", query)
     values = sorted(_milli(item["value"]) for item in answer.get("items") or [])
-    # The adapter makes the smallest number there is of NaN; ours is meant to have no answer then.
+    # The adapter converts NaN to the smallest int64. Our client deliberately fails instead.
     return [] if _OF_NAN in values else values
 
 
 async def adapter_usage(client: ApiClient, namespace: str, selector: str) -> dict[str, Any]:
-    """Usage by pod and container, and the window."""
+    """Read usage from the adapter, by pod, container and resource."""
     path = f"/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods"
     items = (await _got(client, path, {"labelSelector": selector})).get("items") or []
     return {
@@ -88,7 +88,7 @@ async def adapter_usage(client: ApiClient, namespace: str, selector: str) -> dic
 async def our_custom(
     source: PrometheusMetricsClient, namespace: str, resource: str, name: str, metric: str, sought: str
 ) -> Values:
-    """What our source says; see adapter_custom."""
+    """Read a custom metric from our client, like `adapter_custom`."""
     identifier = MetricIdentifier(metric, SELECTORS[sought])
     if resource == "pods":
         reading = await _read(source, PodsQuery(namespace, identifier, parse(name)))
@@ -106,7 +106,7 @@ async def our_custom(
 
 
 async def our_external(source: PrometheusMetricsClient, namespace: str, metric: str, sought: str) -> list[int]:
-    """See adapter_external."""
+    """Read an external metric from our client, like `adapter_external`."""
     reading = await _read(source, ExternalQuery(namespace, MetricIdentifier(metric, SELECTORS[sought])))
     if reading is None:
         return []
@@ -115,7 +115,7 @@ async def our_external(source: PrometheusMetricsClient, namespace: str, metric: 
 
 
 async def our_usage(source: PrometheusMetricsClient, namespace: str, selector: str) -> dict[str, Any]:
-    """See adapter_usage."""
+    """Read usage from our client, like `adapter_usage`."""
     reading = await _read(source, ResourceQuery(namespace, parse(selector)))
     if reading is None:
         return {}
@@ -139,9 +139,9 @@ async def _got(client: ApiClient, path: str, query: dict[str, str]) -> dict[str,
 
 
 def _milli(text: str) -> int:
-    """Milli-units of a quantity; the adapter writes none that is between two."""
+    """Convert a quantity to exact milli-units."""
     digits = text.rstrip("".join(sorted({letter for suffix in _SUFFIXES for letter in suffix})))
     value = decimal.Decimal(digits) * decimal.Decimal(_SUFFIXES[text[len(digits) :]]) * 1000
     if value != value.to_integral_value():
-        raise ValueError(f"{text} is no whole number of milli-units")
+        raise ValueError(f"{text} is not a whole number of milli-units")
     return int(value)

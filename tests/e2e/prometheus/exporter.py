@@ -1,4 +1,4 @@
-"""An application with a /metrics page: what it says is set by the test, and a Prometheus reads it."""
+"""A fake application whose /metrics endpoint is controlled by the test."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ if TYPE_CHECKING:
 
 
 class MetricsPage:
-    """`lines` are the samples in the text format; `scrapes` counts the readings. `address` is host and port.
+    """A Prometheus exporter.
 
-    `rates` are counters by their name and labels, each with its growth per second; a new one begins at zero.
+    Attributes:
+        lines: Fixed samples in the text exposition format.
+        rates: Growth per second by counter series. New counters start at zero.
+        address: The `host:port` to scrape.
     """
 
     def __init__(self) -> None:
@@ -32,7 +35,7 @@ class MetricsPage:
     @classmethod
     @asynccontextmanager
     async def serving(cls) -> AsyncIterator[MetricsPage]:
-        """A page on a port of loopback."""
+        """Start an exporter on loopback."""
         page = cls()
         app = web.Application()
         app.router.add_get("/metrics", page._answer)
@@ -41,7 +44,7 @@ class MetricsPage:
             yield page
 
     def configuration(self) -> str:
-        """How Prometheus is told to read it, every second, with the labels as the page has them."""
+        """Return a Prometheus configuration that scrapes the exporter every second."""
         return (
             "global: {scrape_interval: 1s, scrape_timeout: 1s}\n"
             "scrape_configs:\n"

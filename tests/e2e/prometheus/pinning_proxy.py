@@ -1,4 +1,4 @@
-"""Stands before Prometheus and has every query evaluated at one moment, whoever asks and whenever."""
+"""A Prometheus proxy that evaluates all instant queries at a fixed time."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _BODY_BYTES_MAX = 16 * 1024 * 1024
 
 
 class PinningProxy:
-    """`moment_s` is when queries are evaluated (Unix seconds); `url` is where it listens."""
+    """A proxy at `url` that sets each query's time to `moment_s`, in Unix seconds."""
 
     def __init__(self, upstream: str, moment_s: float) -> None:
         self.moment_s = moment_s
@@ -28,7 +28,7 @@ class PinningProxy:
     @classmethod
     @asynccontextmanager
     async def start(cls, upstream: str, moment_s: float) -> AsyncIterator[Self]:
-        """The proxy on a port of loopback."""
+        """Start the proxy on loopback."""
         proxy = cls(upstream, moment_s)
         app = web.Application(client_max_size=_BODY_BYTES_MAX)
         app.router.add_route("*", "/{path:.*}", proxy._forward)

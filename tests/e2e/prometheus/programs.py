@@ -1,4 +1,4 @@
-"""Prometheus and prometheus-adapter as processes of a test."""
+"""Run Prometheus and prometheus-adapter as subprocesses."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PROMTOOL_TIMEOUT_S = 60.0
 
 
 async def make_blocks(text: str, folder: Path) -> None:
-    """Puts samples into the storage that a Prometheus will start with. Raises CalledProcessError."""
+    """Backfill OpenMetrics samples into the directory's `data` TSDB."""
     source = folder / "samples.txt"
     source.write_text(text)
     command = [
@@ -51,7 +51,7 @@ class Prometheus:
     @classmethod
     @asynccontextmanager
     async def start(cls, folder: Path, log: Path, configuration: str = "") -> AsyncIterator[Prometheus]:
-        """Serves what is in the folder's `data`; the configuration is Prometheus's own, in YAML or JSON."""
+        """Start Prometheus on the directory's `data` TSDB. `configuration` is the content of prometheus.yml."""
         (folder / "prometheus.yml").write_text(configuration)
         with reserve_port() as holder:
             port = int(holder.getsockname()[1])
@@ -70,7 +70,7 @@ class Prometheus:
             await found.process.stop()
 
     async def begin(self) -> None:
-        """Starts it and returns when it is ready."""
+        """Start the process and wait until it is ready."""
         self.process.start()
 
         async def ready() -> bool:
@@ -81,11 +81,11 @@ class Prometheus:
         await wait_until(ready, "Prometheus to be ready", timeout_s=30.0, ignoring=CONNECTION_ERRORS)
 
     async def query(self, expression: str) -> list[dict[str, Any]]:
-        """The series that an expression gives now. Raises QueryError."""
+        """Run an instant query and return its series."""
         return list((await self._get("/api/v1/query", {"query": expression}))["result"])
 
     async def rules(self) -> list[dict[str, Any]]:
-        """All rules with their state and health. Raises QueryError."""
+        """Return all rules with their state and health."""
         groups = (await self._get("/api/v1/rules", {}))["groups"]
         return [rule for group in groups for rule in group["rules"]]
 
@@ -102,17 +102,14 @@ class Prometheus:
 
 
 class QueryError(Exception):
-    """Prometheus refused a query; the text is its own."""
+    """Prometheus rejected a query."""
 
 
 @asynccontextmanager
 async def adapter(
     plane: ControlPlane, rules: Path, prometheus_url: str, name: str, *, service: bool = False
 ) -> AsyncIterator[str]:
-    """The address of a prometheus-adapter with these rules, which listens; the control plane's admin may ask it.
-
-    service: its certificate is that of the Service that kube-apiserver forwards to.
-    """
+    """Start prometheus-adapter and yield its URL. Set `service` to use it behind an APIService."""
     authority = plane.files.authority
     serving = authority.issue_server(
         name, ["localhost", *([f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"] if service else [])]

@@ -1,4 +1,4 @@
-"""The series that the comparison with prometheus-adapter rests on: counters, gauges, histograms of a small cluster."""
+"""Counters, gauges and histograms of a small cluster, as input for the Prometheus comparisons."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ STEP_S = 15
 STEPS = 60
 PODS = ("web-0", "web-1", "web-2")
 
-# Name, labels, value at the start, growth per second. Values that are no whole milli-units show how each side rounds.
+# (name, labels, initial value, growth per second). Fractional milli-units expose rounding differences.
 Series = tuple[str, dict[str, str], float, float]
 
 
 def stored_series(namespace: str) -> list[Series]:
-    """All series; those of a neighbour namespace must never be seen from the first."""
+    """Return all series, including a second namespace that must not leak into the first."""
     return [*_of_namespace(namespace, 1.0), *_of_namespace(f"{namespace}-neighbour", 7.0), *_of_nobody()]
 
 
 def open_metrics(series: list[Series], end_s: int) -> str:
-    """The series as text that promtool makes blocks of; the last samples are at end_s (Unix seconds)."""
+    """Format the series as OpenMetrics, with the last samples at `end_s` in Unix seconds."""
     start_s = end_s - STEPS * STEP_S
     lines = [
         f"{name}{_braced(labels)} {first + growth * step * STEP_S!r} {start_s + step * STEP_S}"
@@ -81,7 +81,7 @@ def _of_containers(of_pod: dict[str, str], factor: float) -> Iterator[Series]:
 
 
 def _of_nobody() -> Iterator[Series]:
-    """Series without a namespace, as exporters of outside services have them."""
+    """Yield series without a namespace label, as exported for external services."""
     for queue, depth in (("orders", 17.25), ("mails", 3.0)):
         yield "rabbitmq_queue_messages_ready", {"queue": queue, "vhost": "/"}, depth, 0.0
         lag = {"consumergroup": "billing", "topic": queue, "partition": "0"}

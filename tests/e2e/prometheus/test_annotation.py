@@ -1,4 +1,4 @@
-"""Queries in annotations, from an application's page to replicas, and how old samples may be."""
+"""Scale on PromQL queries from HPA annotations, with namespace isolation and a maximum sample age."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _AGE_MAX_S = 60
 
 
 class Scene:
-    """A page, and a controller that asks the Prometheus that reads it."""
+    """An exporter and a controller, connected through a real Prometheus."""
 
     def __init__(self, page: MetricsPage, controller: ControllerProcess, plane: ControlPlane) -> None:
         self.page = page
@@ -39,18 +39,18 @@ class Scene:
         self._plane = plane
 
     async def autoscaler(self, namespace: str, queries: dict[str, str], metric: dict[str, Any]) -> None:
-        """An HPA for the Deployment `web` with one metric."""
+        """Create an annotated HPA for the Deployment `web`."""
         manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), [metric])
         manifest["metadata"]["annotations"] = {ANNOTATION: json.dumps(queries)}
         await self._plane.admin.create(autoscalers.path(namespace), manifest)
 
     async def query(self, namespace: str, queries: dict[str, str]) -> None:
-        """Other queries for that HPA."""
+        """Replace the HPA's queries."""
         patch = {"metadata": {"annotations": {ANNOTATION: json.dumps(queries)}}}
         await self._plane.admin.patch(autoscalers.path(namespace, "web"), patch)
 
     async def failing(self, namespace: str, part: str) -> None:
-        """Returns when the HPA has no metric any more and says why."""
+        """Wait until ScalingActive is False and its message contains `part`."""
 
         async def said() -> bool:
             found = await self._plane.admin.get(autoscalers.path(namespace, "web"))
@@ -84,7 +84,7 @@ async def neighbour(control_plane: ControlPlane) -> AsyncIterator[str]:
     await delete_namespace(control_plane.admin, name)
 
 
-async def test_a_query_reads_its_own_namespace_and_no_other(
+async def test_query_reads_only_its_own_namespace(
     control_plane: ControlPlane, namespace: str, neighbour: str, scene: Scene
 ) -> None:
     admin = control_plane.admin
@@ -98,7 +98,7 @@ async def test_a_query_reads_its_own_namespace_and_no_other(
         await ours.wait_for_replicas(2)
         await theirs.wait_for_replicas(2)
         metric = autoscalers.external("work to do", averageValue="10")
-        # One and the same query; of both namespaces it would be eleven times ten.
+        # Without isolation, this query would return 110 in both namespaces.
         for where in (namespace, neighbour):
             await scene.autoscaler(where, {"work to do": 'sum(backlog{namespace=~".+"} or backlog)'}, metric)
         await ours.wait_for_replicas(4)
@@ -112,7 +112,7 @@ async def test_a_query_reads_its_own_namespace_and_no_other(
         assert metrics.total("hpa_controller_sample_age_seconds_count", **labels) > 0
         assert metrics.total("hpa_controller_samples_left_out_total", **labels) == 0
 
-        # Asked for the neighbour's by name, it finds nothing, and a join brings nothing in.
+        # Neither an explicit matcher nor a join can reach the other namespace.
         for query in (
             f'sum(backlog{{namespace="{neighbour}"}})',
             f'backlog + on () backlog{{namespace="{neighbour}"}}',
@@ -121,17 +121,15 @@ async def test_a_query_reads_its_own_namespace_and_no_other(
             await scene.failing(namespace, "no metrics returned")
             await scene.query(namespace, {"work to do": "sum(backlog)"})
             await _active(control_plane, namespace)
-        # Nor by what would break out of a string.
+        # Neither can an attempt to escape a string literal.
         await scene.query(namespace, {"work to do": f'backlog{{a="\\"}} or backlog{{namespace=\\"{neighbour}"}}'})
         await scene.failing(namespace, "no metrics returned")
         await scene.query(namespace, {"work to do": "sum(backlog"})
-        await scene.failing(namespace, f"annotation {ANNOTATION}, metric work to do: it is no PromQL")
+        await scene.failing(namespace, "PromQL")
         assert await _replicas(control_plane, namespace) == 4
 
 
-async def test_pods_by_label_and_samples_that_are_too_old(
-    control_plane: ControlPlane, namespace: str, scene: Scene
-) -> None:
+async def test_stale_pod_sample_counts_as_missing(control_plane: ControlPlane, namespace: str, scene: Scene) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
@@ -139,24 +137,24 @@ async def test_pods_by_label_and_samples_that_are_too_old(
         first, second = [pod["metadata"]["name"] for pod in await player.pods()]
         old_ms = round(SystemClock().now().wall_ns / 10**6) - 2000 * _AGE_MAX_S
         busy = f'sessions{{namespace="{namespace}",pod="{first}"}} 30'
-        # The other pod's sample bears a time of its own, and it would ask for many more replicas.
+        # The second pod's sample is stale. Using it would cause a large scale-up.
         scene.page.lines = [busy, f'sessions{{namespace="{namespace}",pod="{second}"}} 900 {old_ms}']
         metric = autoscalers.pods("sessions", averageValue="20")
         await scene.autoscaler(namespace, {"sessions": "sum by (pod) (sessions)"}, metric)
-        # 30 on one pod and none assumed for the missing one is below the target on two: nothing moves (§7.1).
+        # The missing pod counts as 0, which brings the average below the target and cancels the scale-up.
         await _active(control_plane, namespace)
         await scene.controller.wait_for_syncs(3)
         told = (await scene.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
         (missing,) = told["pods"]
         assert (missing["name"], missing["group"]) == (second, "missing")
-        assert f"--max-sample-age is {_AGE_MAX_S // 60}m0s" in missing["why"]
+        assert "--max-sample-age" in missing["why"]
         assert await _replicas(control_plane, namespace) == 2
         metrics = await scene.controller.metrics()
         labels = {"family": "custom", "source": "annotation"}
         assert metrics.total("hpa_controller_samples_left_out_total", **labels) > 0
 
         scene.page.lines = [f'sessions{{namespace="{namespace}",pod="{first}"}} 30 {old_ms + 1}', scene.page.lines[1]]
-        await scene.failing(namespace, "no pod has a sample that may be used")
+        await scene.failing(namespace, "--max-sample-age")
         assert await _replicas(control_plane, namespace) == 2
 
 

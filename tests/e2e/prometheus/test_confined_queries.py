@@ -1,4 +1,4 @@
-"""Prometheus itself judges what becomes of queries: they mean what was written, and reach no other namespace."""
+"""A real Prometheus confirms that rewritten queries keep their meaning and stay within their namespace."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ Result = tuple[str, str, list[tuple[str, float]]]
 
 
 def written() -> list[str]:
-    """What the grammar gives, the same in each run, and what was thought of."""
+    """Return the hand-written queries and a reproducible set of generated queries."""
     found: list[str] = []
 
     @settings(
@@ -58,7 +58,7 @@ def written() -> list[str]:
 
 
 def stored(names: Sequence[str]) -> str:
-    """Half an hour of every name in two namespaces, in OpenMetrics."""
+    """Format 30 minutes of samples for each metric in two namespaces as OpenMetrics."""
     lines = [
         f'{name}{{namespace="{namespace}",pod="web-{pod}",job="{job}",le="1"}} '
         f"{step * (pod + 1) * factor} {_AT_S - (60 - step) * _STEP_S}"
@@ -72,7 +72,7 @@ def stored(names: Sequence[str]) -> str:
 
 
 async def asked(session: aiohttp.ClientSession, url: str, query: str) -> Result:
-    """What comes out: the type of result or of the error, and the series with their values, in order."""
+    """Run a query and return (result type, error type, sorted series)."""
     form = {"query": query, "time": str(_AT_S)}
     async with session.post(f"{url}/api/v1/query", data=form) as answer:
         body: dict[str, Any] = await answer.json()
@@ -99,13 +99,13 @@ def same(one: Result, other: Result) -> bool:
     )
 
 
-async def test_queries_mean_what_was_written_and_reach_no_other_namespace(tmp_path: Path) -> None:
+async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path) -> None:
     full, other = tmp_path / "full", tmp_path / "other"
     full.mkdir()
     other.mkdir()
     await make_blocks(stored(_NAMES), full)
-    # Not nothing at all: newer Prometheuses put matchers in another order where there is something to match, and
-    # `absent` names its labels by the order.
+    # The baseline needs some data: newer Prometheus versions reorder matchers only then, which affects the labels of
+    # absent().
     await make_blocks(stored(["of_no_query"]), other)
     async with AsyncExitStack() as stack:
         with_series = await stack.enter_async_context(Prometheus.start(full, tmp_path / "full.log"))
@@ -116,12 +116,12 @@ async def test_queries_mean_what_was_written_and_reach_no_other_namespace(tmp_pa
             meant = await asked(session, with_series.url, query)
             printed = await asked(session, with_series.url, parse_query(query).text)
             assert same(meant, printed), f"{query} is printed as {parse_query(query).text}"
-            of_nobody = restrict_to_namespace(query, "nobody").text
-            # Whatever it computes for a namespace without series, it computes where there are none of these series.
+            of_nobody = restrict_to_namespace(query, "unknown").text
+            # In an empty namespace, the result must not depend on other namespaces' series.
             leaking = await asked(session, with_series.url, of_nobody)
             assert same(leaking, await asked(session, without.url, of_nobody)), f"{query} leaks as {of_nobody}"
             answered += meant[0] != "error"
             refused += meant[0] == "error"
             found += bool(meant[2])
-        assert answered > refused, "most queries are ones that Prometheus answers"
-        assert found > _QUERIES / 10, "many of them find series, so that a leak would show"
+        assert answered > refused, "too many queries are invalid"
+        assert found > _QUERIES / 10, "too few queries return series to expose a leak"

@@ -1,4 +1,4 @@
-"""The lab's Prometheus and the real one on the same samples: the same answers to what the lab knows."""
+"""The lab's PromQL evaluator agrees with a real Prometheus on the same samples."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 NAMESPACE = "shop"
 AFTER_S = 7.0
-"""Between two scrapes, so that ends of ranges meet no sample: versions of Prometheus differ there."""
+"""Evaluate between scrapes, because Prometheus versions treat samples on a range boundary differently."""
 
 QUERIES = (
     "http_requests_total",
@@ -52,7 +52,7 @@ REFUSED_BY_BOTH = ("", "sum(", "{}", '{a=~".*"}', "rate(queue_depth)", "queue_de
 
 
 class Both:
-    """One set of samples in the lab's store and in a Prometheus, and the moment at which they are asked."""
+    """The lab's store and a real Prometheus with the same samples, queried at `at_s`."""
 
     def __init__(self, store: SeriesStore, session: aiohttp.ClientSession, at_s: float) -> None:
         self.store = store
@@ -77,7 +77,7 @@ async def _both(folders: pytest.TempPathFactory) -> AsyncIterator[Both]:
     series = stored_series(NAMESPACE)
     await make_blocks(open_metrics(series, end_s), folder)
     store = SeriesStore()
-    assert STEPS * STEP_S <= KEPT_S, "the lab forgets nothing of it"
+    assert STEPS * STEP_S <= KEPT_S
     for step in range(STEPS + 1):
         found = [({NAME_LABEL: name, **labels}, at + by * step * STEP_S) for name, labels, at, by in series]
         store.scraped(end_s - (STEPS - step) * STEP_S, found)
@@ -89,7 +89,7 @@ async def _both(folders: pytest.TempPathFactory) -> AsyncIterator[Both]:
 
 
 @pytest.mark.parametrize("query", QUERIES)
-async def test_both_answer_alike(both: Both, query: str) -> None:
+async def test_result_matches_prometheus(both: Both, query: str) -> None:
     status, body = await both.real(query)
     assert status == 200, body
     real = {_key(one["metric"]): float(one["value"][1]) for one in body["data"]["result"]}
@@ -99,7 +99,7 @@ async def test_both_answer_alike(both: Both, query: str) -> None:
 
 
 @pytest.mark.parametrize("query", REFUSED_BY_BOTH)
-async def test_both_refuse_alike(both: Both, query: str) -> None:
+async def test_invalid_query_is_rejected_by_both(both: Both, query: str) -> None:
     status, body = await both.real(query)
     assert (status, body["errorType"]) == (400, "bad_data")
     with pytest.raises(QueryError):

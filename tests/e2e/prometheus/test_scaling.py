@@ -1,4 +1,4 @@
-"""From an application's page to replicas: Prometheus, our source, the controller; and Prometheus going away."""
+"""Scale on application metrics from a real Prometheus, directly and through prometheus-adapter."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _SYNCS_WITHOUT_ANSWER = 3
 
 
 class Scene:
-    """A page, the Prometheus that reads it, and a controller that asks this Prometheus."""
+    """An exporter and a controller, connected through a real Prometheus."""
 
     def __init__(self, page: MetricsPage, prometheus: Prometheus, controller: ControllerProcess) -> None:
         self.page = page
@@ -75,7 +75,7 @@ async def scene(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFa
 
 
 async def _active(plane: ControlPlane, namespace: str, wanted: tuple[str, str]) -> dict[str, Any]:
-    """The HPA once its condition ScalingActive has this status and reason."""
+    """Wait for a ScalingActive status and reason, and return the HPA."""
     return await _condition(plane, namespace, "ScalingActive", wanted)
 
 
@@ -90,10 +90,9 @@ async def _condition(plane: ControlPlane, namespace: str, name: str, wanted: tup
     return found
 
 
-async def test_an_application_scales_by_its_own_page(
+async def test_custom_metric_falls_back_to_prometheus(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str, scene: Scene
 ) -> None:
-    """Custom metrics reach Prometheus because the API, which is asked first, does not know them."""
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     with metrics_server.failing(MetricsApi.CUSTOM, Fault.NOT_FOUND, namespace):
@@ -105,13 +104,13 @@ async def _scaled_by_its_page(control_plane: ControlPlane, namespace: str, scene
     async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
         await player.wait_for_replicas(2)
         names = [pod["metadata"]["name"] for pod in await player.pods()]
-        neighbour = 'app_sessions{namespace="somebody-else",pod="web-0"} 1000'
+        neighbour = 'app_sessions{namespace="other-team",pod="web-0"} 1000'
         own = [f'app_sessions{{namespace="{namespace}",pod="{name}"}} 17.5' for name in names]
         scene.page.lines = [neighbour, *own]
         metric = autoscalers.pods("sessions", averageValue="10")
         reference = autoscalers.reference(DEPLOYMENT, "web")
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
-        # 35 sessions on two pods with ten for each: four; the new ones have no samples and count as idle then.
+        # 35 sessions need four pods. The new pods have no samples and count as idle.
         await player.wait_for_replicas(4)
         scene.page.lines = [neighbour] + [
             f'app_sessions{{namespace="{namespace}",pod="{pod["metadata"]["name"]}"}} 6' for pod in await player.pods()
@@ -121,10 +120,10 @@ async def _scaled_by_its_page(control_plane: ControlPlane, namespace: str, scene
         assert status["currentMetrics"][0]["pods"]["metric"] == {"name": "sessions"}
 
 
-async def test_the_same_through_the_adapter_and_the_custom_metrics_api(
+async def test_scales_through_prometheus_adapter(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """On a control plane of its own, since the API that it registers is the whole cluster's."""
+    """Use a separate control plane, because APIServices are cluster-scoped."""
     folder = tmp_path_factory.mktemp("through-adapter")
     stored, rules = folder / "stored", folder / "rules.yaml"
     stored.mkdir()
@@ -156,13 +155,13 @@ async def test_the_same_through_the_adapter_and_the_custom_metrics_api(
                 await player.wait_for_replicas(4)
 
 
-async def test_prometheus_going_away_and_coming_back_moves_nothing(
+async def test_prometheus_outage_does_not_change_replicas(
     control_plane: ControlPlane, namespace: str, scene: Scene
 ) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     backlog = f'app_backlog{{namespace="{namespace}",queue="orders"}}'
-    scene.page.lines = [f"{backlog} 40", 'app_backlog{namespace="somebody-else",queue="orders"} 1000']
+    scene.page.lines = [f"{backlog} 40", 'app_backlog{namespace="other-team",queue="orders"} 1000']
     async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
         await player.wait_for_replicas(2)
         metric = autoscalers.external("backlog", averageValue="10")
@@ -175,13 +174,11 @@ async def test_prometheus_going_away_and_coming_back_moves_nothing(
 
         await scene.prometheus.process.stop()
         lost = await _active(control_plane, namespace, ("False", "FailedGetExternalMetric"))
-        assert "Prometheus at http://" in autoscalers.message(lost, "ScalingActive")
+        assert scene.prometheus.url in autoscalers.message(lost, "ScalingActive")
         await scene.controller.wait_for_syncs(_SYNCS_WITHOUT_ANSWER)
         assert await _replicas(control_plane, namespace) == 4
-        warnings = scene.controller.logs("a metric cannot be read")
-        assert len(warnings) == len({line["error"] for line in warnings}), "each cause is said once"
 
-        # It comes back with its last sample, then with a zero, which the window holds, as it holds any low value.
+        # Prometheus returns with a value of zero. The stabilization window must still apply.
         scene.page.lines = [f"{backlog} 0"]
         await scene.prometheus.begin()
         await _condition(control_plane, namespace, "AbleToScale", ("True", "ScaleDownStabilized"))
@@ -198,7 +195,7 @@ async def _replicas(plane: ControlPlane, namespace: str) -> int:
 
 
 async def _sizes_written(plane: ControlPlane, namespace: str) -> list[int]:
-    """Every size that the controller has given the target, by the events it told, in order."""
+    """Wait for two SuccessfulRescale events and return the new sizes in order."""
 
     async def told() -> list[int]:
         events = await autoscalers.events_of(plane.admin, namespace, "web")

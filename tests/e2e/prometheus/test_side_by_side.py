@@ -1,4 +1,4 @@
-"""The real prometheus-adapter and our source on one Prometheus: the same rules and moments, the same values."""
+"""Our Prometheus client returns the same values as prometheus-adapter for the same rules and samples."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ if TYPE_CHECKING:
 
 RULES = sorted((Path(__file__).parent / "rules").glob("*.yaml"))
 SELECTOR = "app=web"
-OBJECTS = ("web", "api", "nobody")
+OBJECTS = ("web", "api", "unknown")
 UNREACHABLE = ("nodes", "persistentvolumes")
 
 
 @dataclasses.dataclass
 class Stage:
-    """The cluster, its namespace, and the one Prometheus behind a proxy that pins time."""
+    """A namespace with pods, and a Prometheus behind a proxy that fixes the query time."""
 
     plane: ControlPlane
     namespace: str
@@ -90,7 +90,7 @@ async def _create_pod(admin: ApiClient, namespace: str, name: str) -> None:
 
 @asynccontextmanager
 async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetricsClient]:
-    """Our source as `run` makes it, but for the pods, which it takes from a list."""
+    """Build the Prometheus client as `run` does, but with a fixed list of pods."""
     pods = tuple(Pod(name, {"app": "web"}, "Running", PodRequests(())) for name in PODS)
 
     def matching(namespace: str, selector: Selector) -> tuple[Pod, ...]:
@@ -102,7 +102,7 @@ async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetri
     async with connected(access, SystemClock()) as client:
         clock = SystemClock()
         discovery = Discovery(client, asyncio.get_running_loop().time)
-        # A period of 0: no answer may outlive the moment that the proxy has pinned.
+        # A period of 0 disables caching, because the test changes the query time.
         around = Dependencies(
             client=client,
             discovery=discovery,
@@ -119,14 +119,14 @@ async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetri
 
 
 @pytest.mark.parametrize("rules", RULES, ids=lambda path: path.stem)
-async def test_same_values(stage: Stage, rules: Path) -> None:
+async def test_values_match_adapter(stage: Stage, rules: Path) -> None:
     name = f"adapter-{rules.stem.replace('_', '-')}"
     async with adapter(stage.plane, rules, stage.proxy.url, name) as url, our_source(stage, rules) as ours:
         theirs = stage.plane.client(stage.plane.files.admin, url)
         custom, external = await _known(theirs, ours)
         assert custom or external
         differences: list[str] = []
-        # All selectors once, and once more all values of another moment.
+        # Try every selector at one time, and no selector at another.
         for before_s, sought in ((1.0, tuple(SELECTORS)), (127.5, ("",))):
             stage.proxy.moment_s = stage.end_s - before_s
             for resource, metric in sorted(custom):
@@ -143,7 +143,7 @@ def has_usage_rules(rules: Path) -> bool:
 
 
 async def _known(theirs: ApiClient, ours: PrometheusMetricsClient) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
-    """The metrics that both know, once they know the same."""
+    """Wait until both sides have discovered the same custom and external metrics, and return them."""
 
     async def agreed() -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
         listed = await _listed(theirs, "custom.metrics.k8s.io")
@@ -168,14 +168,14 @@ async def _known(theirs: ApiClient, ours: PrometheusMetricsClient) -> tuple[froz
 
 
 class _DisagreementError(Exception):
-    """What only one of both knows."""
+    """Some metrics were discovered by only one side."""
 
 
 async def _listed(client: ApiClient, group: str) -> list[str]:
     try:
         return [entry["name"] for entry in (await client.get(f"/apis/{group}/v1beta1"))["resources"] or []]
     except ApiError:
-        return []  # the adapter serves no group that it has no rules for
+        return []  # the adapter serves only groups that have rules
 
 
 async def _custom_differences(

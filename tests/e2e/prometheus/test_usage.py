@@ -1,4 +1,4 @@
-"""CPU as cadvisor counts it, read by a Prometheus, to replicas: `resourceRules` in place of metrics-server."""
+"""Scale on cAdvisor CPU metrics from Prometheus, using `resourceRules` instead of metrics-server."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.usefixtures("controller_rbac")
 
-# As prometheus-adapter's chart has them, with a window that a test can wait for.
+# Typical prometheus-adapter rules, with a short window.
 RULES = """\
 resourceRules:
   cpu:
@@ -38,7 +38,7 @@ resourceRules:
 """
 
 
-async def test_a_deployment_is_scaled_by_the_cpu_that_prometheus_knows(
+async def test_scales_on_cpu_from_prometheus(
     control_plane: ControlPlane, namespace: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     await control_plane.ensure_running()
@@ -56,12 +56,12 @@ async def test_a_deployment_is_scaled_by_the_cpu_that_prometheus_knows(
     ):
         await player.wait_for_replicas(2)
         _use(page, namespace, await _names(player), cores=0.1)
-        # A rate begins with nothing: an HPA that saw that would rightly scale in first.
+        # rate() starts near zero, which would cause a scale-down.
         await wait_until(lambda: _rates(prometheus, 2, 0.09), "whole rates", timeout_s=30.0)
         reference = autoscalers.reference(DEPLOYMENT, "web")
         metric = autoscalers.resource("cpu", averageUtilization=50)
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
-        # A tenth of a core is all that each has asked for, and half of it is meant: twice as many.
+        # Utilization is 100% against a target of 50%.
         await player.wait_for_replicas(4)
         _use(page, namespace, await _names(player), cores=0.05)
         await wait_until(lambda: _utilization(control_plane, namespace, 45, 55), "half of the request", timeout_s=30.0)
@@ -71,7 +71,7 @@ async def test_a_deployment_is_scaled_by_the_cpu_that_prometheus_knows(
 
 
 def _use(page: MetricsPage, namespace: str, pods: Sequence[str], *, cores: float) -> None:
-    """Let each pod's container use so much from now on; the sum for the pod, which cadvisor has too, is left out."""
+    """Export each container's CPU usage, plus cAdvisor's pod-level series, which the rules must ignore."""
     labels = {pod: f'{{namespace="{namespace}",pod="{pod}",container="app"}}' for pod in pods}
     page.rates = {f"container_cpu_usage_seconds_total{text}": cores for text in labels.values()}
     page.rates |= {f'container_cpu_usage_seconds_total{{namespace="{namespace}",pod="{pod}"}}': 9.0 for pod in pods}

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.side_by_side.broken.builds import BUILDS, ZERO_BUILDS
+from tests.conformance.side_by_side.broken.builds import BUILDS
 from tests.conformance.side_by_side.findings import COMMAND, Findings, listed, mistakes, verdicts
-from tests.conformance.side_by_side.scenarios import SCENARIOS, ZERO_SCENARIOS
+from tests.conformance.side_by_side.scenarios import SCENARIOS
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "side-by-side.md"
 STALE = f"docs/side-by-side.md does not tell of the scenarios there are; `{COMMAND}` plays them and writes it"
 
 
 def test_the_document_has_every_step_of_every_scenario() -> None:
-    steps = [(scenario.name, step.name) for scenario in (*SCENARIOS, *ZERO_SCENARIOS) for step in scenario.steps]
+    steps = [(scenario.name, step.name) for scenario in SCENARIOS for step in scenario.steps]
     assert listed(DOCUMENT.read_text()) == steps, STALE
 
 
@@ -33,10 +33,7 @@ def test_the_document_tells_where_each_broken_build_was_noticed() -> None:
 
 def test_every_step_is_held_for_three_periods_or_more() -> None:
     short = [
-        f"{scenario.name} / {step.name}"
-        for scenario in (*SCENARIOS, *ZERO_SCENARIOS)
-        for step in scenario.steps
-        if step.hold_periods < 3
+        f"{scenario.name} / {step.name}" for scenario in SCENARIOS for step in scenario.steps if step.hold_periods < 3
     ]
     assert short == []
 

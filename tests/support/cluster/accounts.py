@@ -1,4 +1,4 @@
-"""Service accounts for controllers that reach the API server through a proxy, which no certificate gets past."""
+"""ServiceAccounts for controllers behind a TLS-terminating proxy, where client certificates do not work."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True)
 class Account:
-    """An identity: ``user`` is its name in the audit log."""
+    """A kubeconfig and the username that it has in the audit log."""
 
     user: str
     kubeconfig: Path
 
 
 async def controller_account(plane: ControlPlane, name: str, url: str) -> Account:
-    """A new service account with all rights of a controller, and a kubeconfig that names another server than the plane.
+    """Create a ServiceAccount with the controller's permissions and a kubeconfig that points to `url`.
 
-    The roles must have been defined. Raises ApiError.
+    Call `install_controller_rbac` first.
     """
     await create_service_account(plane.admin, LEASE_NAMESPACE, name)
     subject = service_account(LEASE_NAMESPACE, name)

@@ -1,4 +1,4 @@
-"""Makes kube-apiserver forward API groups to a server on loopback."""
+"""Register APIServices that route the metrics APIs to a server on loopback."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ async def register_metrics_apis(
     authority: CertificateAuthority,
     versions: Sequence[tuple[MetricsApi, str]] = METRICS_VERSIONS,
 ) -> None:
-    """Sends requests for the versions to the port of localhost and returns when kube-apiserver does so.
+    """Route the API versions to a local port and wait until they are available.
 
-    authority signed the server's certificate. Of two versions of one group the newer is the preferred one, as
-    prometheus-adapter installs them. Raises TimeoutError.
+    `authority` must have signed the server's certificate. v1beta2 is preferred over v1beta1, as in
+    prometheus-adapter's manifests.
     """
     services = f"/api/v1/namespaces/{SERVICE_NAMESPACE}/services"
     service = {
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {"name": SERVICE_NAME},
-        # There is no cluster network; of an external name the API server asks nothing but a port.
+        # There is no cluster network, so an ExternalName Service points the aggregator at localhost.
         "spec": {"type": "ExternalName", "externalName": "localhost", "ports": [{"port": port}]},
     }
     await admin.patch(f"{services}/{SERVICE_NAME}{_FIELD_MANAGER}", service, APPLY_PATCH)
@@ -67,7 +67,7 @@ async def register_metrics_apis(
 async def unregister_metrics_apis(
     admin: ApiClient, versions: Sequence[tuple[MetricsApi, str]] = METRICS_VERSIONS
 ) -> None:
-    """Takes the versions away; kube-apiserver soon answers 404 for them. Raises ApiError."""
+    """Delete the APIServices. The API server starts to return 404 shortly afterwards."""
     for group, version in versions:
         await admin.delete(f"{_API_SERVICES}/{version}.{group}")
 
@@ -75,7 +75,7 @@ async def unregister_metrics_apis(
 async def wait_available(
     admin: ApiClient, versions: Sequence[tuple[MetricsApi, str]] = METRICS_VERSIONS, timeout_s: float = 40.0
 ) -> None:
-    """Returns when all versions are available and answer. Raises TimeoutError, which names one."""
+    """Wait until every APIService is Available and serves discovery."""
     for group, version in versions:
 
         async def available(group: MetricsApi = group, version: str = version) -> bool:
@@ -84,7 +84,7 @@ async def wait_available(
             conditions = api_service.get("status", {}).get("conditions", [])
             if not any(item["type"] == "Available" and item["status"] == "True" for item in conditions):
                 raise ApiServiceUnavailableError(name, conditions)
-            # The condition is written by one part of the API server, requests are forwarded by another.
+            # The Available condition can be set before the aggregator proxies requests.
             await admin.get(f"/apis/{group}/{version}")
             return True
 
@@ -97,4 +97,4 @@ async def wait_available(
 
 
 class ApiServiceUnavailableError(Exception):
-    """kube-apiserver does not forward to an APIService; shows the conditions that tell why."""
+    """An APIService is not Available. The arguments are its name and conditions."""

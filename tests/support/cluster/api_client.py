@@ -1,4 +1,4 @@
-"""A plain JSON client of the Kubernetes API for tests, which shares nothing with the product's own."""
+"""A minimal Kubernetes JSON client, so that tests do not depend on the client under test."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
 
-# What a test may meet while a server is down, starts or is being stopped.
+# Raised while a server is down, starting or stopping.
 CONNECTION_ERRORS = (aiohttp.ClientError, ConnectionError, TimeoutError)
 
-# One line of a watch is one object, which may be large.
+# Each watch event is a single line, which can be long.
 _LINE_LIMIT_BYTES = 1 << 22
 
 
 class ApiError(Exception):
-    """An answer other than 2xx: the HTTP ``status``, the API's ``reason``, such as ``NotFound``, and the ``body``."""
+    """A non-2xx response, with the HTTP `status` and the Status object's `reason` and `message`."""
 
     def __init__(self, request: str, status: int, body: bytes) -> None:
         try:
@@ -45,7 +45,7 @@ class ApiError(Exception):
 
 
 class ApiClient:
-    """Sends JSON to one API server as one user. Close it, or use it in ``async with``."""
+    """A client for one API server and identity. Requests raise ApiError or one of CONNECTION_ERRORS."""
 
     def __init__(self, server: str, authority: Path, identity: Credential | str | None = None) -> None:
         context = trusting(authority)
@@ -57,7 +57,7 @@ class ApiClient:
         self.server = server
         self._session = aiohttp.ClientSession(
             headers=headers,
-            # Watches hold their connections, so a limit would make requests wait for them.
+            # Watches occupy connections, so a pool limit would block other requests.
             connector=aiohttp.TCPConnector(ssl=context, limit=0),
             read_bufsize=_LINE_LIMIT_BYTES,
         )
@@ -71,7 +71,7 @@ class ApiClient:
         await self.close()
 
     async def close(self) -> None:
-        """Closes all connections."""
+        """Close all connections."""
         await self._session.close()
 
     async def get(
@@ -82,23 +82,23 @@ class ApiClient:
         accept: str = "application/json",
         timeout_s: float = 30.0,
     ) -> Any:
-        """The decoded answer. Raises ApiError, or one of CONNECTION_ERRORS."""
+        """GET an object or a list."""
         return await self.request("GET", path, query=query, accept=accept, timeout_s=timeout_s)
 
     async def create(self, path: str, body: Any) -> Any:
-        """POSTs a new object to a collection; what the server made of it."""
+        """POST an object and return the stored version."""
         return await self.request("POST", path, body=body)
 
     async def replace(self, path: str, body: Any) -> Any:
-        """PUTs an object; what the server made of it."""
+        """PUT an object and return the stored version."""
         return await self.request("PUT", path, body=body)
 
     async def patch(self, path: str, body: Any, content_type: str = MERGE_PATCH) -> Any:
-        """PATCHes an object, by default with a merge patch; the whole object as it is then."""
+        """PATCH an object and return the stored version."""
         return await self.request("PATCH", path, body=body, content_type=content_type)
 
     async def delete(self, path: str, query: Mapping[str, str] | None = None, body: Any = None) -> Any:
-        """DELETEs an object or a collection; the answer, which depends on the kind."""
+        """DELETE an object or a collection."""
         return await self.request("DELETE", path, query=query, body=body)
 
     async def request(
@@ -112,7 +112,7 @@ class ApiClient:
         accept: str = "application/json",
         timeout_s: float = 30.0,
     ) -> Any:
-        """The decoded answer, or its text where it is not JSON. Raises ApiError or CONNECTION_ERRORS."""
+        """Send a request and return the decoded JSON body, or a string for other content types."""
         async with self._session.request(
             method,
             self.server + path,
@@ -127,10 +127,9 @@ class ApiClient:
             return json.loads(content) if response.content_type == "application/json" else content.decode()
 
     async def watch(self, path: str, query: Mapping[str, str] | None = None) -> AsyncGenerator[dict[str, Any], None]:
-        """The events of a collection until the server ends the watch; close the generator to end it sooner.
+        """Yield watch events until the server or the caller closes the stream.
 
-        Without a resourceVersion in query it begins with an ADDED event for each object there is. Raises
-        ApiError, also for an ERROR event, or one of CONNECTION_ERRORS.
+        Without a resourceVersion, the stream starts with an ADDED event per object. An ERROR event raises ApiError.
         """
         async with self._session.get(
             self.server + path,

@@ -1,4 +1,4 @@
-"""What the API server writes down about requests, and reading it back."""
+"""The API server's audit policy and a reader for its audit log."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ if TYPE_CHECKING:
 
 _WRITES = ["create", "update", "patch", "delete"]
 
-# The first rule that matches a request decides. Bodies of what a controller reads one by one and of what
-# anybody writes are kept; those of collections, of pods (the bulk of all writes) and of secrets are not.
+# The first matching rule applies. Bodies are logged for writes and for GETs of scales, HPAs and Leases, but never for
+# credentials or pods, which make up most writes.
 AUDIT_POLICY: dict[str, Any] = {
     "apiVersion": "audit.k8s.io/v1",
     "kind": "Policy",
@@ -40,24 +40,24 @@ AUDIT_POLICY: dict[str, Any] = {
 
 
 class AuditLog:
-    """Reads the audit log of an API server, also while it is being written."""
+    """A reader for an audit log that is still being written."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def position(self) -> int:
-        """Where the log ends now; later entries are read with ``entries(start=…)``."""
+        """Return the current end of the log as a byte offset for `entries`."""
         return self.path.stat().st_size if self.path.exists() else 0
 
     def entries(self, start: int = 0) -> list[dict[str, Any]]:
-        """The parsed entries from a position on, oldest first; a line that is not complete yet is left out.
+        """Return the complete entries from a byte offset, oldest first.
 
-        A request's entry is written when its answer is complete, so shortly after the client has the answer.
+        An entry appears shortly after the client has received the response.
         """
         if not self.path.exists():
             return []
         with self.path.open("rb") as stream:
-            # One byte early: what stands before the first line end then began before start.
+            # Seek one byte back, so that the first line always began before `start` and can be dropped.
             stream.seek(max(start - 1, 0))
             *complete, _unfinished = stream.read().split(b"\n")
         return [json.loads(line) for line in complete[1 if start else 0 :]]

@@ -1,4 +1,4 @@
-"""What a controller asked of the API server, from the audit log, and the rules that hold for all of it."""
+"""Parse audit log entries and check the rules that apply to every request of the controller."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 READS = {"get", "list", "watch"}
 USER_AGENT = re.compile(r"hpa-controller/\d+\.\d+\.\d+ \(linux/\w+\)")
 HISTORY = re.compile(r"[a-z0-9-]+-history-\d+")
-# What §23 allows to be written, and Leases.
+# The writes allowed by the built-in controller's ClusterRole, plus Leases. Scale updates are handled separately.
 WRITES = {
     ("update", "horizontalpodautoscalers/status"),
     ("create", "events"),
@@ -26,46 +26,45 @@ WRITES = {
     # --keep-history
     ("create", "configmaps"),
     ("patch", "configmaps"),
-    # Questions about those who want to read /metrics, which only look like writes.
+    # Authentication and authorization of /metrics clients.
     ("create", "tokenreviews"),
     ("create", "subjectaccessreviews"),
 }
 
 
 class ForbiddenRequestError(Exception):
-    """A request that the controller must never make."""
+    """The controller sent a request that it must never send."""
 
 
 @dataclasses.dataclass(frozen=True)
 class AuditedRequest:
-    """One request and its answer."""
+    """A request and its response, as recorded in the audit log."""
 
     verb: str
     """get, list, watch, create, update, patch, …"""
     group: str
     """The API group; empty for the core group."""
     resource: str
-    """Such as ``deployments/scale``; empty for paths without an object."""
+    """For example `deployments/scale`. Empty for non-resource URLs."""
     namespace: str
     name: str
     code: int
-    """The HTTP status of the answer."""
+    """The HTTP status code."""
     received: dt.datetime
-    """When the API server got it."""
-    completed: dt.datetime
-    """When the answer was complete; of a watch, when it began."""
-    request_object: Mapping[str, Any]
-    """The object in the request; empty where it is not logged."""
-    response_object: Mapping[str, Any]
-    """The object in the answer; empty where it is not logged."""
+    answered: dt.datetime
+    """When the response was complete. For an open watch, when the response started."""
+    sent: Mapping[str, Any]
+    """Empty if the audit policy omits the body."""
+    got: Mapping[str, Any]
+    """Empty if the audit policy omits the body."""
     query: Mapping[str, str]
     user_agent: str
     credential: str
-    """The id of the token that the user came with; empty for others."""
+    """The credential ID, for example `JTI=<token ID>`."""
 
     @classmethod
     def from_entry(cls, entry: Mapping[str, Any]) -> Self:
-        """The request that an entry of the audit log tells of."""
+        """Parse an audit.k8s.io Event."""
         at = entry.get("objectRef", {})
         uri = urlsplit(entry["requestURI"])
         extra = entry["user"].get("extra", {})
@@ -87,26 +86,26 @@ class AuditedRequest:
 
     @property
     def accepted(self) -> bool:
-        """Whether the API server did what was asked."""
+        """Whether the status code is 2xx."""
         return 200 <= self.code < 300
 
     @property
     def is_write(self) -> bool:
-        """Whether the request is to change something."""
+        """Whether the verb is mutating."""
         return self.verb not in READS
 
     @property
     def is_list(self) -> bool:
-        """Whether it asks for all objects of a resource, by a list or by a watch that begins with one."""
+        """Whether this is a LIST or a streaming list (a watch with sendInitialEvents)."""
         return self.verb == "list" or (self.verb == "watch" and "sendInitialEvents" in self.query)
 
     def targets(self, *resources: str, name: str | None = None) -> bool:
-        """Whether it is about one of the resources, and an object with this name if one is given."""
+        """Return whether the request is for one of `resources` and, if given, the object `name`."""
         return self.resource in resources and name in (None, self.name)
 
 
 def requests_of(plane: ControlPlane, user: str, start: int = 0) -> list[AuditedRequest]:
-    """A user's requests from a position in the audit log on, oldest first; each watch once."""
+    """Return a user's requests from an audit log offset, oldest first. Each watch appears once."""
     seen: dict[str, AuditedRequest] = {}
     for entry in plane.audit_entries(start):
         if entry["user"].get("username") == user and entry["auditID"] not in seen:
@@ -115,7 +114,7 @@ def requests_of(plane: ControlPlane, user: str, start: int = 0) -> list[AuditedR
 
 
 def check_rules(requests: Iterable[AuditedRequest]) -> None:
-    """Raises ForbiddenRequestError for the first request that breaks what holds for every controller in every test."""
+    """Raise ForbiddenRequestError for a wrong User-Agent, an unexpected write or a missing precondition."""
     for request in requests:
         problem = _problem(request)
         if problem is not None:
@@ -124,29 +123,29 @@ def check_rules(requests: Iterable[AuditedRequest]) -> None:
 
 def _history_problem(request: AuditedRequest, metadata: Mapping[str, Any]) -> str | None:
     if HISTORY.fullmatch(request.name or metadata.get("name", "")) is None:
-        return "this is not for a controller of HPAs to write"
+        return "unexpected write"
     if request.verb == "patch" and request.request_object and not metadata.get("resourceVersion"):
-        return "without a resourceVersion it overwrites whatever is there"
+        return "write without a resourceVersion"
     return None
 
 
 def _problem(request: AuditedRequest) -> str | None:
     if USER_AGENT.fullmatch(request.user_agent) is None:
-        return "it does not say what program it is"
+        return "unexpected User-Agent"
     if not request.is_write:
         return None
     what = (request.verb, request.resource)
     is_scale = request.verb == "update" and request.resource.endswith("/scale")
     if what not in WRITES and not is_scale:
-        return "this is not for a controller of HPAs to write"
-    # A body that could not be decoded is not logged; neither is one that was refused for lack of a permission.
+        return "unexpected write"
+    # The audit log has no body for undecodable or unauthorized requests.
     metadata = request.request_object.get("metadata", {})
     if request.resource == "configmaps":
         return _history_problem(request, metadata)
     if request.verb != "update" or not request.request_object:
         return None
     if not metadata.get("resourceVersion"):
-        return "without a resourceVersion it overwrites whatever is there"
+        return "write without a resourceVersion"
     if is_scale and not metadata.get("uid"):
-        return "without a uid it may scale another object of the same name"
+        return "scale write without a uid"
     return None

@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscalers: manifests, and what their status says."""
+"""Build HorizontalPodAutoscaler manifests and inspect their status and events."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ GROUP_VERSION = "autoscaling/v2"
 
 
 def path(namespace: str, name: str | None = None, subresource: str | None = None) -> str:
-    """The path of all HPAs of a namespace, of one, or of a subresource of it."""
+    """Return the API path of a namespace's HPAs, one HPA or its subresource."""
     parts = ["/apis", GROUP_VERSION, "namespaces", namespace, "horizontalpodautoscalers", name, subresource]
     return "/".join(part for part in parts if part)
 
@@ -28,7 +28,7 @@ def manifest(
     maximum: int = 10,
     behavior: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """An HPA; without metrics the API server makes it one for 80 % of CPU."""
+    """Build an HPA. Without metrics, the API server defaults to 80% CPU utilization."""
     spec: dict[str, Any] = {"scaleTargetRef": dict(target), "minReplicas": minimum, "maxReplicas": maximum}
     if metrics:
         spec["metrics"] = [dict(metric) for metric in metrics]
@@ -43,37 +43,37 @@ def manifest(
 
 
 def reference(kind: WorkloadKind, name: str) -> dict[str, str]:
-    """An object of a kind, as HPAs name it."""
+    """Build a CrossVersionObjectReference."""
     return {"apiVersion": kind.api_version, "kind": kind.kind, "name": name}
 
 
-# --- metrics; the target is written as one keyword, such as averageValue="2" ---
+# The metric builders take the target as one keyword argument, such as averageValue="2".
 
 
 def resource(name: str, **target: object) -> dict[str, Any]:
-    """A Resource metric."""
+    """Build a Resource metric spec."""
     return {"type": "Resource", "resource": {"name": name, "target": _target(target)}}
 
 
 def container_resource(container: str, name: str, **target: object) -> dict[str, Any]:
-    """A ContainerResource metric."""
+    """Build a ContainerResource metric spec."""
     source = {"name": name, "container": container, "target": _target(target)}
     return {"type": "ContainerResource", "containerResource": source}
 
 
 def pods(metric: str, labels: Mapping[str, str] | None = None, **target: object) -> dict[str, Any]:
-    """A Pods metric; labels select its series."""
+    """Build a Pods metric spec, with `labels` as the metric selector."""
     return {"type": "Pods", "pods": {"metric": _identifier(metric, labels), "target": _target(target)}}
 
 
 def of_object(described: Mapping[str, str], metric: str, **target: object) -> dict[str, Any]:
-    """An Object metric."""
+    """Build an Object metric spec."""
     source = {"describedObject": dict(described), "metric": _identifier(metric, None), "target": _target(target)}
     return {"type": "Object", "object": source}
 
 
 def external(metric: str, labels: Mapping[str, str] | None = None, **target: object) -> dict[str, Any]:
-    """An External metric; labels select its series."""
+    """Build an External metric spec, with `labels` as the metric selector."""
     return {"type": "External", "external": {"metric": _identifier(metric, labels), "target": _target(target)}}
 
 
@@ -87,23 +87,20 @@ def _identifier(metric: str, labels: Mapping[str, str] | None) -> dict[str, Any]
     return {"name": metric} | ({"selector": {"matchLabels": dict(labels)}} if labels else {})
 
 
-# --- status ---
-
-
 def conditions(autoscaler: Mapping[str, Any]) -> dict[str, tuple[str, str]]:
-    """Status and reason of each condition, in their order."""
+    """Return (status, reason) by condition type."""
     found = autoscaler.get("status", {}).get("conditions", [])
     return {item["type"]: (item["status"], item["reason"]) for item in found}
 
 
 def message(autoscaler: Mapping[str, Any], condition: str) -> str:
-    """The text of a condition; empty if there is no such condition."""
+    """Return a condition's message, or an empty string if the condition is absent."""
     found = autoscaler.get("status", {}).get("conditions", [])
     return next((str(item["message"]) for item in found if item["type"] == condition), "")
 
 
 async def events_of(client: ApiClient, namespace: str, name: str) -> list[dict[str, Any]]:
-    """The events about an HPA, in the order in which they were first seen. Raises ApiError."""
+    """Return an HPA's events, ordered by resourceVersion."""
     query = {"fieldSelector": f"involvedObject.kind=HorizontalPodAutoscaler,involvedObject.name={name}"}
     found = (await client.get(f"/api/v1/namespaces/{namespace}/events", query))["items"]
     return sorted(found, key=lambda event: int(event["metadata"]["resourceVersion"]))

@@ -1,10 +1,10 @@
-"""Builds the programs of the real control plane that the cache does not have yet, and fetches those that come built.
+"""Build or download the test control plane's binaries that are not cached yet.
 
-Needs Go, for Prometheus apt, and nothing but Python's standard library; run it at the root of the project::
+Requires Go, and apt for Prometheus. Run from the repository root:
 
-    python3.11 -m tests.support.cluster.build              # build what is missing, except KEDA, which only `make e2e-long` uses
-    python3.11 -m tests.support.cluster.build kubectl      # only this one
-    python3.11 -m tests.support.cluster.build --list       # say what the cache has, build nothing
+    python3 -m tests.support.cluster.build            # everything except KEDA
+    python3 -m tests.support.cluster.build kubectl    # one binary
+    python3 -m tests.support.cluster.build --list     # show the cache
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ _SHOWN_LINES = 30
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Builds what the command line asks for. Returns 0, 1 when a program could not be had, 2 on bad usage."""
+    """Run the command. Return 1 if a build or download fails."""
     summary = (__doc__ or "").split("\n", 1)[0]
     parser = argparse.ArgumentParser(prog="python3.11 -m tests.support.cluster.build", description=summary)
-    parser.add_argument("tool", nargs="*", help="build only these (default: all but KEDA)")
-    parser.add_argument("--list", action="store_true", help="say what the cache has, build nothing")
+    parser.add_argument("tool", nargs="*", help="tools to build (default: all except KEDA)")
+    parser.add_argument("--list", action="store_true", help="show the state of the cache and exit")
     options = parser.parse_args(arguments)
     try:
         tools: dict[str, Tool | DebianPackage] = {**pinned_tools(), **DEBIAN_PACKAGES}
@@ -67,13 +67,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"{error}\n")
         return 1
     except KeyboardInterrupt:
-        sys.stderr.write("interrupted; what was built so far is kept\n")
+        sys.stderr.write("interrupted; finished binaries remain cached\n")
         return 1
     return 0
 
 
 def build_missing(tool: Tool) -> Path:
-    """The path of the program, built now unless the cache has it. Raises ProgramError."""
+    """Build the tool unless it is cached, and return its path."""
     folder = cache_directory()
     path = folder / tool.name
     try:
@@ -85,12 +85,12 @@ def build_missing(tool: Tool) -> Path:
             else:
                 _build(tool, path, reason)
     except OSError as error:
-        raise ProgramError(f"{folder}: {error}; set LAB_BIN to a folder that can be written") from error
+        raise ProgramError(f"{folder}: {error}; set LAB_BIN to a writable directory") from error
     return path
 
 
 def fetch_missing(package: DebianPackage) -> None:
-    """Leaves the package's programs in the cache, fetched now unless they are there. Raises ProgramError."""
+    """Download the package's binaries unless they are cached."""
     folder = cache_directory()
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -100,13 +100,13 @@ def fetch_missing(package: DebianPackage) -> None:
             paths = ", ".join(str(folder / name) for name in package.programs)
             _say(f"{package.name} {package.version(folder)}: {paths}")
     except OSError as error:
-        raise ProgramError(f"{folder}: {error}; set LAB_BIN to a folder that can be written") from error
+        raise ProgramError(f"{folder}: {error}; set LAB_BIN to a writable directory") from error
 
 
 def module_directory(tool: Tool) -> Path:
-    """The sources of the tool's module, fetched now unless the machine has them. Raises ProgramError."""
+    """Return the source directory of the tool's Go module, downloading it if necessary."""
     _require_go(tool)
-    answer = subprocess.run(  # noqa: S603  # every argument is the project's own
+    answer = subprocess.run(  # noqa: S603  # trusted arguments
         ["go", "mod", "download", "-json", f"{tool.module}@{tool.version}"],  # noqa: S607  # the user's Go
         cwd=tool.folder,
         env=_go_environment(),
@@ -148,13 +148,13 @@ def _build(tool: Tool, path: Path, reason: str) -> None:
 
 
 def _compile(tool: Tool, output: Path, log: Path) -> None:
-    """Builds into output, with a line of progress now and then. Raises ProgramError when it fails."""
+    """Run the Go compiler and report progress periodically."""
     how = ["test", "-c"] if tool.is_local else ["build", "-v"]
     command = ["go", *how, "-trimpath", "-buildvcs=false", f"-tags={BUILD_TAGS}"]
     command += [f"-ldflags={tool.link_flags()}", f"-o={output}", tool.package]
     started = time.monotonic()
     with log.open("w") as stream:
-        process = subprocess.Popen(  # noqa: S603  # every argument is the project's own
+        process = subprocess.Popen(  # noqa: S603  # trusted arguments
             command,
             cwd=tool.folder,
             env=_go_environment(),
@@ -208,14 +208,14 @@ def _require_go(tool: Tool) -> None:
 
 
 def _go_environment() -> dict[str, str]:
-    # readonly: exactly what go.sum lists is built, or nothing. local: the Go in PATH fetches no other Go.
+    # Build exactly the versions in go.sum, and never download another toolchain.
     fixed = {"CGO_ENABLED": "0", "GOFLAGS": "-mod=readonly", "GOTOOLCHAIN": "local", "GOWORK": "off"}
     return {**os.environ, **fixed}
 
 
 @contextmanager
 def _locked(path: Path, name: str) -> Iterator[None]:
-    """Holds the file as a lock, so that two runs never build one program at the same time."""
+    """Lock a file, so that concurrent runs do not build the same tool."""
     deadline = time.monotonic() + _BUILD_TIMEOUT_S
     said = False
     with path.open("w") as stream:

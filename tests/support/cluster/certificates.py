@@ -1,4 +1,4 @@
-"""Certificates and keys of a throw-away control plane, made at run time and never kept."""
+"""Generate temporary certificates and keys for a test control plane."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _VALIDITY = dt.timedelta(days=7)
-# Tolerates machines whose clocks differ a little.
+# Allows for clock skew.
 _BACKDATING = dt.timedelta(minutes=10)
 
 
@@ -30,7 +30,7 @@ class Credential:
 
 
 class CertificateAuthority:
-    """Issues certificates that end in a folder; its own is ``<name>.crt`` there."""
+    """A CA that writes its own certificate, `<name>.crt`, and all issued credentials to one directory."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self._folder = folder
@@ -45,13 +45,13 @@ class CertificateAuthority:
         _write(self.certificate, self.certificate_pem)
 
     def issue_client(self, file_name: str, user: str, groups: Sequence[str] = ()) -> Credential:
-        """A client credential: Kubernetes reads the user from its common name, groups from organizations."""
+        """Issue a client certificate with the user as common name and the groups as organizations."""
         names = [x509.NameAttribute(NameOID.COMMON_NAME, user)]
         names += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
         return self._issue(file_name, x509.Name(names), ExtendedKeyUsageOID.CLIENT_AUTH, None)
 
     def issue_server(self, file_name: str, dns_names: Sequence[str]) -> Credential:
-        """A serving credential for the DNS names, localhost and 127.0.0.1."""
+        """Issue a serving certificate for `dns_names`, localhost and 127.0.0.1."""
         names: list[x509.GeneralName] = [x509.DNSName(name) for name in ("localhost", *dns_names)]
         names.append(x509.IPAddress(ipaddress.IPv4Address("127.0.0.1")))
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, file_name)])
@@ -88,7 +88,7 @@ class CertificateAuthority:
 
 
 def write_signing_keys(folder: Path, name: str) -> Credential:
-    """A bare key pair as service account tokens are signed with; ``certificate`` is the public key."""
+    """Write a key pair for signing ServiceAccount tokens. `certificate` is the public key."""
     key = ec.generate_private_key(ec.SECP256R1())
     pair = Credential(folder / f"{name}.pub", folder / f"{name}.key")
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
@@ -98,7 +98,7 @@ def write_signing_keys(folder: Path, name: str) -> Credential:
 
 
 def private_key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """The key as an unencrypted PEM file holds it."""
+    """Encode the key as unencrypted PKCS #8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

@@ -1,7 +1,4 @@
-"""The command lines of the control plane's programs, and the files and ports that they share.
-
-Programs that are not built raise ProgramError.
-"""
+"""Command lines, files and ports of the control plane components."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
-# The common name under which kube-apiserver introduces itself to aggregated API servers; kubeadm chose it.
+# The common name of kube-apiserver's client certificate for aggregated API servers, as in kubeadm.
 FRONT_PROXY_NAME = "front-proxy-client"
 
 
@@ -34,7 +31,7 @@ class Ports:
 
 
 class Files:
-    """Everything the programs read and write, made new in a folder: ``logs``, which stay, and ``state``."""
+    """The control plane's files. `logs` survives the run; `state` holds keys and data and is removed."""
 
     def __init__(self, folder: Path) -> None:
         self.logs = _private_folder(folder / "logs")
@@ -52,12 +49,12 @@ class Files:
         self.audit_policy.write_text(json.dumps(AUDIT_POLICY, indent=2))
 
     def remove_state(self) -> None:
-        """Removes keys and data, which nobody can use after the programs have ended; logs stay."""
+        """Delete keys and etcd data, but keep the logs."""
         shutil.rmtree(self.state)
 
 
 def etcd_command(files: Files, ports: Ports) -> list[str]:
-    """One member, its data in the folder, without the disk's assurance that a test does not need."""
+    """Build the command for a single-member etcd without fsync."""
     client, peer = f"http://127.0.0.1:{ports.etcd}", f"http://127.0.0.1:{ports.etcd_peer}"
     flags = {
         "name": "e2e",
@@ -75,14 +72,14 @@ def etcd_command(files: Files, ports: Ports) -> list[str]:
 
 
 def api_server_command(files: Files, ports: Ports, feature_gates: Mapping[str, bool]) -> list[str]:
-    """As a cluster would run it: RBAC, priority and fairness, aggregation, all default admission plugins."""
+    """Build the kube-apiserver command, with RBAC, aggregation and audit logging."""
     serving = files.authority.issue_server("kube-apiserver", ["kubernetes.default.svc"])
     proxy = files.front_proxy_authority.issue_client("front-proxy-client", FRONT_PROXY_NAME)
     flags: dict[str, object] = {
         "etcd-servers": f"http://127.0.0.1:{ports.etcd}",
         "bind-address": "127.0.0.1",
         "advertise-address": "127.0.0.1",
-        # The endpoint of the service `kubernetes` may not be a loopback address, and nothing needs it.
+        # Endpoints of the `kubernetes` Service cannot be loopback addresses, and no test needs them.
         "endpoint-reconciler-type": "none",
         "secure-port": ports.api_server,
         "permit-port-sharing": True,
@@ -106,7 +103,7 @@ def api_server_command(files: Files, ports: Ports, feature_gates: Mapping[str, b
         "audit-policy-file": files.audit_policy,
         "audit-log-path": files.audit_log,
         "audit-log-format": "json",
-        # One file, however long: readers keep positions in it.
+        # Disable rotation, because readers keep byte offsets.
         "audit-log-maxsize": 0,
     }
     return _command("kube-apiserver", {**flags, **_gates(feature_gates)})
@@ -115,7 +112,7 @@ def api_server_command(files: Files, ports: Ports, feature_gates: Mapping[str, b
 def controller_manager_command(
     files: Files, ports: Ports, feature_gates: Mapping[str, bool], controllers: Sequence[str]
 ) -> list[str]:
-    """Only the named controllers, each with a service account of its own, without leader election."""
+    """Build the kube-controller-manager command for the named controllers, without leader election."""
     identity = files.authority.issue_client("kube-controller-manager", "system:kube-controller-manager")
     serving = files.authority.issue_server("kube-controller-manager-serving", [])
     kubeconfig = write_kubeconfig(

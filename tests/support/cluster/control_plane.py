@@ -1,9 +1,9 @@
-"""The real control plane: etcd, kube-apiserver and, if wanted, kube-controller-manager, on loopback only."""
+"""Run etcd, kube-apiserver and optionally kube-controller-manager on loopback."""
 
 from __future__ import annotations
 
 import tempfile
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
@@ -23,15 +23,15 @@ if TYPE_CHECKING:
 
     from tests.support.cluster.certificates import Credential
 
-_READY_TIMEOUT_S = 60.0
+_READY_TIMEOUT_S = 180.0
 
 
 class ControlPlane:
-    """A running control plane; ``async with ControlPlane.start(…) as plane`` makes one and ends it.
+    """A running control plane. Create one with `ControlPlane.start`.
 
-    Its public attributes are what tests reach into: ``admin`` (a client that may do anything),
-    ``admin_kubeconfig``, ``files``, ``audit_log``, the URLs, and the processes ``etcd``, ``api_server`` and
-    ``controller_manager`` (None when not asked for).
+    Attributes:
+        admin: A client in the system:masters group.
+        controller_manager: The kube-controller-manager process, or None if no controllers were requested.
     """
 
     def __init__(self, files: Files, ports: Ports, servers: Mapping[str, ServerProcess]) -> None:
@@ -61,12 +61,21 @@ class ControlPlane:
         api_server_flags: Sequence[str] = (),
         controller_manager_flags: Sequence[str] = (),
     ) -> AsyncIterator[Self]:
-        """A control plane that is ready. Enter it in the main thread: the programs die with the thread.
+        """Start a control plane and wait until it is ready.
 
-        folder must exist and be empty; its ``logs`` stay. Without it all is in a temporary folder that goes
-        at the end. controllers are named as in kube-controller-manager's flag ``--controllers``; without any,
-        that program is not run and nothing moves by itself. Flags are written ``--name=value`` and win over
-        those chosen here; feature gates go to both Kubernetes programs. Raises ServerError or ProgramError.
+        Call this from the main thread: Linux kills the processes when the thread that started them exits.
+
+        Args:
+            directory: An empty directory for state and logs. Defaults to a temporary directory.
+            feature_gates: Gates for both kube-apiserver and kube-controller-manager.
+            controllers: The value of `--controllers`. If empty, kube-controller-manager is not started.
+            etcd_flags: Extra `--name=value` flags, which override the defaults.
+            api_server_flags: Extra flags for kube-apiserver.
+            controller_manager_flags: Extra flags for kube-controller-manager.
+
+        Raises:
+            ProgramError: A binary has not been built.
+            ServerError: A component did not become ready.
         """
         gates = feature_gates or {}
         async with AsyncExitStack() as cleanup:
@@ -99,36 +108,32 @@ class ControlPlane:
     # --- access ---
 
     def client(self, identity: Credential | str | None, server: str | None = None) -> ApiClient:
-        """A client with a certificate, a token or no identity, closed with the control plane at the latest.
-
-        server is the API server unless given.
-        """
+        """Create a client with a certificate, a bearer token or no credentials. It closes with the control plane."""
         client = ApiClient(server or self.url, self.files.authority.certificate, identity)
         self._clients.append(client)
         return client
 
     def credential_for(self, user: str, groups: Sequence[str] = ()) -> Credential:
-        """A new client certificate for the user."""
+        """Issue a client certificate for the user."""
         self._identities += 1
         return self.files.authority.issue_client(f"user-{self._identities}", user, groups)
 
     def kubeconfig(self, identity: Credential | str | Mapping[str, Any] | None, file_name: str | None = None) -> Path:
-        """A new kubeconfig file with a certificate, a token, a whole user entry, or for nobody."""
+        """Write a kubeconfig for this cluster. See `write_kubeconfig` for `identity`."""
         self._identities += 1
         path = self.files.kubeconfigs / (file_name or f"user-{self._identities}")
         return write_kubeconfig(path, self.url, self.files.authority.certificate, identity)
 
     def kubeconfig_for(self, user: str, groups: Sequence[str] = ()) -> Path:
-        """A new kubeconfig file for the user, with a certificate made for it."""
+        """Write a kubeconfig with a new client certificate for the user."""
         return self.kubeconfig(self.credential_for(user, groups))
 
     async def service_account_token(
         self, namespace: str, name: str, duration_s: int = 3600, bound_to: Mapping[str, Any] | None = None
     ) -> str:
-        """A bearer token of an existing service account, valid for duration_s seconds. Raises ApiError.
+        """Request a token for an existing ServiceAccount.
 
-        With a secret to which it is bound, it is valid no longer than the secret exists; the API server may not
-        notice for ten seconds.
+        Deleting the Secret `bound_to` revokes the token once the API server's 10 s token cache expires.
         """
         spec: dict[str, Any] = {"expirationSeconds": duration_s}
         if bound_to is not None:
@@ -147,21 +152,17 @@ class ControlPlane:
         kubeconfig: Path | None = None,
         timeout_s: float = 30.0,
     ) -> str:
-        """What kubectl prints; without kubeconfig it is the admin. Raises KubectlError or TimeoutError."""
+        """Run kubectl, by default as the admin, and return its stdout."""
         return await self._kubectl.run(kubeconfig or self.admin_kubeconfig, arguments, stdin, timeout_s)
 
-    def kubectl_follow(self, *arguments: str) -> AbstractAsyncContextManager[list[str]]:
-        """What the admin's kubectl prints while it runs, line by line; see Kubectl.follow."""
-        return self._kubectl.follow(self.admin_kubeconfig, arguments)
-
     def audit_entries(self, start: int = 0) -> list[dict[str, Any]]:
-        """The audit log's entries from a position (``audit_log.position()``) on, oldest first."""
+        """Return the audit log entries from a byte offset, oldest first."""
         return self.audit_log.entries(start)
 
     # --- starting and stopping ---
 
     async def start_etcd(self) -> None:
-        """Starts etcd on its port and data and returns when it serves."""
+        """Start etcd and wait until it is healthy. A restart keeps the port and the data."""
         self.etcd.start()
 
         async def healthy() -> bool:
@@ -174,12 +175,12 @@ class ControlPlane:
         await self._serving(self.etcd, healthy)
 
     async def start_api_server(self) -> None:
-        """Starts kube-apiserver on its port and returns when it is ready, with its own namespaces made."""
+        """Start kube-apiserver and wait until it is ready."""
         self.api_server.start()
         await self.wait_ready()
 
     async def wait_ready(self) -> None:
-        """Returns when kube-apiserver is ready. Raises ServerError when it ends or is not within a minute."""
+        """Wait until kube-apiserver is ready and has created the system namespaces."""
 
         async def ready() -> bool:
             for path in ("/readyz", "/api/v1/namespaces/default", "/api/v1/namespaces/kube-system"):
@@ -189,7 +190,7 @@ class ControlPlane:
         await self._serving(self.api_server, ready)
 
     async def start_controller_manager(self) -> None:
-        """Starts kube-controller-manager, if it was asked for at first, and returns when it is healthy."""
+        """Start kube-controller-manager and wait until it is healthy."""
         if self.controller_manager is None:
             raise ValueError("this control plane was started without controllers")
         self.controller_manager.start()
@@ -202,23 +203,11 @@ class ControlPlane:
         await self._serving(self.controller_manager, healthy)
 
     async def ensure_running(self) -> None:
-        """Starts again what a test killed and, perhaps because it failed, did not start."""
+        """Restart etcd and kube-apiserver if a failed test left them stopped."""
         if not self.etcd.running:
             await self.start_etcd()
         if not self.api_server.running:
             await self.start_api_server()
-
-    async def restart_api_server(self) -> None:
-        """Stops kube-apiserver, starts it again on its port and returns when it is ready."""
-        await self.api_server.stop()
-        await self.start_api_server()
-
-    async def restart_etcd(self) -> None:
-        """Stops etcd, starts it again on the same data and returns when kube-apiserver is ready with it."""
-        await self.etcd.stop()
-        await self.start_etcd()
-        if self.api_server.running:
-            await self.wait_ready()
 
     async def _serving(self, server: ServerProcess, check: Callable[[], Awaitable[bool]]) -> None:
         async def alive_and_serving() -> bool:
@@ -238,7 +227,7 @@ class ControlPlane:
     async def _stop(self) -> None:
         for client in self._clients:
             await client.close()
-        # In this order nobody loses the server it works with, so nobody waits or complains in its log.
+        # Stop clients before their servers to avoid retries and log noise.
         for server in (self.controller_manager, self.api_server, self.etcd):
             if server is not None:
                 await server.stop()

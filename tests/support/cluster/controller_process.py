@@ -1,4 +1,4 @@
-"""The product as its users run it: the installed program in a process of its own."""
+"""Run the installed hpa-controller as a subprocess and inspect its logs, endpoints and API requests."""
 
 from __future__ import annotations
 
@@ -26,10 +26,9 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
 
 PROGRAM = Path(sys.executable).with_name("hpa-controller")
-# What it has in hand when it is asked to stop is done in a moment; its own limit is far longer.
-STOP_TIMEOUT_S = 5.0
+STOP_TIMEOUT_S = 20.0
 
-# Without delays and windows that a test would have to wait for; the flags of a test come after these and win.
+# Remove delays that tests would have to wait for. A test's own flags come later and override these.
 _FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=1s",
     "--horizontal-pod-autoscaler-downscale-stabilization=0s",
@@ -43,8 +42,8 @@ _FLAGS = (
 
 
 _FINDINGS = ("[i]", "[!]")
-# A TLS connection that is given up while it is made, or to a server that does not answer, closes within half a minute.
-# A process that ends before leaves it to the collector. That none stays while it runs is what counts of files show.
+# An abandoned TLS connection can take 30 s to close, so it may still be open at exit. The fault tests check for
+# descriptor leaks instead.
 _WARNINGS = (
     "default,ignore:unclosed transport:ResourceWarning,ignore:unclosed <socket.socket:ResourceWarning"
     ",ignore:unclosed resource <TCPTransport:ResourceWarning"
@@ -52,9 +51,11 @@ _WARNINGS = (
 
 
 class ControllerProcess:
-    """A running controller; ``async with ControllerProcess.start(…) as controller`` makes one and ends it.
+    """A running controller. Create one with `ControllerProcess.start`.
 
-    ``user`` is who it is at the API server, ``process`` its process, ``recordings`` the folder of its recordings.
+    Attributes:
+        user: The controller's username in the audit log.
+        recordings: The directory passed to `--record`.
     """
 
     def __init__(self, plane: ControlPlane, user: str, process: ServerProcess) -> None:
@@ -77,14 +78,21 @@ class ControllerProcess:
         ready: bool = True,
         program: Sequence[str | Path] = (),
     ) -> AsyncIterator[Self]:
-        """A controller that is ready, or, if that is not asked for, one that listens.
+        """Run a controller. On exit, stop it and check its log, API requests and recordings.
 
-        name must be new in the control plane: of the user that is made with all rights, of the log and of the
-        Lease. With a kubeconfig of its own, user says whom it names. program is how to call another build than the
-        installed one. A controller that still runs at the end is asked to stop. It records itself, and what it recorded
-        is replayed, unless it is another build, which may decide otherwise. Raises ServerError when it does not start,
-        does not stop in time, ends with another status than 0 or has logged a traceback, ForbiddenRequestError when it made a
-        request that it must never make, and ReplayDiffersError.
+        Args:
+            plane: The control plane to connect to.
+            name: A unique name for the user, the Lease and the log file.
+            flags: Extra flags for `hpa-controller run`.
+            kubeconfig: Defaults to a new user in the CONTROLLERS group.
+            user: The username in `kubeconfig`, if it differs from `name`.
+            environment: Extra environment variables.
+            ready: Whether to wait for /readyz. Otherwise, wait only until the ports are open.
+            program: The command for a modified build, whose recordings are not replayed.
+
+        Raises:
+            ServerError: The controller failed to start or stop cleanly, or logged a traceback.
+            ForbiddenRequestError: A request violated `check_rules`.
         """
         if kubeconfig is None:
             kubeconfig = plane.kubeconfig_for(name, [CONTROLLERS])
@@ -97,7 +105,7 @@ class ControllerProcess:
             f"--record={recordings_of(plane, name)}",
             *flags,
         ]
-        # A library that warns would write lines that are no JSON, which `logs` takes for the mistake that it is.
+        # Python warnings are not JSON, so enabling them makes `logs` fail the test.
         process = ServerProcess(
             name, command, plane.files.logs / f"{name}.log", {"PYTHONWARNINGS": _WARNINGS, **(environment or {})}
         )
@@ -117,47 +125,40 @@ class ControllerProcess:
         finally:
             process.kill()
 
-    # --- ending ---
-
     async def stop(self) -> None:
-        """Asks it to stop, as a cluster would, and returns when it has. Raises ServerError if it does so badly."""
+        """Send SIGTERM and wait. Raise ServerError unless the exit status is 0."""
         self.process.signal(signal.SIGTERM)
         status = await self.process.wait_for_exit(STOP_TIMEOUT_S)
         if status != 0:
             raise ServerError(f"{self.process.name} ended with status {status}; {self.process.last_lines()}")
 
     def check_log(self) -> None:
-        """Raises ServerError when a traceback was logged: every failure that can be met has a line of its own."""
+        """Raise ServerError if the log contains a traceback, which indicates an unhandled error."""
         for line in self.logs():
             if "exception" in line:
                 raise ServerError(f"{self.process.name} has logged a traceback: {json.dumps(line, indent=1)}")
 
-    # --- what it did ---
-
     def requests(self, start: int = 0) -> list[AuditedRequest]:
-        """What it asked of the API server, all or from a position in the audit log on, oldest first.
-
-        A request is there shortly after its answer.
-        """
+        """Return the controller's API requests from an audit log offset, oldest first."""
         return requests_of(self._plane, self.user, max(start, self._audited_from))
 
-    # --- what it tells ---
-
     def logs(self, message: str | None = None) -> list[dict[str, Any]]:
-        """The log's lines, all or those with a message. Raises ValueError if one is not JSON."""
+        """Return the log records, optionally filtered by message. Raise ValueError for a non-JSON line."""
         *complete, _unfinished = self.process.log.read_text().split("\n")
         lines: list[dict[str, Any]] = []
         for number, text in enumerate(complete):
             try:
                 lines.append(json.loads(text))
             except ValueError as error:
-                # A traceback says what it is about at its end.
+                # Include enough lines to reach the end of a traceback.
                 found = "\n".join(complete[number : number + 60])
-                raise ValueError(f"{self.process.name} has logged what is no JSON: {found}") from error
+                raise ValueError(f"{self.process.name} logged a line that is not JSON: {found}") from error
         return [line for line in lines if message in (None, line["message"])]
 
-    async def wait_for_log(self, message: str, timeout_s: float = 10.0, **values: object) -> dict[str, Any]:
-        """The first log line with this message and these values, waited for. Raises TimeoutError or ServerError."""
+    async def wait_for_log(
+        self, message: str | None = None, timeout_s: float = 60.0, **values: object
+    ) -> dict[str, Any]:
+        """Wait for a log record with these fields and, if given, this message."""
 
         async def found() -> dict[str, Any] | None:
             if not self.process.running:
@@ -165,27 +166,47 @@ class ControllerProcess:
             matching = (line for line in self.logs(message) if values.items() <= line.items())
             return next(matching, None)
 
-        line = await wait_until(found, f"{self.process.name} to log {message!r}", timeout_s=timeout_s)
+        line = await wait_until(found, f"{self.process.name} to log {message!r} with {values}", timeout_s=timeout_s)
         assert line is not None
         return line
 
+    async def wait_for_logged_error(self, fragment: str) -> None:
+        """Wait for a log record whose `error` field contains `fragment`."""
+
+        async def is_logged() -> bool:
+            return any(fragment in str(line.get("error")) for line in self.logs())
+
+        await wait_until(is_logged, f"{self.process.name} to log the error {fragment!r}")
+
+    async def wait_for_metric(self, name: str, value: float, /, **labels: str) -> None:
+        """Wait until the matching samples on /metrics add up to `value`."""
+
+        async def has_value() -> bool:
+            return (await self.metrics()).total(name, **labels) == value
+
+        await wait_until(has_value, f"{name}{labels} of {self.process.name} to be {value}")
+
+    async def wait_leading(self) -> None:
+        """Wait until the controller holds its Lease."""
+        await self.wait_for_metric("hpa_controller_leading", 1)
+
     async def wait_listening(self) -> None:
-        """Returns when it listens on both of its addresses."""
+        """Wait until the metrics and health ports are open."""
         for paths in (["/metrics"], ["/healthz", "/livez", "/readyz"]):
-            await self.wait_for_log("listening", timeout_s=20.0, paths=paths)
+            await self.wait_for_log(paths=paths)
 
     async def health(self, path: str = "/readyz?verbose") -> tuple[int, str]:
-        """Status and text of a health page, without the findings. Raises one of CONNECTION_ERRORS."""
+        """Return the status and body of a health endpoint, without preflight findings."""
         status, text = await self._get("/readyz", path)
         return status, "".join(line for line in text.splitlines(keepends=True) if not line.startswith(_FINDINGS))
 
     async def findings(self) -> list[str]:
-        """What it says of the cluster in the details of its readiness. Raises one of CONNECTION_ERRORS."""
+        """Return the preflight findings from /readyz?verbose."""
         _, text = await self._get("/readyz", "/readyz?verbose")
         return [line for line in text.splitlines() if line.startswith(_FINDINGS)]
 
     async def wait_ready(self) -> None:
-        """Returns when it is ready. Raises TimeoutError, which shows the health page."""
+        """Wait until /readyz succeeds."""
 
         async def ready() -> bool:
             self.process.check()
@@ -197,30 +218,30 @@ class ControllerProcess:
         await wait_until(ready, f"{self.process.name} to be ready", ignoring=(_NotReadyError, *CONNECTION_ERRORS))
 
     async def metrics(self) -> Metrics:
-        """What it publishes now. Raises one of CONNECTION_ERRORS."""
+        """Scrape /metrics."""
         _, text = await self._get("/metrics", "/metrics")
         return Metrics(text)
 
     async def shadow_report(self) -> dict[str, Any]:
-        """What it says of its comparisons with another controller. Raises one of CONNECTION_ERRORS."""
+        """Return the /shadow response."""
         _, text = await self._get("/shadow", "/shadow")
         found: dict[str, Any] = json.loads(text)
         return found
 
     async def rows(self) -> list[dict[str, Any]]:
-        """What it says of all HPAs, a row for each. Raises one of CONNECTION_ERRORS."""
+        """Return the rows of /top, one per HPA."""
         _, text = await self._get("/shadow", "/top")
         found: list[dict[str, Any]] = json.loads(text)["rows"]
         return found
 
     async def explain(self, key: str) -> dict[str, Any]:
-        """What it says of the last sync of an HPA, by namespace/name. Raises one of CONNECTION_ERRORS."""
+        """Return the /explain response for a `namespace/name` key."""
         _, text = await self._get("/shadow", f"/explain/{key}")
         found: dict[str, Any] = json.loads(text)
         return found
 
-    async def wait_for_syncs(self, count: int = 1, timeout_s: float = 20.0) -> None:
-        """Returns when so many more syncs than at the time of the call have ended. Raises TimeoutError."""
+    async def wait_for_syncs(self, count: int = 1, timeout_s: float = 60.0) -> None:
+        """Wait for `count` more syncs, counted across all HPAs."""
         before = (await self.metrics()).syncs()
 
         async def enough() -> bool:
@@ -229,9 +250,8 @@ class ControllerProcess:
         await wait_until(enough, f"{count} more syncs of {self.process.name}", timeout_s=timeout_s)
 
     def address(self, route: str) -> str:
-        """The host and port on which a page is served."""
-        lines = self.logs("listening")
-        return str(next(line["address"] for line in reversed(lines) if route in line["paths"]))
+        """Return the `host:port` that serves a route."""
+        return str(next(line["address"] for line in reversed(self.logs()) if route in line.get("paths", ())))
 
     async def _get(self, route: str, path: str) -> tuple[int, str]:
         address = self.address(route)
@@ -243,29 +263,29 @@ class ControllerProcess:
 
 
 def recordings_of(plane: ControlPlane, name: str) -> Path:
-    """The folder in which the controller of that name records itself."""
+    """Return the recording directory of the named controller."""
     return plane.files.logs / f"{name}-recordings"
 
 
 class Metrics:
-    """Numbers in the text format of Prometheus."""
+    """A parsed Prometheus scrape."""
 
     def __init__(self, text: str) -> None:
         self.families = {family.name: family for family in text_string_to_metric_families(text)}
         self._samples = [sample for family in self.families.values() for sample in family.samples]
 
     def total(self, sample: str, **labels: str) -> float:
-        """The sum of all samples of a name that have these labels; 0 if there are none."""
+        """Sum the samples with this name and these labels. Return 0 if none match."""
         return sum(one.value for one in self._samples if one.name == sample and labels.items() <= one.labels.items())
 
     def labels(self, sample: str) -> set[frozenset[str]]:
-        """The sets of label names that the samples of a name have."""
+        """Return the distinct sets of label names of a metric."""
         return {frozenset(one.labels) for one in self._samples if one.name == sample}
 
     def syncs(self) -> float:
-        """How many syncs have ended."""
+        """Return the number of completed reconciliations."""
         return self.total("horizontal_pod_autoscaler_controller_reconciliations_total")
 
 
 class _NotReadyError(Exception):
-    """The health page that says so."""
+    """/readyz failed. The argument is the response body."""

@@ -1,7 +1,6 @@
-"""Programs that come built, out of packages of Debian: fetched by apt, unpacked into the cache, never installed.
+"""Download Debian packages and unpack their binaries into the cache, without root.
 
-Prometheus is one: building it would take longer than all the rest together, and no test hangs on its version.
-No root is needed; the version is the one that the machine's own package sources offer.
+The version is whichever the machine's apt sources provide.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _SHOWN_LINES = 5
 
 
 def fetch(package: DebianPackage, folder: Path) -> str:
-    """Fetches the package's programs into folder. Returns the version that came. Raises ProgramError."""
+    """Download the package's binaries into a directory and return the package version."""
     _require("apt-get", package, folder)
     _require("dpkg-deb", package, folder)
     with tempfile.TemporaryDirectory(prefix=f".{package.name}.", dir=folder) as scratch:
@@ -30,7 +29,7 @@ def fetch(package: DebianPackage, folder: Path) -> str:
         for program in package.programs:
             found = programs / program
             if not found.is_file() and program != package.name:
-                # Debian 13 has promtool in a package of its own.
+                # Debian 13 ships promtool as a separate package.
                 found = _unpacked(package, program, Path(scratch))[1] / program
             if not found.is_file():
                 raise ProgramError(f"{package.name} {version} has no /usr/bin/{program}")
@@ -40,7 +39,7 @@ def fetch(package: DebianPackage, folder: Path) -> str:
 
 
 def _unpacked(package: DebianPackage, name: str, scratch: Path) -> tuple[str, Path]:
-    """The version of the package of that name, which is part of what ``package`` stands for, and its ``/usr/bin``."""
+    """Download and unpack one .deb. Return its version and its `usr/bin` directory."""
     place = scratch / name
     place.mkdir()
     _download(package, name, place)
@@ -53,7 +52,7 @@ def _unpacked(package: DebianPackage, name: str, scratch: Path) -> tuple[str, Pa
 
 
 def _download(package: DebianPackage, name: str, scratch: Path) -> None:
-    """By what apt knows; if that is nothing, or too old, by what it learns anew in a folder of its own."""
+    """Download a .deb, retrying with a private package index if the system's index is missing or stale."""
     download = ["apt-get", "download", "--quiet", name]
     try:
         _run(package, download, scratch)
@@ -74,14 +73,14 @@ def _download(package: DebianPackage, name: str, scratch: Path) -> None:
 def _require(command: str, package: DebianPackage, folder: Path) -> None:
     if shutil.which(command) is None:
         raise ProgramError(
-            f"{package.name}: it is taken from a package of Debian and `{command}` is not in PATH; "
-            f"put {' and '.join(package.programs)} into {folder} yourself"
+            f"{package.name}: cannot download the Debian package because `{command}` is not in PATH; "
+            f"copy {' and '.join(package.programs)} to {folder}"
         )
 
 
 def _run(package: DebianPackage, command: Sequence[str], folder: Path) -> str:
     try:
-        answer = subprocess.run(  # noqa: S603  # every argument is the project's own
+        answer = subprocess.run(  # noqa: S603  # trusted arguments
             command,
             cwd=folder,
             capture_output=True,

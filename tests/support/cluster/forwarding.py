@@ -1,4 +1,4 @@
-"""What every proxy does: serve on loopback, hand a request on to a server and its answer back, as it comes."""
+"""Building blocks for test proxies: a loopback HTTP server and a streaming forwarder."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     _Answer = AbstractAsyncContextManager[aiohttp.ClientResponse]
 
-# Of one connection only, not of the request; the length is set anew by whoever sends the body.
+# Hop-by-hop headers, and headers that aiohttp sets itself.
 _HOP_HEADERS = frozenset({"connection", "content-length", "host", "keep-alive", "transfer-encoding"})
 
 
@@ -30,10 +30,7 @@ async def serving(
     answer: web.Application | Callable[[web.BaseRequest], Awaitable[web.StreamResponse]],
     context: ssl.SSLContext | None = None,
 ) -> AsyncIterator[str]:
-    """The URL on loopback at which the application or function is asked, until the context ends.
-
-    ``context`` is that of a server behind TLS; None for plain HTTP.
-    """
+    """Serve an application or handler on loopback and yield its URL. Pass `context` for HTTPS."""
     runner: web.BaseRunner
     if isinstance(answer, web.Application):
         runner = web.AppRunner(answer, handler_cancellation=True, shutdown_timeout=0.5)
@@ -50,10 +47,7 @@ async def serving(
 def server_context(
     authority: CertificateAuthority, name: str, *host_names: str, clients: CertificateAuthority | None = None
 ) -> ssl.SSLContext:
-    """TLS as a server speaks it that has a certificate of this authority; ``name`` is new there.
-
-    With ``clients``, clients are asked for a certificate of that authority, and may have none.
-    """
+    """Build a server TLS context with a new certificate. `clients` is the CA for optional client certificates."""
     credential = authority.issue_server(name, host_names)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(clients.certificate) if clients else None)
     context.load_cert_chain(credential.certificate, credential.key)
@@ -64,10 +58,9 @@ def server_context(
 
 
 class Forwarder:
-    """Sends requests on to one server, without a limit of connections, cookies or timeouts of its own."""
+    """A client that forwards requests to one server, without connection limits, cookies or read timeouts."""
 
     def __init__(self, server: str, context: ssl.SSLContext | None) -> None:
-        """``context`` is for servers behind TLS; None for plain HTTP."""
         self._server = server
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(ssl=True if context is None else context, limit=0),
@@ -77,11 +70,11 @@ class Forwarder:
 
     @classmethod
     def to_api_server(cls, plane: ControlPlane) -> Forwarder:
-        """Sends on to kube-apiserver, with nothing but what requests bring."""
+        """Build a forwarder to kube-apiserver that adds no credentials."""
         return cls(plane.url, trusting(plane.files.authority.certificate))
 
     async def aclose(self) -> None:
-        """Closes all connections to the server."""
+        """Close all upstream connections."""
         await self._session.close()
 
     async def forward(
@@ -92,10 +85,7 @@ class Forwarder:
         chunk_came: Callable[[bytes], None] = lambda _: None,
         muted: Callable[[], bool] = lambda: False,
     ) -> web.StreamResponse:
-        """The answer, which has then been sent completely; ``begun`` hears of its head, ``chunk_came`` of its body.
-
-        While ``muted`` says so, parts of the body are swallowed.
-        """
+        """Forward a request and stream the response back. Chunks are dropped while `muted` returns True."""
         async with self._asked(request, body) as answer:
             kept = {name: value for name, value in answer.headers.items() if name.lower() not in _HOP_HEADERS}
             response = web.StreamResponse(status=answer.status, headers=kept)
@@ -110,7 +100,7 @@ class Forwarder:
             return response
 
     async def forward_and_discard(self, request: web.BaseRequest, body: bytes) -> int:
-        """The status of the answer, which nobody gets."""
+        """Forward a request, discard the response body and return the status code."""
         async with self._asked(request, body) as answer:
             await answer.read()
             return answer.status

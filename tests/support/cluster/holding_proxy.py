@@ -1,4 +1,4 @@
-"""A proxy before kube-apiserver that holds requests back until a test lets them go."""
+"""A proxy that blocks selected API requests until the test releases them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _HOLD_LIMIT_S = 60.0
 
 
 class Hold:
-    """Requests of one method whose path has one end; see HoldingProxy.holding."""
+    """A block on requests with a given method and path suffix."""
 
     def __init__(self, method: str, path_end: str) -> None:
         self.method = method
@@ -29,21 +29,21 @@ class Hold:
         self._released = asyncio.Event()
 
     def matches(self, request: web.BaseRequest) -> bool:
-        """Whether the request is to be held."""
+        """Return whether this hold applies to the request."""
         return request.method == self.method and request.path.endswith(self.path_end)
 
     async def pass_by(self) -> None:
-        """Returns when the request may go on."""
+        """Block until the hold is released."""
         self.waiting += 1
         async with asyncio.timeout(_HOLD_LIMIT_S):
             await self._released.wait()
 
     def release(self) -> None:
-        """Lets go of what waits, and of what will come."""
+        """Let current and future requests through."""
         self._released.set()
 
     async def caught(self) -> None:
-        """Returns when a request waits. Raises TimeoutError."""
+        """Wait until a request is blocked."""
 
         async def waits() -> bool:
             return self.waiting > 0
@@ -52,10 +52,7 @@ class Hold:
 
 
 class HoldingProxy:
-    """Speaks TLS with a certificate of the control plane's authority and hands on everything, tokens included.
-
-    ``async with HoldingProxy.start(plane) as proxy`` runs one on a loopback port; its address is ``url``.
-    """
+    """An HTTPS proxy to kube-apiserver, listening at `url`. Clients must use bearer tokens."""
 
     def __init__(self, plane: ControlPlane) -> None:
         self.url = ""
@@ -65,7 +62,7 @@ class HoldingProxy:
     @classmethod
     @asynccontextmanager
     async def start(cls, plane: ControlPlane) -> AsyncIterator[Self]:
-        """A proxy that holds nothing."""
+        """Start a proxy with no holds."""
         proxy = cls(plane)
         context = server_context(plane.files.authority, "holding-proxy")
         async with aclosing(proxy._forwarder), serving(proxy._hand_on, context) as proxy.url:
@@ -73,7 +70,7 @@ class HoldingProxy:
 
     @contextmanager
     def holding(self, method: str, path_end: str) -> Iterator[Hold]:
-        """Requests wait, before kube-apiserver knows of them, until they are released or the context ends."""
+        """Block matching requests before they reach the API server, until released or the context exits."""
         hold = Hold(method, path_end)
         self._holds.append(hold)
         try:

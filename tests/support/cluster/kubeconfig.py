@@ -1,4 +1,4 @@
-"""Kubeconfig files that hold all they need, certificates and keys included."""
+"""Write self-contained kubeconfig files."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ if TYPE_CHECKING:
 def write_kubeconfig(
     path: Path, server: str, authority: Path, identity: Credential | str | Mapping[str, Any] | None
 ) -> Path:
-    """Writes path, readable by its owner only, and returns it.
+    """Write a kubeconfig as JSON with mode 0600 and return its path.
 
-    identity is a client certificate, a bearer token, a whole user entry, or None for nobody. The file is JSON, which
-    every YAML parser reads.
+    `identity` is a client certificate, a bearer token, a complete user entry, or None for anonymous access.
     """
     content = {
         "apiVersion": "v1",

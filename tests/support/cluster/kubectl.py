@@ -1,4 +1,4 @@
-"""Runs the built kubectl."""
+"""Run the pinned kubectl."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class KubectlError(Exception):
-    """kubectl said no; ``status`` is its exit status and ``stderr`` what it wrote there."""
+    """kubectl exited with a non-zero status."""
 
     def __init__(self, arguments: Sequence[str], status: int, stderr: str) -> None:
         self.status = status
@@ -24,7 +24,7 @@ class KubectlError(Exception):
 
 
 class Kubectl:
-    """kubectl with a home of its own, so that nothing of the user's configuration or caches takes part."""
+    """A kubectl runner that is isolated from the user's configuration and caches."""
 
     def __init__(self, program: Path, home: Path) -> None:
         self._program = program
@@ -38,7 +38,7 @@ class Kubectl:
     async def run(
         self, kubeconfig: Path, arguments: Sequence[str], stdin: str | None = None, timeout_s: float = 30.0
     ) -> str:
-        """What kubectl writes to standard output. Raises KubectlError, or TimeoutError after timeout_s."""
+        """Return kubectl's stdout. Raise KubectlError if it fails."""
         ended = await run_process(
             self._program,
             "--kubeconfig",
@@ -54,9 +54,9 @@ class Kubectl:
 
     @asynccontextmanager
     async def follow(self, kubeconfig: Path, arguments: Sequence[str]) -> AsyncIterator[list[str]]:
-        """The lines that kubectl has written to standard output so far, while it runs; it ends with the context.
+        """Run kubectl in the background and yield a growing list of its stdout lines.
 
-        Raises KubectlError at the end if it had ended before.
+        Raise KubectlError on exit if kubectl has already ended.
         """
         process = await asyncio.create_subprocess_exec(
             *tethered(self._program, "--kubeconfig", kubeconfig, *arguments),
@@ -82,4 +82,4 @@ class Kubectl:
 
 async def _collect(stream: asyncio.StreamReader, lines: list[str]) -> None:
     async for line in stream:
-        lines.append(line.decode(errors="replace").rstrip("\n"))  # noqa: PERF401  # readers see each line at once
+        lines.append(line.decode(errors="replace").rstrip("\n"))  # noqa: PERF401  # readers need each line immediately

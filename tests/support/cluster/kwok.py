@@ -1,7 +1,6 @@
-"""KWOK in the place of kubelets: pods of its nodes start, get ready and go, and have usage to be measured.
+"""Simulate nodes and kubelets with KWOK.
 
-Nothing schedules: a pod template names its node. A scheduler would be one more program, and what it adds, a pod's
-nodeName, is nothing that autoscaling looks at.
+There is no scheduler, so pod templates must set `nodeName` (see `on_node`).
 """
 
 from __future__ import annotations
@@ -27,10 +26,7 @@ _READY_TIMEOUT_S = 30.0
 
 
 class Kwok:
-    """Nodes played by KWOK; ``async with Kwok.start(plane) as kwok`` adds them to a control plane.
-
-    ``nodes`` are their names, ``process`` is KWOK's process, ``port`` where it answers as the kubelet of all nodes.
-    """
+    """A KWOK process that manages `nodes` and serves their kubelet API on `port`."""
 
     def __init__(self, plane: ControlPlane, process: ServerProcess, nodes: tuple[str, ...], port: int) -> None:
         self.process = process
@@ -43,13 +39,12 @@ class Kwok:
     async def start(
         cls, plane: ControlPlane, nodes: int = 1, further: Sequence[Mapping[str, Any]] = ()
     ) -> AsyncIterator[Self]:
-        """So many ready nodes, ``kwok-0`` and so on, whose pods KWOK plays as kwok_stages.py and ``further`` tell.
+        """Start KWOK and wait until the nodes `kwok-0`, `kwok-1`, ... are ready.
 
-        One per control plane. Pods of other nodes are left alone. Raises ServerError when the nodes do not get
-        ready, ProgramError without KWOK.
+        `extra_config` is appended to the configuration in kwok_stages.py. Use at most one KWOK per control plane.
         """
         names = tuple(f"kwok-{index}" for index in range(nodes))
-        # KWOK cannot share a port with the socket that holds it, so the port is let go just before.
+        # KWOK does not set SO_REUSEPORT, so release the port first.
         with reserve_port() as holder:
             port = int(holder.getsockname()[1])
         home = plane.files.state / "kwok"
@@ -67,7 +62,7 @@ class Kwok:
             await process.stop()
 
     async def use_cpu(self, amount: str, node: str = "kwok-0") -> None:
-        """From now on each container of the node's pods uses so much, such as ``150m``, unless its pod tells else."""
+        """Set the default CPU usage per container on a node, such as `150m`."""
         await self._admin.patch(f"{_NODES}/{node}", {"metadata": {"annotations": {USES_CPU: amount}}})
 
     async def _ready(self) -> None:
@@ -88,7 +83,7 @@ class Kwok:
 
 
 def on_node(manifest: Mapping[str, Any], annotations: Mapping[str, str], node: str = "kwok-0") -> dict[str, Any]:
-    """The workload with its pods on a node, with annotations that tell KWOK how they behave."""
+    """Return the workload with its pods bound to a node and annotated for KWOK."""
     template = manifest["spec"]["template"]
     metadata = {**template["metadata"], "annotations": dict(annotations)}
     played = {**template, "metadata": metadata, "spec": {**template["spec"], "nodeName": node}}
@@ -96,7 +91,7 @@ def on_node(manifest: Mapping[str, Any], annotations: Mapping[str, str], node: s
 
 
 async def roll_out(admin: ApiClient, path: str, annotations: Mapping[str, str | None]) -> None:
-    """Begins a new revision of the workload at path, with annotations of its pods changed; None removes one."""
+    """Start a rollout by patching the pod template's annotations. None removes an annotation."""
     await admin.patch(path, {"spec": {"template": {"metadata": {"annotations": dict(annotations)}}}})
 
 
@@ -113,7 +108,7 @@ def _command(plane: ControlPlane, port: int, further: Sequence[Mapping[str, Any]
         "server-address": f"127.0.0.1:{port}",
         "tls-cert-file": serving.certificate,
         "tls-private-key-file": serving.key,
-        # Nobody looks whether nodes are alive, so they need not say so.
+        # No node lifecycle controller runs, so heartbeats are unnecessary.
         "node-lease-duration-seconds": 0,
     }
     return [str(find_program("kwok")), *(f"--{name}={value}" for name, value in flags.items())]

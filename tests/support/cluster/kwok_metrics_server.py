@@ -1,4 +1,4 @@
-"""The real metrics-server, which reads what KWOK serves as kubelets do and answers metrics.k8s.io."""
+"""Run the real metrics-server against KWOK's kubelet API."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane
 
 RESOLUTION_S = 10
-"""How often it reads usage: as often as it can be told to. CPU is known from the second reading of a pod on."""
+"""The shortest scrape interval that metrics-server allows. CPU usage needs two scrapes."""
 
 _USER = "metrics-server"
 _READER_ROLE = "e2e:kubelet-metrics-reader"
 _CONFIGURATION_ROLE = "e2e:front-proxy-configuration-reader"
-# As metrics-server's own manifests have it; the front proxy's authority stands in a ConfigMap of kube-system.
+# The same permissions as in metrics-server's manifests.
 _READER_RULES = [
     {"apiGroups": [""], "resources": ["nodes/metrics"], "verbs": ["get"]},
     {"apiGroups": [""], "resources": ["pods", "nodes"], "verbs": ["get", "list", "watch"]},
@@ -40,13 +40,8 @@ _CONFIGURATION_RULES = [
 
 @asynccontextmanager
 async def real_metrics_server(plane: ControlPlane) -> AsyncIterator[ServerProcess]:
-    """metrics-server behind kube-apiserver's aggregation, with the rights of its manifests and no more.
-
-    Where the stub is registered it takes the stub's place. Raises ServerError when it does not serve, ProgramError
-    without the program.
-    """
+    """Start metrics-server and register it for metrics.k8s.io."""
     await _grant(plane)
-    # Held while it runs: it can share the port with the socket that keeps it.
     with reserve_port() as holder:
         port = int(holder.getsockname()[1])
         process = ServerProcess("metrics-server", _command(plane, port), plane.files.logs / "metrics-server.log")

@@ -1,7 +1,4 @@
-"""What KWOK plays: how a node gets ready, how pods start, get ready and go, and what kubelets would measure of them.
-
-Annotations of a pod, and so of a pod template, tell how it behaves; see the constants.
-"""
+"""KWOK configuration for the node and pod lifecycle and kubelet metrics, controlled by the annotations below."""
 
 from __future__ import annotations
 
@@ -12,19 +9,19 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 STARTS_AFTER = "e2e.example.com/starts-after"
-"""How long the pod stays pending, such as ``2s``; at once if absent."""
+"""How long the pod stays Pending, such as `2s`. Defaults to 0."""
 
 READY_AFTER = "e2e.example.com/ready-after"
-"""How long after its start the pod gets ready; at once if absent."""
+"""The delay between Running and Ready. Defaults to 0."""
 
 READY = "e2e.example.com/ready"
-"""``false``: the pod is not, or no longer, ready."""
+"""Set to `false` to make the pod unready."""
 
 USES_CPU = "e2e.example.com/uses-cpu"
-"""What each container uses, such as ``150m``; of a pod, or else of its node for all pods there."""
+"""CPU usage per container, such as `150m`. A pod's annotation overrides its node's."""
 
 METRICS_PATH = "metrics.k8s.io/resource-metrics-path"
-"""The annotation of a node by which metrics-server finds its metrics."""
+"""The node annotation that gives metrics-server the path to scrape."""
 
 _API_VERSION = "kwok.x-k8s.io/v1alpha1"
 
@@ -90,7 +87,7 @@ conditions:
 
 
 def documents() -> str:
-    """The stages and metrics, as the text of a configuration file for KWOK."""
+    """Return the contents of KWOK's configuration file."""
     return "\n---\n".join(json.dumps(one, indent=1) for one in [*_stages(), _usage(), _metrics()])
 
 
@@ -126,7 +123,7 @@ def _stages() -> list[dict[str, Any]]:
 def _stage(
     name: str, kind: str, when: Sequence[dict[str, Any]], then: dict[str, Any], delayed_by: str | None = None
 ) -> dict[str, Any]:
-    """A stage; delayed_by names the pod's annotation that tells how long it waits."""
+    """Build a Stage. `delayed_by` names the pod annotation that holds its delay."""
     spec: dict[str, Any] = {
         "resourceRef": {"apiGroup": "v1", "kind": kind},
         "selector": {"matchExpressions": list(when)},
@@ -151,7 +148,7 @@ def _absent(key: str) -> dict[str, Any]:
 
 
 def _usage() -> dict[str, Any]:
-    """CPU as annotations tell it, and 64 MiB of memory for each container."""
+    """Define container usage: CPU from the annotations and 64 MiB of memory."""
     told = [
         f'"{USES_CPU}" in {of}.metadata.annotations ? Quantity({of}.metadata.annotations["{USES_CPU}"])'
         for of in ("pod", "node")
@@ -167,7 +164,7 @@ def _usage() -> dict[str, Any]:
 
 
 def _metrics() -> dict[str, Any]:
-    """The metrics of a kubelet that metrics-server reads."""
+    """Define the kubelet resource metrics that metrics-server scrapes."""
     labels = [
         {"name": name, "value": value}
         for name, value in (
@@ -176,9 +173,9 @@ def _metrics() -> dict[str, Any]:
             ("pod", "pod.metadata.name"),
         )
     ]
-    # KWOK integrates usage from its first answer on; metrics-server takes a total of 0 for a failure.
+    # KWOK's counter starts at 0, which metrics-server treats as invalid.
     container_cpu = 'pod.CumulativeUsage("cpu", container.name) + 1.0'
-    # The same at each reading: metrics-server drops one that tells of an earlier start than the one before.
+    # Must be stable: metrics-server drops a sample if the start time moves backwards.
     started = "UnixSecond(pod.metadata.creationTimestamp)"
     metrics = [
         _metric("container_cpu_usage_seconds_total", "counter", container_cpu, labels),
@@ -201,5 +198,5 @@ def _metric(name: str, kind: str, value: str, labels: Sequence[dict[str, str]] =
 
 
 def metrics_path(node: str) -> str:
-    """Where KWOK serves the metrics of a node."""
+    """Return the path of a node's resource metrics endpoint."""
     return f"/metrics/nodes/{node}/metrics/resource"

@@ -1,4 +1,4 @@
-"""A real Deployment whose pods KWOK plays, watched as a test watches one that it plays itself."""
+"""Observe a real Deployment on KWOK through the same interface as WorkloadSimulator."""
 
 from __future__ import annotations
 
@@ -16,16 +16,13 @@ if TYPE_CHECKING:
 
 
 def one_by_one(manifest: Mapping[str, Any]) -> dict[str, Any]:
-    """The Deployment with rollouts that add one pod before they take one away, whatever its size."""
+    """Return the Deployment with maxSurge 1 and maxUnavailable 0."""
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
     return {**manifest, "spec": {**manifest["spec"], "strategy": strategy}}
 
 
 class KwokWorkload:
-    """Tells of the running pods of a Deployment whenever they change, inside of ``async with``.
-
-    Pods that are pending or on their way out have no usage and are not told of.
-    """
+    """An async context manager that passes the Deployment's Running pods to `on_pods` whenever pods change."""
 
     def __init__(
         self, client: ApiClient, namespace: str, name: str, on_pods: Callable[[Sequence[Mapping[str, Any]]], None]
@@ -44,7 +41,7 @@ class KwokWorkload:
         await self._rounds.stop()
 
     async def wait_for_replicas(self, replicas: int, timeout_s: float = 20.0) -> None:
-        """Returns when so many replicas are wanted and ready, and all of the newest revision. Raises TimeoutError."""
+        """Wait until the desired, current, updated and ready replica counts all equal `replicas`."""
 
         async def in_step() -> bool:
             target = await self._client.get(self._path)
@@ -56,7 +53,7 @@ class KwokWorkload:
         await wait_until(in_step, what, timeout_s=timeout_s, ignoring=EXPECTED_ERRORS)
 
     async def count_pods(self) -> dict[str, int]:
-        """How many pods there are that count, and how many of them are ready. Raises ApiError."""
+        """Count the active and the ready pods."""
         pods = await self._active()
         return {"pods": len(pods), "ready": sum(map(is_ready, pods))}
 

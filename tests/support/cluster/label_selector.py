@@ -1,4 +1,4 @@
-"""Label selectors as they stand in a query, for servers that tests play."""
+"""A label selector parser for the fake metrics server, independent of the parser under test."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _KEY = r"(?P<key>[A-Za-z0-9]([A-Za-z0-9_./-]*[A-Za-z0-9])?)"
-# One term each, tried in this order; white space around the parts means nothing.
+# The forms of a requirement, tried in order.
 _TERMS = {
     "set": re.compile(rf"{_KEY}\s+(?P<operator>in|notin)\s*\((?P<values>[^()]*)\)"),
     "absent": re.compile(rf"!\s*{_KEY}"),
@@ -20,7 +20,7 @@ _TERMS = {
 
 
 class SelectorError(ValueError):
-    """A selector that an API server would refuse."""
+    """The selector is invalid."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -49,10 +49,10 @@ class _Requirement:
 
 
 class LabelSelector:
-    """A parsed selector; the empty one selects everything. Raises SelectorError for what cannot be parsed."""
+    """A parsed label selector. The empty selector matches everything."""
 
     def __init__(self, text: str) -> None:
-        # Commas inside of parentheses part values, not terms.
+        # Commas inside parentheses separate values, not requirements.
         terms = re.split(r",(?![^(]*\))", text) if text.strip() else []
         self._requirements = [_parse(term.strip()) for term in terms]
 
@@ -60,15 +60,15 @@ class LabelSelector:
         return bool(self._requirements)
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether labels meet every requirement."""
+        """Return whether the labels satisfy every requirement."""
         return all(requirement.matches(labels) for requirement in self._requirements)
 
     def as_object(self) -> dict[str, Any]:
-        """The selector as API objects hold it. Raises SelectorError for ``<`` and ``>``."""
+        """Convert to a metav1.LabelSelector. Raise SelectorError for `<` and `>`."""
         equal = {item.key: item.values[0] for item in self._requirements if _is_equality(item)}
         others = [item for item in self._requirements if not _is_equality(item)]
         if any(item.operator in ("Gt", "Lt") for item in others):
-            raise SelectorError("a comparison has no form as an object")
+            raise SelectorError("a LabelSelector cannot express < or >")
         expressions = [
             {"key": item.key, "operator": item.operator} | ({"values": [*item.values]} if item.values else {})
             for item in others

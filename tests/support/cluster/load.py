@@ -1,4 +1,4 @@
-"""A load that the pods of one target share, shown by the metrics APIs as it would be in life."""
+"""Publish a workload's total load through the fake metrics APIs as its pods change."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     Publish: TypeAlias = Callable[[Sequence[Mapping[str, Any]], int], None]
-    """Sets metrics from the pods there are and the whole load, in thousandths."""
+    """Sets metric values, given the current pods and the total load in milli-units."""
 
 
 class Load:
-    """A load on the pods that ``seen`` was last told of: give that to the target's WorkloadSimulator."""
+    """A load shared by a workload's pods. Pass `set_pods` as the WorkloadSimulator's `on_pods`."""
 
     def __init__(self, publish: Publish, total_milli: int) -> None:
         self._publish = publish
@@ -22,18 +22,18 @@ class Load:
         self._pods: Sequence[Mapping[str, Any]] = ()
 
     def seen(self, pods: Sequence[Mapping[str, Any]]) -> None:
-        """The pods have changed, or may have."""
+        """Redistribute the load over the current pods."""
         self._pods = pods
         self._publish(pods, self._total_milli)
 
     def change(self, total_milli: int) -> None:
-        """From now on the load is another one."""
+        """Set the total load."""
         self._total_milli = total_milli
         self.seen(self._pods)
 
 
 def usage(values: MetricsValues, namespace: str, resource: str, idle: Mapping[str, str] | None = None) -> Publish:
-    """The container ``app`` of each pod uses its share of a resource; idle are what other containers use of it."""
+    """Publish each pod's share as usage of its `app` container. `idle` gives other containers' fixed usage."""
     known: set[str] = set()
 
     def publish(pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
@@ -51,7 +51,7 @@ def usage(values: MetricsValues, namespace: str, resource: str, idle: Mapping[st
 
 
 def per_pod(values: MetricsValues, namespace: str, metric: str, labels: Mapping[str, str], *others: Series) -> Publish:
-    """Each pod has its share as a series with the labels, beside other series that never change."""
+    """Publish each pod's share as a Pods metric, alongside the constant series in `others`."""
     known: dict[str, Mapping[str, str]] = {}
 
     def publish(pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
@@ -69,7 +69,7 @@ def per_pod(values: MetricsValues, namespace: str, metric: str, labels: Mapping[
 
 
 def object_share(values: MetricsValues, described: DescribedObject, metric: str) -> Publish:
-    """An object's metric tells each pod's share, as a queue's length per worker would."""
+    """Publish the load per pod as an Object metric."""
 
     def publish(pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
         values.set_custom(described, metric, Series(f"{total_milli // max(len(pods), 1)}m"))
@@ -78,7 +78,7 @@ def object_share(values: MetricsValues, described: DescribedObject, metric: str)
 
 
 def object_total(values: MetricsValues, described: DescribedObject, metric: str) -> Publish:
-    """An object's metric tells the whole load."""
+    """Publish the total load as an Object metric."""
 
     def publish(_pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
         values.set_custom(described, metric, Series(f"{total_milli}m"))
@@ -87,7 +87,7 @@ def object_total(values: MetricsValues, described: DescribedObject, metric: str)
 
 
 def external_share(values: MetricsValues, namespace: str, metric: str) -> Publish:
-    """An external metric tells each pod's share."""
+    """Publish the load per pod as an External metric."""
 
     def publish(pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
         values.set_external(namespace, metric, Series(f"{total_milli // max(len(pods), 1)}m"))
@@ -96,7 +96,7 @@ def external_share(values: MetricsValues, namespace: str, metric: str) -> Publis
 
 
 def external_total(values: MetricsValues, namespace: str, metric: str, labels: Mapping[str, str]) -> Publish:
-    """An external metric tells the whole load in two series with the labels, and has a large one without."""
+    """Publish the total load as two External series with `labels`, plus a large series that must not match."""
 
     def publish(_pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
         first, second = total_milli // 4, total_milli - total_milli // 4
@@ -107,7 +107,7 @@ def external_total(values: MetricsValues, namespace: str, metric: str, labels: M
 
 
 def all_of(*publishers: Publish) -> Publish:
-    """Several metrics tell of the same load."""
+    """Publish the same load through several metrics."""
 
     def publish(pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
         for one in publishers:

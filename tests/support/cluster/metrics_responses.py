@@ -1,4 +1,4 @@
-"""How the metrics APIs write values down (docs/behaviour.md, §18)."""
+"""Build the response bodies of the resource, custom and external metrics APIs."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ EXTERNAL_METRICS = "external.metrics.k8s.io/v1beta1"
 
 
 def now() -> dt.datetime:
-    """The wall time that samples without one of their own get."""
+    """Return the default sample timestamp."""
     return dt.datetime.now(dt.UTC)  # noqa: TID251  # samples are dated by the wall clock
 
 
 def pod_metrics(namespace: str, name: str, usage: PodUsage) -> dict[str, Any]:
-    """One PodMetrics, as an item of a list."""
+    """Build a PodMetrics list item."""
     return {
         "metadata": {
             "name": name,
@@ -36,14 +36,14 @@ def pod_metrics(namespace: str, name: str, usage: PodUsage) -> dict[str, Any]:
 
 
 def pod_metrics_list(items: Iterable[tuple[str, str, PodUsage]]) -> dict[str, Any]:
-    """A PodMetricsList."""
+    """Build a PodMetricsList from (namespace, name, usage) tuples."""
     return _list("PodMetricsList", RESOURCE_METRICS, [pod_metrics(*item) for item in items])
 
 
 def custom_metrics_list(
     version: str, metric: str, items: Iterable[tuple[DescribedObject, Series]], selector: LabelSelector
 ) -> dict[str, Any]:
-    """A MetricValueList in v1beta1 or v1beta2; each item repeats the metric selector that was asked with, or null."""
+    """Build a v1beta1 or v1beta2 MetricValueList. Each item echoes the metric selector."""
     echoed = {"selector": selector.as_object() if selector else None}
     values = []
     for described, series in items:
@@ -66,7 +66,7 @@ def custom_metrics_list(
 
 
 def external_metrics_list(metric: str, items: Iterable[Series]) -> dict[str, Any]:
-    """An ExternalMetricValueList."""
+    """Build an ExternalMetricValueList."""
     values = [
         {
             "metricName": metric,
@@ -81,7 +81,7 @@ def external_metrics_list(metric: str, items: Iterable[Series]) -> dict[str, Any
 
 
 def resource_list(group_version: str, resources: Sequence[tuple[str, str, Sequence[str]]]) -> dict[str, Any]:
-    """The APIResourceList of a version: per namespaced resource its name, kind and verbs."""
+    """Build an APIResourceList from (name, kind, verbs) tuples."""
     return {
         "kind": "APIResourceList",
         "apiVersion": "v1",
@@ -94,7 +94,7 @@ def resource_list(group_version: str, resources: Sequence[tuple[str, str, Sequen
 
 
 def failure(code: int, reason: str, message: str) -> dict[str, Any]:
-    """A Status that says no."""
+    """Build a failure Status."""
     return {
         "kind": "Status",
         "apiVersion": "v1",

@@ -1,4 +1,4 @@
-"""A stub of the three metrics APIs behind kube-apiserver's aggregation; a test sets values and failures."""
+"""A fake extension API server for the three metrics APIs, with values and faults set by the test."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 SERVICE_NAMESPACE = "kube-system"
 SERVICE_NAME = "e2e-metrics"
 
-# Longer than any client waits, so that it is the client who gives up.
+# Longer than any client timeout.
 _HANG_LIMIT_S = 300.0
 _JSON = "application/json"
 _USER = web.RequestKey("user", str)
 
 
 class MetricsApi(enum.StrEnum):
-    """The API groups, by name."""
+    """The metrics API groups."""
 
     RESOURCE = "metrics.k8s.io"
     CUSTOM = "custom.metrics.k8s.io"
@@ -41,16 +41,16 @@ class MetricsApi(enum.StrEnum):
 
 
 class Fault(enum.Enum):
-    """How an API can fail."""
+    """A failure mode of a metrics API."""
 
     INTERNAL_ERROR = enum.auto()
     """500 with a Status."""
     FORBIDDEN = enum.auto()
     """403 with a Status."""
     NOT_FOUND = enum.auto()
-    """404 with a Status, as adapters may answer for a metric they do not know."""
+    """404 with a Status, which adapters return for unknown metrics."""
     HANG = enum.auto()
-    """No answer until the fault is lifted or the client leaves."""
+    """No response until the fault is cleared or the client disconnects."""
     EMPTY = enum.auto()
     """200 and a list without items."""
     GARBAGE = enum.auto()
@@ -59,19 +59,21 @@ class Fault(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class MetricsRequest:
-    """A request for values that arrived."""
+    """A request received by the server."""
 
     user: str
-    """On whose behalf kube-apiserver asks."""
+    """The user that kube-apiserver authenticated."""
     path: str
     query: dict[str, str]
 
 
 class MetricsServer:
-    """The stub; ``async with MetricsServer.start(files) as server`` runs one on a loopback port.
+    """The fake metrics server. Create one with `MetricsServer.start`.
 
-    ``values`` are what it answers, ``requests`` what it was asked, oldest first; discovery is not among them.
-    ``asked`` counts the requests of all times by namespace.
+    Attributes:
+        values: The metric values to serve.
+        requests: Requests since the last `reset`, oldest first, excluding discovery.
+        request_counts: Total requests by namespace. Never reset.
     """
 
     def __init__(self) -> None:
@@ -86,10 +88,9 @@ class MetricsServer:
     @classmethod
     @asynccontextmanager
     async def start(cls, files: Files) -> AsyncIterator[Self]:
-        """A server with a certificate of the control plane's authority that answers its front proxy only."""
+        """Start an HTTPS server that accepts only kube-apiserver's front-proxy certificate."""
         server = cls()
         host = f"{SERVICE_NAME}.{SERVICE_NAMESPACE}.svc"
-        # Whoever has no certificate gets an answer that says so, as from a real extension server.
         context = server_context(files.authority, "metrics-server", host, clients=files.front_proxy_authority)
         async with serving(_application(server), context) as url:
             server.port = int(url.rpartition(":")[2])
@@ -98,35 +99,35 @@ class MetricsServer:
     # --- faults ---
 
     def fail(self, api: MetricsApi, fault: Fault, namespace: str | None = None) -> None:
-        """Makes an API fail from now on, in one namespace or in all; its discovery goes on working."""
+        """Make an API fail in one namespace, or in all if None. Discovery keeps working."""
         self._faults[api, namespace] = fault
         self._notify()
 
     def recover(self, api: MetricsApi, namespace: str | None = None) -> None:
-        """Lifts what the same call of fail began and answers requests that hang. Harmless without a fault."""
+        """Clear a fault and release any hanging requests."""
         self._faults.pop((api, namespace), None)
         self._notify()
 
     def reset(self) -> None:
-        """Lifts every fault and forgets the requests; values stay."""
+        """Clear all faults and recorded requests, but keep the values."""
         self._faults.clear()
         self.requests.clear()
         self._notify()
 
     def forget(self, namespace: str) -> None:
-        """Lifts the faults of a namespace and forgets its values."""
+        """Clear a namespace's faults and values."""
         for api in MetricsApi:
             self.recover(api, namespace)
         self._then.pop(namespace, None)
         self.values.clear(namespace)
 
     def after_next_response(self, namespace: str, then: Callable[[], None]) -> None:
-        """Calls then when the next question about the namespace has been answered, before any other one is."""
+        """Run a callback once, right after the next successful response for the namespace is built."""
         self._then[namespace] = then
 
     @contextmanager
     def failing(self, api: MetricsApi, fault: Fault, namespace: str | None = None) -> Iterator[None]:
-        """The API fails as long as the context is open."""
+        """Make an API fail for the duration of the context."""
         self.fail(api, fault, namespace)
         try:
             yield
@@ -140,14 +141,14 @@ class MetricsServer:
     def _fault(self, api: MetricsApi, namespace: str | None) -> Fault | None:
         found = self._faults.get((api, namespace)) or self._faults.get((api, None))
         if found is None and namespace is None and any(failing is api for failing, _ in self._faults):
-            # A list of the whole cluster has no part that fails: it cannot say which namespaces it leaves out.
+            # A cluster-wide list cannot fail for only some namespaces, so fail all of it.
             return Fault.INTERNAL_ERROR
         return found
 
     async def respond(
         self, api: MetricsApi, request: web.Request, compose: Callable[[web.Request, MetricsValues], Any]
     ) -> web.Response:
-        """The answer to a request for values, with the fault that is on."""
+        """Handle a metrics request, applying any active fault."""
         namespace = request.match_info.get("namespace")
         self.request_counts[namespace or ""] += 1
         self.requests.append(MetricsRequest(request[_USER], request.path, dict(request.query)))
@@ -156,16 +157,16 @@ class MetricsServer:
                 await self._faults_changed.wait()
         match self._fault(api, namespace):
             case Fault.INTERNAL_ERROR:
-                return _refusal(500, "InternalError", "the test wants this API to fail")
+                return _refusal(500, "InternalError", "injected internal error")
             case Fault.FORBIDDEN:
-                return _refusal(403, "Forbidden", "the test wants this API to refuse")
+                return _refusal(403, "Forbidden", "injected authorization error")
             case Fault.NOT_FOUND:
-                return _refusal(404, "NotFound", "the test wants this API to know nothing")
+                return _refusal(404, "NotFound", "injected not-found error")
             case Fault.GARBAGE:
                 return web.Response(text='{"kind": "PodMetricsList", "items": [', content_type=_JSON)
             case fault:
                 if {"watch", "fieldSelector"} & request.query.keys():
-                    return _refusal(400, "BadRequest", "neither watch nor fieldSelector is played by this stub")
+                    return _refusal(400, "BadRequest", "watch and fieldSelector are not supported")
                 try:
                     content = compose(request, self.values)
                 except SelectorError as error:
@@ -182,7 +183,6 @@ class MetricsServer:
 
 
 def _application(server: MetricsServer) -> web.Application:
-    """The paths of the three APIs."""
     application = web.Application(middlewares=[_identify])
 
     def values(api: MetricsApi, path: str, compose: Callable[[web.Request, MetricsValues], Any]) -> None:
@@ -213,16 +213,16 @@ def _application(server: MetricsServer) -> web.Application:
 async def _identify(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """Lets in who has the front proxy's certificate, as the user whom the front proxy names."""
+    """Require the front-proxy client certificate and read the user from X-Remote-User."""
     certificate = (request.transport and request.transport.get_extra_info("peercert")) or {}
     names = [value for part in certificate.get("subject", ()) for key, value in part if key == "commonName"]
     if names != [FRONT_PROXY_NAME]:
-        return _refusal(401, "Unauthorized", "only the front proxy of the API server may ask")
+        return _refusal(401, "Unauthorized", "front-proxy client certificate required")
     request[_USER] = request.headers.get("X-Remote-User", "")
     try:
         return await handler(request)
     except web.HTTPNotFound:
-        return _refusal(404, "NotFound", f"there is no {request.path}")
+        return _refusal(404, "NotFound", f"{request.path} not found")
 
 
 def _discover_resource(group_version: str, _values: MetricsValues) -> Any:
@@ -265,5 +265,5 @@ def _refusal(code: int, reason: str, message: str) -> web.Response:
 
 
 def _json(content: Any, status: int = 200) -> web.Response:
-    # aiohttp would add a charset, which extension servers built on Kubernetes' own library do not send.
+    # Real extension API servers send no charset, which web.json_response would add.
     return web.Response(body=json.dumps(content).encode(), status=status, headers={"Content-Type": _JSON})

@@ -1,4 +1,4 @@
-"""The values that the stub of the metrics APIs answers with; tests set them."""
+"""The values served by the fake metrics server."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PodUsage:
-    """What metrics-server would know of one pod."""
+    """The resource usage of one pod."""
 
     containers: Mapping[str, Mapping[str, str]]
-    """Per container a quantity such as ``250m`` by resource name."""
+    """Quantities such as `250m`, by container name and resource name."""
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """Metrics carry the labels of their pod; labelSelector looks at these, not at the pod."""
+    """The labels matched by labelSelector."""
     timestamp: dt.datetime | None = None
-    """None: the moment of each answer."""
+    """None means the time of the response."""
     window: str = "30s"
     """A Go duration."""
 
@@ -33,11 +33,11 @@ class Series:
     value: str
     """A quantity."""
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """Labels of the metric, which set several series of one name apart."""
+    """The labels matched by the metric selector."""
     timestamp: dt.datetime | None = None
-    """None: the moment of each answer."""
+    """None means the time of the response."""
     window_s: int | None = None
-    """None: the answer names no window."""
+    """None omits the window."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -46,29 +46,26 @@ class DescribedObject:
 
     namespace: str
     resource: str
-    """As paths name it: plural and group, such as ``deployments.apps``; ``pods`` for the core group."""
+    """The group-qualified plural, such as `deployments.apps` or `pods`."""
     name: str
     kind: str
     api_version: str
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """What labelSelector looks at."""
+    """The labels matched by labelSelector."""
 
 
 def pod_object(namespace: str, name: str, labels: Mapping[str, str] | None = None) -> DescribedObject:
-    """A pod, to describe by custom metrics."""
+    """Build the described object for a pod."""
     return DescribedObject(namespace, "pods", name, "Pod", "/v1", labels or {})
 
 
 def namespace_object(namespace: str) -> DescribedObject:
-    """A namespace itself, to describe by custom metrics."""
+    """Build the described object for a namespace."""
     return DescribedObject(namespace, "namespaces", namespace, "Namespace", "/v1")
 
 
 class MetricsValues:
-    """All values, in the order in which they were first set.
-
-    Tests set them at any time in the thread of the server's event loop; an answer holds what is set then.
-    """
+    """A store of metric values in insertion order. Not thread-safe."""
 
     def __init__(self) -> None:
         self._pods: dict[tuple[str, str], PodUsage] = {}
@@ -76,44 +73,44 @@ class MetricsValues:
         self._external: dict[tuple[str, str], tuple[Series, ...]] = {}
 
     def set_pod(self, namespace: str, name: str, usage: PodUsage) -> None:
-        """Sets what a pod uses."""
+        """Set a pod's usage."""
         self._pods[namespace, name] = usage
 
     def remove_pod(self, namespace: str, name: str) -> None:
-        """Forgets what a pod uses. Raises KeyError when that is not known."""
+        """Remove a pod's usage. Raise KeyError if it has none."""
         del self._pods[namespace, name]
 
     def set_custom(self, described: DescribedObject, metric: str, *series: Series) -> None:
-        """Sets all series of an object's metric."""
+        """Replace the series of an object's custom metric."""
         self._custom[described.namespace, described.resource, described.name, metric] = (described, series)
 
     def forget_custom(self, namespace: str, resource: str, metric: str) -> None:
-        """Forgets a metric of all objects of a resource in a namespace. Harmless when it is not known."""
+        """Remove a custom metric from all objects of a resource in a namespace."""
         gone = [key for key in self._custom if (key[0], key[1], key[3]) == (namespace, resource, metric)]
         for key in gone:
             del self._custom[key]
 
     def set_external(self, namespace: str, metric: str, *series: Series) -> None:
-        """Sets all series of an external metric."""
+        """Replace the series of an external metric."""
         self._external[namespace, metric] = series
 
     def forget_object(self, described: DescribedObject) -> None:
-        """Forgets all metrics of an object. Harmless when none is known."""
+        """Remove all custom metrics of an object."""
         place = (described.namespace, described.resource, described.name)
         self._custom = {key: value for key, value in self._custom.items() if key[:3] != place}
 
     def forget_external(self, namespace: str, metric: str) -> None:
-        """Forgets an external metric. Harmless when it is not known."""
+        """Remove an external metric if it exists."""
         self._external.pop((namespace, metric), None)
 
     def clear(self, namespace: str) -> None:
-        """Forgets everything in a namespace."""
+        """Remove all values in a namespace."""
         self._pods = {key: value for key, value in self._pods.items() if key[0] != namespace}
         self._custom = {key: value for key, value in self._custom.items() if key[0] != namespace}
         self._external = {key: value for key, value in self._external.items() if key[0] != namespace}
 
     def pods(self, namespace: str | None, selector: LabelSelector) -> list[tuple[str, str, PodUsage]]:
-        """Namespace, name and usage of the pods in a namespace, or in all if it is None."""
+        """Return (namespace, name, usage) for matching pods. A namespace of None means all namespaces."""
         return [
             (*key, usage)
             for key, usage in self._pods.items()
@@ -128,9 +125,9 @@ class MetricsValues:
         metric: str,
         selectors: tuple[LabelSelector, LabelSelector],
     ) -> list[tuple[DescribedObject, Series]]:
-        """The series of one object, or of all that the first selector matches if name is ``*``.
+        """Return the matching custom metric series.
 
-        The second selector looks at the labels of the series.
+        `selectors` holds the object selector, which applies if `name` is `*`, and the metric selector.
         """
         object_selector, metric_selector = selectors
         return [
@@ -143,13 +140,13 @@ class MetricsValues:
         ]
 
     def external(self, namespace: str, metric: str, selector: LabelSelector) -> list[Series]:
-        """The series of an external metric that the selector matches."""
+        """Return the matching series of an external metric."""
         return [one for one in self._external.get((namespace, metric), ()) if selector.matches(one.labels)]
 
     def custom_names(self) -> list[str]:
-        """What discovery lists: ``<resource>/<metric>``."""
+        """Return the `<resource>/<metric>` names for discovery."""
         return sorted({f"{resource}/{metric}" for _, resource, _, metric in self._custom})
 
     def external_names(self) -> list[str]:
-        """The metrics that discovery lists."""
+        """Return the external metric names for discovery."""
         return sorted({metric for _, metric in self._external})

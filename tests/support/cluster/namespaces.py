@@ -1,4 +1,4 @@
-"""Makes and unmakes namespaces, where kube-controller-manager does not run."""
+"""Create and delete namespaces without kube-controller-manager."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NOT_FOUND = 404
 
 
 async def create_namespace(admin: ApiClient, prefix: str) -> str:
-    """The name of a new namespace with the service account ``default``, which pods need. Raises ApiError."""
+    """Create a namespace with a `default` ServiceAccount and return its generated name."""
     made = await admin.create(_NAMESPACES, {"metadata": {"generateName": f"{prefix}-"}})
     name = str(made["metadata"]["name"])
     await create_service_account(admin, name, "default")
@@ -26,7 +26,7 @@ async def create_namespace(admin: ApiClient, prefix: str) -> str:
 
 
 async def create_service_account(admin: ApiClient, namespace: str, name: str) -> None:
-    """Makes a service account. Harmless when there is one. Raises ApiError."""
+    """Create a ServiceAccount unless it exists."""
     try:
         await admin.create(f"{_NAMESPACES}/{namespace}/serviceaccounts", {"metadata": {"name": name}})
     except ApiError as error:
@@ -35,8 +35,8 @@ async def create_service_account(admin: ApiClient, namespace: str, name: str) ->
 
 
 async def delete_namespace(admin: ApiClient, name: str) -> None:
-    """Deletes a namespace and everything in it at once, pods included. Raises ApiError or TimeoutError."""
-    # Terminating first, so that nobody creates anything new in it.
+    """Delete and finalize a namespace and its contents, like the namespace controller."""
+    # Mark the namespace Terminating first, which blocks new objects.
     await _unless_gone(admin.delete(f"{_NAMESPACES}/{name}"))
     collections = [path async for path in _deletable_collections(admin, name)]
     query = {"gracePeriodSeconds": "0", "propagationPolicy": "Background"}
@@ -63,7 +63,7 @@ async def _deletable_collections(admin: ApiClient, namespace: str) -> AsyncItera
             group_name = group["metadata"].get("name")
             prefix = f"{root}/{group_name}" if group_name else root
             for resource in version.get("resources", ()):
-                # Of a resource that is only known by its subresources no verbs are told.
+                # Discovery lists no verbs for a resource that only has subresources.
                 verbs = resource.get("verbs") or ()
                 if resource["scope"] == "Namespaced" and "deletecollection" in verbs:
                     yield f"{prefix}/{version['version']}/namespaces/{namespace}/{resource['resource']}"

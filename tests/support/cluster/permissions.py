@@ -1,4 +1,4 @@
-"""The rights of the chart, which the accounts of all end-to-end tests are given, too."""
+"""Load the chart's RBAC rules, so that tests run with the permissions that users get."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import yaml
 
 _FILE = Path(__file__).parents[3] / "charts" / "hpa-controller" / "files" / "permissions.yaml"
 PERMISSIONS: dict[str, list[dict[str, Any]]] = yaml.safe_load(_FILE.read_text())
-"""The rules by section, as the file has them."""
+"""RBAC rules by section."""
 
 
 def rules(section: str, *holding: str) -> list[dict[str, Any]]:
-    """The rules of a section, as a role has them, of which all conditions are among those that hold."""
+    """Return the PolicyRules of a section whose `when` conditions are all in `enabled`."""
     return [
         {key: rule[key] for key in ("apiGroups", "resources", "verbs")}
         for rule in PERMISSIONS[section]

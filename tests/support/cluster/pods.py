@@ -1,4 +1,4 @@
-"""Pods on paper: what a workload controller creates and what a kubelet would report of them."""
+"""Build and inspect pod objects for clusters without a kubelet."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-NODE = "on-paper"
+NODE = "fake-node"
 
 
 def pod_of(owner: Mapping[str, Any], name: str | None) -> dict[str, Any]:
-    """A new pod from the owner's template, scheduled; without a name the API server makes one up."""
+    """Build a scheduled pod from the owner's template. Use generateName if `name` is None."""
     template = owner["spec"]["template"]
     metadata = owner["metadata"]
     reference = {
@@ -36,10 +36,7 @@ def pod_of(owner: Mapping[str, Any], name: str | None) -> dict[str, Any]:
 
 
 def running_status(pod: Mapping[str, Any], *, ready: bool = True, since: dt.datetime | None = None) -> dict[str, Any]:
-    """The status of a running pod, ready or not.
-
-    since is when it started and when its conditions last changed; None means now.
-    """
+    """Build a Running pod status. `since` is the start and transition time, and defaults to now."""
     moment = since or dt.datetime.now(dt.UTC)  # noqa: TID251  # pods are dated by the wall clock
     time = moment.astimezone(dt.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     conditions = {"PodScheduled": True, "Initialized": True, "ContainersReady": ready, "Ready": ready}
@@ -65,17 +62,17 @@ def running_status(pod: Mapping[str, Any], *, ready: bool = True, since: dt.date
 
 
 def is_active(pod: Mapping[str, Any]) -> bool:
-    """Whether a workload controller counts the pod: neither finished nor being deleted."""
+    """Return whether the pod is neither finished nor terminating."""
     finished = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
     return not finished and "deletionTimestamp" not in pod["metadata"]
 
 
 def is_ready(pod: Mapping[str, Any]) -> bool:
-    """Whether the pod reports to be ready."""
+    """Return whether the pod's Ready condition is True."""
     conditions = pod.get("status", {}).get("conditions", [])
     return any(item["type"] == "Ready" and item["status"] == "True" for item in conditions)
 
 
 def is_owned_by(pod: Mapping[str, Any], uid: str) -> bool:
-    """Whether the object with the uid controls the pod."""
+    """Return whether the pod has an owner with this UID."""
     return any(reference["uid"] == uid for reference in pod["metadata"].get("ownerReferences", ()))

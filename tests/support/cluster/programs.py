@@ -1,9 +1,7 @@
-"""Which programs the real control plane is made of, at which versions, and where built ones are found.
+"""Locate the test control plane's binaries and check them against the pinned versions.
 
-Every folder under ``tools/`` is a Go module that pins one program: its ``tool`` line names the main package,
-its ``require`` lines and ``go.sum`` fix that package's version and every dependency. A program of our own has its
-sources in its folder instead of a ``tool`` line. A few more come out of packages of Debian, whose version is the
-one that the machine's package sources offer.
+Each directory under `tools/` is a Go module that pins one binary. Its `tool` directive names the main package; a
+local tool has Go sources instead. A few other binaries come from Debian packages.
 """
 
 from __future__ import annotations
@@ -17,11 +15,10 @@ from pathlib import Path
 
 TOOLS = Path(__file__).parent / "tools"
 
-# As upstream's release builds: without what only tests and gRPC's tracing pages need.
+# The tags of upstream's release builds.
 BUILD_TAGS = "selinux,notest,grpcnotrace"
 
-# The Go variables that carry the version a program reports, by the module its main package is in. The program
-# of a module that is not listed reports what its source says.
+# Version variables to set at link time, by Go module.
 _VERSION_VARIABLES: dict[str, dict[str, str]] = {
     "k8s.io/kubernetes": {
         f"{package}.{name}": value
@@ -31,7 +28,7 @@ _VERSION_VARIABLES: dict[str, dict[str, str]] = {
             "gitMajor": "{major}",
             "gitMinor": "{minor}",
             "gitTreeState": "clean",
-            "gitCommit": "",  # the archive of a module does not say which commit it was made of
+            "gitCommit": "",  # module archives do not record the commit
         }.items()
     },
     "sigs.k8s.io/metrics-server": {"k8s.io/client-go/pkg/version.gitVersion": "{version}"},
@@ -39,13 +36,13 @@ _VERSION_VARIABLES: dict[str, dict[str, str]] = {
     "github.com/kedacore/keda/v2": {"github.com/kedacore/keda/v2/version.Version": "{number}"},
 }
 
-# Programs of our own, which are test binaries, and the module that they are about.
+# Go test binaries with sources in this repository, and the module that each one exercises.
 _OUR_OWN = {"hpa-reference": "k8s.io/kubernetes"}
 
-# KEDA links every cloud's client library: more minutes than `make e2e`, which does not use it, should cost.
+# KEDA links every cloud SDK and is slow to build. `make e2e` does not need it.
 _ON_DEMAND = {"keda-metrics-apiserver", "keda-operator"}
 
-# How a program without a stamp is asked for its version; those not listed answer to --version.
+# Arguments that print the version, where `--version` does not.
 _VERSION_ARGUMENTS: dict[str, tuple[str, ...]] = {
     "kubectl": ("version", "--client"),
     "helm": ("version", "--short"),
@@ -54,41 +51,41 @@ _VERSION_TIMEOUT_S = 20.0
 
 
 class ProgramError(Exception):
-    """A program cannot be used or built; the message says which, why and what to do."""
+    """A binary is missing, has the wrong version or cannot be built."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Tool:
-    """One program as its folder under ``tools/`` pins it."""
+    """A binary pinned by a Go module under `tools/`."""
 
     folder: Path
-    """The folder with go.mod and go.sum, which has the name of the program's file."""
+    """The directory with go.mod and go.sum, named after the binary."""
     package: str
-    """Import path of the main package; ``.`` for one of our own."""
+    """The import path of the main package, or `.` for a local tool."""
     module: str
-    """The module that holds the package, or that one of our own is about."""
+    """The module that provides the package, or that a local tool exercises."""
     version: str
-    """Version of that module, such as ``v1.36.3``."""
+    """The module version, such as `v1.37.3`."""
     go_version: tuple[int, int]
-    """The oldest Go release that builds it."""
+    """The minimum Go version."""
 
     @property
     def name(self) -> str:
-        """The name of the program's file."""
+        """The binary's file name."""
         return self.folder.name
 
     @property
     def on_demand(self) -> bool:
-        """Whether it is built only where it is asked for by name."""
+        """Whether the tool is built only when requested by name."""
         return self.name in _ON_DEMAND
 
     @property
     def is_local(self) -> bool:
-        """Whether its sources are in its folder."""
+        """Whether the sources are in this repository."""
         return self.name in _OUR_OWN
 
     def link_flags(self) -> str:
-        """The linker's flags: no debug information, and the version where the program reports it."""
+        """Return the linker flags that strip debug information and set the version."""
         number = self.version.removeprefix("v")
         major, minor = number.split(".")[:2]
         values = {
@@ -98,7 +95,7 @@ class Tool:
         return " ".join(["-s", "-w", *(f"-X={variable}={value}" for variable, value in values.items())])
 
     def digest(self) -> str:
-        """A hash of everything that fixes the program: the pins of all modules, our sources, the flags and the tags."""
+        """Hash the build inputs: go.mod, go.sum, local sources, linker flags and tags."""
         parts = [(self.folder / name).read_bytes() for name in ("go.mod", "go.sum")]
         parts += [path.read_bytes() for path in sorted(self.folder.glob("*.go"))]
         parts += [self.link_flags().encode(), BUILD_TAGS.encode()]
@@ -107,39 +104,39 @@ class Tool:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DebianPackage:
-    """A package of Debian and what tests use of it."""
+    """A Debian package that provides binaries for the tests."""
 
     name: str
     programs: tuple[str, ...]
     """Names of the files in its ``/usr/bin``."""
 
     def why_unusable(self, folder: Path) -> str | None:
-        """Why folder cannot serve as the place of its programs; None when it can."""
+        """Return why one of the cached binaries is unusable, or None."""
         return next(filter(None, (_why_no_program(folder / program) for program in self.programs)), None)
 
     def version(self, folder: Path) -> str:
-        """The version that was fetched into folder; programs that came from elsewhere have none."""
+        """Return the downloaded version, or a placeholder for binaries supplied by the user."""
         note = self.note_path(folder)
         return note.read_text().strip() if note.is_file() else "of unknown version"
 
     def note_path(self, folder: Path) -> Path:
-        """The file in folder that tells which version was fetched."""
+        """Return the file that records the downloaded version."""
         return folder / f".{self.name}.debian"
 
 
-# Prometheus: building it would take longer than all the rest together, and no test hangs on its version.
-# mmdebstrap: a script, with which the image is built where there is no container engine.
+# Prometheus is very slow to build, and no test depends on its version. mmdebstrap lets the image tests run without a
+# container engine.
 _PACKAGES = (DebianPackage("prometheus", ("prometheus", "promtool")), DebianPackage("mmdebstrap", ("mmdebstrap",)))
 DEBIAN_PACKAGES = {package.name: package for package in _PACKAGES}
 
 
 def pinned_tools() -> dict[str, Tool]:
-    """All programs that have a folder under ``tools/``. Raises ProgramError when a go.mod cannot be used."""
+    """Return the tools under `tools/` by name."""
     return {path.parent.name: _read_pins(path) for path in sorted(TOOLS.glob("*/go.mod"))}
 
 
 def cache_directory() -> Path:
-    """Where built programs are: $LAB_BIN if it is set, else ``hpa-controller/bin`` in the user's cache."""
+    """Return $LAB_BIN, or `hpa-controller/bin` in the user's cache directory."""
     if chosen := os.environ.get("LAB_BIN"):
         return Path(chosen).expanduser().absolute()
     cache = os.environ.get("XDG_CACHE_HOME") or "~/.cache"
@@ -147,7 +144,7 @@ def cache_directory() -> Path:
 
 
 def find_program(name: str) -> Path:
-    """The path of a program. Raises ProgramError when it is missing or not what is pinned."""
+    """Return a binary's path. Raise ProgramError if it is missing or out of date."""
     path = cache_directory() / name
     if any(name in package.programs for package in DEBIAN_PACKAGES.values()):
         if reason := _why_no_program(path):
@@ -163,9 +160,9 @@ def find_program(name: str) -> Path:
 
 
 def why_unusable(tool: Tool, path: Path) -> str | None:
-    """Why the file at path is not the pinned program; None when it is.
+    """Return why the file is not the pinned binary, or None if it is.
 
-    A stamp that belongs to the file decides. A file without one came from elsewhere and is asked its version.
+    A binary without a matching stamp file was supplied by the user and is checked by its version output.
     """
     if reason := _why_no_program(path):
         return reason
@@ -173,17 +170,17 @@ def why_unusable(tool: Tool, path: Path) -> str | None:
     if stamp.is_file():
         size, digest, *_ = [*stamp.read_text().split(), "", ""]
         if size == str(path.stat().st_size):
-            return None if digest == tool.digest() else "built from other pins than the present ones"
+            return None if digest == tool.digest() else "out of date"
     return _why_other_version(tool, path)
 
 
 def write_stamp(tool: Tool, path: Path) -> None:
-    """Notes beside a program what it was built from."""
+    """Record the build inputs next to the binary."""
     stamp_path(path).write_text(f"{path.stat().st_size} {tool.digest()} {tool.package}@{tool.version}\n")
 
 
 def stamp_path(path: Path) -> Path:
-    """The file that tells what the program at path was built from."""
+    """Return the path of a binary's stamp file."""
     return path.with_name(f".{path.name}.stamp")
 
 
@@ -196,7 +193,7 @@ def _why_no_program(path: Path) -> str | None:
 def _why_other_version(tool: Tool, path: Path) -> str | None:
     command = [str(path), *_VERSION_ARGUMENTS.get(tool.name, ("--version",))]
     try:
-        answer = subprocess.run(  # noqa: S603  # a program in the folder that the user chose
+        answer = subprocess.run(  # noqa: S603  # a binary supplied by the user
             command,
             capture_output=True,
             text=True,
@@ -205,12 +202,12 @@ def _why_other_version(tool: Tool, path: Path) -> str | None:
             stdin=subprocess.DEVNULL,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        return f"unable to tell its version: {error}"
+        return f"unable to report its version: {error}"
     wanted = re.escape(tool.version.removeprefix("v"))
     if re.search(rf"(?<![\d.])v?{wanted}(?![\w.+-])", answer.stdout):
         return None
     told = (answer.stdout or answer.stderr).strip().splitlines()[:1]
-    return f"not {tool.version}, it says {repr(told[0]) if told else 'nothing'}"
+    return f"not {tool.version} (it printed {repr(told[0]) if told else 'nothing'})"
 
 
 def _read_pins(path: Path) -> Tool:
@@ -220,12 +217,12 @@ def _read_pins(path: Path) -> Tool:
     go_line = re.search(r"^go (\d+)\.(\d+)", text, re.MULTILINE)
     if name in _OUR_OWN:
         if tool_lines or go_line is None:
-            raise ProgramError(f"{path}: one line `go <version>` is needed, and no line `tool`: its sources are here")
+            raise ProgramError(f"{path}: a local tool needs a `go` directive and no `tool` directive")
     elif len(tool_lines) != 1 or go_line is None:
-        raise ProgramError(f"{path}: one line `tool <main package>` and one line `go <version>` are needed")
+        raise ProgramError(f"{path}: expected one `tool` directive and one `go` directive")
     package = "." if name in _OUR_OWN else tool_lines[0]
     about = _OUR_OWN.get(name, package)
-    # With `go mod tidy` the requirement stands alone or in a block, with or without `// indirect`.
+    # Match both single-line and block requirements.
     required = dict(re.findall(r"^(?:require |\t)(\S+) (v\S+)(?: // indirect)?$", text, re.MULTILINE))
     holders = [module for module in required if about == module or about.startswith(f"{module}/")]
     if not holders:

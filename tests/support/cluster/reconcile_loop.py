@@ -1,4 +1,4 @@
-"""Work on one part of the world that is done again whenever something there has changed."""
+"""A minimal watch-driven reconcile loop for simulated controllers."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
 EXPECTED_ERRORS = (ApiError, *CONNECTION_ERRORS)
-"""What may go wrong in a round or a watch while servers come and go; it is tried again."""
+"""Errors that are retried, because tests restart the API server."""
 
 _RETRY_PERIOD_S = 0.2
-# Watches only wake; should one miss something, this brings it back.
+# Covers events missed while a watch reconnects.
 _RESYNC_PERIOD_S = 2.0
 
 
 class ReconcileLoop:
-    """Plays a round at first and after each change of what is watched, from ``start`` to ``stop``.
+    """A loop that calls `reconcile` at startup and after every watch event.
 
-    ``watched`` are the queries of watches by their paths. ``last_failure`` is the last error that broke off a round.
+    `watched` maps collection paths to query parameters. `last_failure` is the most recent retried error.
     """
 
     def __init__(
@@ -36,11 +36,11 @@ class ReconcileLoop:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Begins, in a task of its own."""
-        self._task = asyncio.create_task(self._run(), name=f"rounds on {', '.join(self._watched)}")
+        """Start the loop in a background task."""
+        self._task = asyncio.create_task(self._run(), name=f"reconcile {', '.join(self._watched)}")
 
     async def stop(self) -> None:
-        """Ends, and leaves all as it is. Raises what broke the rounds for good, if anything did."""
+        """Stop the loop. Re-raise its exception if it crashed."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()
@@ -48,7 +48,7 @@ class ReconcileLoop:
             _raise_failure(task)
 
     def check(self) -> None:
-        """Raises what has broken the rounds for good, if anything has."""
+        """Re-raise the loop's exception if it has crashed."""
         if self._task is not None and self._task.done():
             _raise_failure(self._task)
 

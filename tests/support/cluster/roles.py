@@ -1,4 +1,4 @@
-"""Who may do what: the rights of controllers under test, given to users, groups and service accounts."""
+"""RBAC roles and bindings for controllers under test."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from tests.support.cluster.waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-# The API server makes this role at its start: the table of docs/behaviour.md, §23.
+# The built-in controller's ClusterRole, which the API server creates at startup.
 UPSTREAM_ROLE = "system:controller:horizontal-pod-autoscaler"
 SCALE_WATCH_ROLE = "e2e:scale-watch"
 LEASE_ROLE = "e2e:lease"
 LEASE_NAMESPACE = "kube-system"
-# Every user in this group may do all that the controller does with its default flags.
+# This group has the permissions that the controller needs with default flags.
 CONTROLLERS = "e2e:controllers"
 
-# Every user in this group may do all that a controller with --shadow does: read.
+# This group has the read-only permissions for --shadow.
 SHADOWS = "e2e:shadows"
 SHADOW_ROLE = "e2e:shadow"
 
@@ -32,22 +32,22 @@ _LEASE_RULES = rules("own", "elects")
 
 
 def group(name: str) -> dict[str, str]:
-    """A group as the subject of a binding."""
+    """Build a Group subject."""
     return {"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": name}
 
 
 def user(name: str) -> dict[str, str]:
-    """A user as the subject of a binding."""
+    """Build a User subject."""
     return {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": name}
 
 
 def service_account(namespace: str, name: str) -> dict[str, str]:
-    """A service account as the subject of a binding."""
+    """Build a ServiceAccount subject."""
     return {"kind": "ServiceAccount", "namespace": namespace, "name": name}
 
 
 async def install_controller_rbac(admin: ApiClient) -> None:
-    """Makes the roles, gives all of them to the group CONTROLLERS and returns when that counts."""
+    """Create the controller's roles, bind them to CONTROLLERS and wait until they take effect."""
     await _define(admin, "ClusterRole", SCALE_WATCH_ROLE, {"rules": _SCALE_WATCH_RULES})
     await _define(admin, "ClusterRole", LEASE_ROLE, {"rules": _LEASE_RULES})
     subject = group(CONTROLLERS)
@@ -58,7 +58,7 @@ async def install_controller_rbac(admin: ApiClient) -> None:
 
 
 async def install_shadow_rbac(admin: ApiClient) -> None:
-    """Makes the role that only reads, gives it to the group SHADOWS and returns when that counts."""
+    """Create the read-only role, bind it to SHADOWS and wait until it takes effect."""
     await _define(admin, "ClusterRole", SHADOW_ROLE, {"rules": _SHADOW_RULES})
     subject = group(SHADOWS)
     await bind_cluster_role(admin, SHADOW_ROLE, subject)
@@ -67,7 +67,7 @@ async def install_shadow_rbac(admin: ApiClient) -> None:
 
 
 async def allow_control(admin: ApiClient, subject: Mapping[str, str]) -> None:
-    """Gives a subject the role of §23 and Leases in LEASE_NAMESPACE, and nothing else; returns when that counts."""
+    """Grant the built-in controller's ClusterRole and Lease access, and wait until they take effect."""
     await bind_cluster_role(admin, UPSTREAM_ROLE, subject)
     await bind_role(admin, LEASE_NAMESPACE, LEASE_ROLE, subject)
     for verb, resource in (
@@ -79,18 +79,18 @@ async def allow_control(admin: ApiClient, subject: Mapping[str, str]) -> None:
 
 
 async def define_cluster_role(admin: ApiClient, name: str, rules: Sequence[Mapping[str, Any]]) -> None:
-    """Makes or changes a cluster role."""
+    """Create or update a ClusterRole."""
     await _define(admin, "ClusterRole", name, {"rules": list(rules)})
 
 
 async def bind_cluster_role(admin: ApiClient, role: str, subject: Mapping[str, str]) -> None:
-    """Gives a subject a cluster role in all namespaces."""
+    """Bind a ClusterRole in all namespaces."""
     binding = {"roleRef": _reference(role), "subjects": [dict(subject)]}
     await _define(admin, "ClusterRoleBinding", _name(role, subject), binding)
 
 
 async def bind_role(admin: ApiClient, namespace: str, role: str, subject: Mapping[str, str]) -> None:
-    """Gives a subject a cluster role in one namespace."""
+    """Bind a ClusterRole in one namespace."""
     binding = {"roleRef": _reference(role), "subjects": [dict(subject)]}
     await _define(admin, "RoleBinding", _name(role, subject), binding, namespace)
 
@@ -98,7 +98,7 @@ async def bind_role(admin: ApiClient, namespace: str, role: str, subject: Mappin
 async def wait_allowed(
     admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None = None
 ) -> None:
-    """Returns when a subject may do something; resource is written ``plural.group``. Raises TimeoutError."""
+    """Wait until a SubjectAccessReview allows the verb on `resource`, given as `plural.group`."""
     plural, _, api_group = resource.partition(".")
     attributes = {"verb": verb, "resource": plural, "group": api_group, "namespace": namespace or ""}
 
@@ -113,7 +113,7 @@ async def wait_allowed(
 def _identity(subject: Mapping[str, str]) -> dict[str, Any]:
     match subject["kind"]:
         case "Group":
-            return {"user": "e2e:anybody", "groups": [subject["name"]]}
+            return {"user": "e2e:member", "groups": [subject["name"]]}
         case "User":
             return {"user": subject["name"]}
         case _:

@@ -1,4 +1,4 @@
-"""A program that a test starts: a server, which it watches, stops and starts again, or one that it runs to its end."""
+"""Run servers and commands as subprocesses that cannot outlive the test run."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ _KILL_TIMEOUT_S = 10.0
 
 
 class ServerError(Exception):
-    """A server did not start, ended or did not stop; the message shows the end of its log."""
+    """A server failed to start, exited unexpectedly or did not stop."""
 
 
 class ServerProcess:
-    """One server program, which dies with this process. All of its lives write to one log file."""
+    """A restartable server process. Every run appends to the same log file."""
 
     def __init__(
         self,
@@ -42,59 +42,58 @@ class ServerProcess:
 
     @property
     def pid(self) -> int:
-        """The process id. Raises ServerError when it was never started."""
+        """The process ID of the latest run."""
         return self._require_process().pid
 
     @property
     def running(self) -> bool:
-        """Whether the process exists."""
+        """Whether the process is running."""
         return self._process is not None and self._process.poll() is None
 
     def start(self) -> None:
-        """Starts the program; whether it serves is for the caller to see. Raises ServerError if it runs."""
+        """Start the process without waiting for readiness."""
         if self.running:
-            raise ServerError(f"{self.name} runs already as process {self.pid}")
+            raise ServerError(f"{self.name} is already running as process {self.pid}")
         with self.log.open("ab") as stream:
-            self._process = subprocess.Popen(  # noqa: S603  # programs that the build made
+            self._process = subprocess.Popen(  # noqa: S603  # trusted test binaries
                 tethered(*self.command),
                 env=self._environment,
                 stdin=subprocess.DEVNULL,
                 stdout=stream,
                 stderr=stream,
-                # Ctrl-C reaches the test run only, which then stops its servers in order.
+                # Keep Ctrl-C away from the servers, so that pytest can stop them in order.
                 process_group=0,
             )
 
     def check(self) -> None:
-        """Raises ServerError with the end of the log when the program has ended."""
+        """Raise ServerError with the log tail if the process has exited."""
         process = self._require_process()
         status = process.poll()
         if status is not None:
             raise ServerError(f"{self.name} ended with status {status}; {self.last_lines()}")
 
     def last_lines(self, count: int = 30) -> str:
-        """The end of the log, for a message."""
+        """Format the log tail for an error message."""
         lines = self.log.read_text(errors="replace").splitlines()[-count:]
         return "\n  ".join([f"the last lines of {self.log} are:", *lines])
 
     async def stop(self, grace_s: float = 2.0) -> None:
-        """Asks the program to end and kills it if it has not after grace_s. Harmless when it ended.
+        """Send SIGTERM, then SIGKILL after `grace_s`.
 
-        Both kube-apiserver and etcd stop listening at once, but then wait long for open watches: the first up
-        to 60 s, the second 7 s.
+        A graceful shutdown waits for open watches: up to 60 s in kube-apiserver and 7 s in etcd.
         """
         if self._process is None:
             return
         try:
             self.signal(signal.SIGTERM)
-            # A paused program would never get to handle the signal above.
+            # A stopped process cannot handle SIGTERM.
             self.signal(signal.SIGCONT)
             await self._poll_until_exit(grace_s)
         finally:
             self.kill()
 
     async def wait_for_exit(self, timeout_s: float) -> int:
-        """The exit status, waited for: minus the number of a signal that ended it. Raises ServerError if it runs on."""
+        """Return the exit status, which is negative for a signal. Raise ServerError on timeout."""
         await self._poll_until_exit(timeout_s)
         status = self._require_process().poll()
         if status is None:
@@ -102,18 +101,18 @@ class ServerProcess:
         return status
 
     def kill(self) -> None:
-        """Ends the program at once, as a power cut would. Harmless when it ended."""
+        """Send SIGKILL and reap the process, if it is running."""
         if self._process is not None:
             self.signal(signal.SIGKILL)
             self._process.wait(_KILL_TIMEOUT_S)
 
     def signal(self, number: signal.Signals) -> None:
-        """Sends a signal, such as SIGSTOP for a server that accepts connections but never answers."""
+        """Send a signal to the process."""
         self._require_process().send_signal(number)
 
     async def _poll_until_exit(self, grace_s: float) -> None:
         deadline = asyncio.get_running_loop().time() + grace_s
-        # asyncio's own child watchers belong to one loop; a server may be stopped by another than started it.
+        # Poll, because an asyncio subprocess would be tied to the event loop that started it.
         while self.running and asyncio.get_running_loop().time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
 
@@ -124,21 +123,21 @@ class ServerProcess:
 
 
 def tethered(*command: str | Path) -> list[str]:
-    """The command line that runs a program which cannot outlive this process."""
-    # -I and -S: nothing of the caller's environment, and a start of a few milliseconds.
+    """Wrap a command so that it is killed when this process exits."""
+    # -I and -S isolate the wrapper and make it start in milliseconds.
     return [sys.executable, "-I", "-S", str(_TETHER), str(os.getpid()), *map(str, command)]
 
 
 @dataclasses.dataclass(frozen=True)
 class ProcessResult:
-    """How a program ended and what it wrote."""
+    """The exit status, stdout and stderr of a command."""
 
     status: int
     output: str
     errors: str
 
     def checked_output(self) -> str:
-        """What it wrote to standard output. Raises AssertionError with all that it wrote if its status is not 0."""
+        """Assert that the command succeeded and return its stdout."""
         assert self.status == 0, f"status {self.status}: {self.output}{self.errors}"
         return self.output
 
@@ -149,9 +148,9 @@ async def run_process(
     stdin: str | None = None,
     timeout_s: float = 60.0,
 ) -> ProcessResult:
-    """Runs a program with nothing but this environment, or, if that is None, with the one of this process.
+    """Run a command to completion. Kill it on cancellation or timeout.
 
-    It is killed when the caller gives up, or when it has not ended in time. Raises TimeoutError then.
+    `environment`, if given, replaces the inherited environment.
     """
     process = await asyncio.create_subprocess_exec(
         *tethered(*command),
@@ -164,7 +163,7 @@ async def run_process(
         async with asyncio.timeout(timeout_s):
             output, errors = await process.communicate(None if stdin is None else stdin.encode())
     except TimeoutError:
-        raise TimeoutError(f"{' '.join(map(str, command))}: no end after {timeout_s:.0f} s") from None
+        raise TimeoutError(f"{' '.join(map(str, command))}: timed out after {timeout_s:.0f} s") from None
     finally:
         if process.returncode is None:
             process.kill()
@@ -173,10 +172,9 @@ async def run_process(
 
 
 def reserve_port() -> socket.socket:
-    """A socket that holds a free port of 127.0.0.1 until it is closed.
+    """Bind a free loopback port without listening on it.
 
-    It never listens. A server that sets SO_REUSEPORT can bind the same port, also after a restart, while
-    nobody else is given it.
+    Until the socket is closed, only servers that set SO_REUSEPORT can use the port, including across restarts.
     """
     holder = socket.socket()
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)

@@ -1,7 +1,6 @@
-"""Runs a program that cannot outlive the process that started it.
+"""Execute a program that is killed when its parent exits: `python tether.py PARENT_PID PROGRAM [ARG...]`.
 
-Called as ``python tether.py PARENT_PID PROGRAM ARGUMENT…``; the program takes over this process and its id.
-Linux sends the signal when the *thread* that started us ends: start servers from the main thread.
+Linux sends the signal when the parent *thread* exits, so start servers from the main thread.
 """
 
 from __future__ import annotations
@@ -15,12 +14,12 @@ _PR_SET_PDEATHSIG = 1  # <linux/prctl.h>
 
 
 def main() -> None:
-    """Ties this process to its parent and becomes the program."""
+    """Set the parent-death signal and exec the program."""
     parent, program, *arguments = sys.argv[1:]
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0) != 0:
         sys.exit(f"tether: prctl failed: {os.strerror(ctypes.get_errno())}")
-    # The parent may have died before the call above, which then waits for the death of somebody else.
+    # The parent may have exited before prctl took effect.
     if os.getppid() != int(parent):
         sys.exit("tether: the parent is gone")
     os.execv(program, [program, *arguments])  # noqa: S606  # replaces this process, no shell wanted

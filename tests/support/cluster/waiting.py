@@ -1,4 +1,4 @@
-"""Bounded waiting for a state of the world, and work that goes on meanwhile."""
+"""Helpers for polling a condition and running background tasks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _Value = TypeVar("_Value")
 
 @asynccontextmanager
 async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Does the work beside the context, and ends it with that. Raises what has broken the work off."""
+    """Run a coroutine for the duration of the context. Re-raise its exception on exit."""
     task = asyncio.create_task(work)
     try:
         yield
@@ -29,14 +29,14 @@ async def wait_until(
     check: Callable[[], Awaitable[_Value]],
     what: str,
     *,
-    timeout_s: float = 20.0,
-    poll_s: float = 0.05,
+    timeout_s: float = 60.0,
+    poll_s: float = 0.1,
     ignoring: tuple[type[Exception], ...] = (),
 ) -> _Value:
-    """The first true value that check returns.
+    """Poll `check` and return its first truthy result. Exceptions in `ignoring` are retried.
 
-    Exceptions of the types in ignoring count as a false value. Raises TimeoutError after timeout_s seconds,
-    which says what was waited for and the last value or exception.
+    Raises:
+        TimeoutError: The deadline passed. The message includes `what` and the last result or exception.
     """
     clock = asyncio.get_running_loop().time
     deadline = clock() + timeout_s

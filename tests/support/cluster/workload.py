@@ -1,4 +1,4 @@
-"""Plays workload controller and kubelet for one object, where kube-controller-manager does not run."""
+"""Simulate the workload controller and kubelet for one scalable object."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
     PodStatus: TypeAlias = Callable[[Mapping[str, Any]], Mapping[str, Any] | None]
-    """Makes the status of a new pod; None leaves the pod pending."""
+    """Returns the status for a new pod, or None to leave it Pending."""
 
     RecordedPods: TypeAlias = Callable[[Sequence[Mapping[str, Any]]], None]
-    """Hears of the pods there are each time the player has looked at them."""
+    """Receives the active pods on every reconcile."""
 
 _NOT_FOUND = 404
 _CONCURRENCY = 20
 
 
 class WorkloadSimulator:
-    """Keeps pods and status of one object in step with its ``spec.replicas``, inside of ``async with``.
+    """An async context manager that keeps a workload's pods and status in line with `spec.replicas`.
 
-    Pods come from the object's template and get a status once, when they are new; from then on they are the
-    test's to change. When there are too many, unready ones go first, then young ones; of a StatefulSet those
-    with the highest numbers. The object may be created, and created anew, later. Its pods outlive it.
+    A pod's status is set once, so tests can change it afterwards. Scale-down removes unready pods first, then the
+    newest; for a StatefulSet, the highest ordinals. The workload may be created later. Pods are not garbage
+    collected.
     """
 
     def __init__(
@@ -64,25 +64,25 @@ class WorkloadSimulator:
         await self.stop()
 
     def start(self) -> None:
-        """Begins to play, in a task of its own."""
+        """Start reconciling in the background."""
         self._rounds.start()
 
     async def stop(self) -> None:
-        """Ends playing; pods and status stay as they are. Raises what broke the player, if anything did."""
+        """Stop reconciling and leave the pods in place."""
         await self._rounds.stop()
 
     @property
     def last_failure(self) -> Exception | None:
-        """The last error that kept the player from its work; it tries again."""
+        """The most recent retried error."""
         return self._rounds.last_failure
 
     async def pods(self) -> list[dict[str, Any]]:
-        """The object's pods that count: neither finished nor being deleted. Raises ApiError."""
+        """Return the workload's active pods."""
         owner = await self._client.get(self._path)
         return await self._active_pods(owner)
 
-    async def wait_for_replicas(self, replicas: int, timeout_s: float = 20.0) -> None:
-        """Returns when the object wants so many pods, has them and says so. Raises TimeoutError."""
+    async def wait_for_replicas(self, replicas: int, timeout_s: float = 60.0) -> None:
+        """Wait until spec.replicas, status.replicas and the pod count all equal `replicas`."""
 
         async def in_step() -> bool:
             self._rounds.check()
@@ -99,9 +99,7 @@ class WorkloadSimulator:
                 ignoring=EXPECTED_ERRORS,
             )
         except TimeoutError as error:
-            raise TimeoutError(f"{error}; the player's last failure: {self.last_failure!r}") from None
-
-    # --- playing ---
+            raise TimeoutError(f"{error}; last simulator error: {self.last_failure!r}") from None
 
     async def _reconcile(self) -> None:
         try:
@@ -122,12 +120,12 @@ class WorkloadSimulator:
             self._pods_seen(kept)
         status = self._kind.status(owner, len(kept), sum(map(is_ready, kept)))
         present = owner.get("status", {})
-        # A count of zero is not sent back.
+        # The API server omits zero counts.
         if any(present.get(name, 0) != value for name, value in status.items()):
             await self._client.patch(f"{self._path}/status", {"status": status})
 
     def _missing_names(self, pods: list[dict[str, Any]], wanted: int) -> list[str | None]:
-        """One entry per pod to create: its name, or None where the API server is to find one."""
+        """Return the names of the pods to create. None requests a generated name."""
         if self._kind != STATEFUL_SET:
             return [None] * max(wanted - len(pods), 0)
         names = {pod["metadata"]["name"] for pod in pods}
@@ -141,8 +139,6 @@ class WorkloadSimulator:
             ordered.sort(key=is_ready)
         return ordered[: max(count, 0)]
 
-    # --- requests ---
-
     async def _active_pods(self, owner: Mapping[str, Any]) -> list[dict[str, Any]]:
         listed = (await self._client.get(self._pods_path))["items"]
         uid = owner["metadata"]["uid"]
@@ -154,7 +150,7 @@ class WorkloadSimulator:
         return created
 
     async def _start_pod(self, pod: dict[str, Any]) -> dict[str, Any]:
-        """Gives a new pod its status, also one that a lost answer left without in an earlier round."""
+        """Set the status of a pod that has not been started yet."""
         uid = pod["metadata"]["uid"]
         if uid in self._started or pod["status"].get("phase") != "Pending":
             return pod
@@ -168,8 +164,8 @@ class WorkloadSimulator:
 
     async def _delete_pod(self, pod: Mapping[str, Any]) -> None:
         async with self._permits:
-            with suppress(ApiError):  # gone already; anything else shows in the next round
-                # Without a kubelet nobody would end the grace period.
+            with suppress(ApiError):  # the next reconcile retries
+                # Without a kubelet, graceful deletion would never finish.
                 name = pod["metadata"]["name"]
                 await self._client.delete(f"{self._pods_path}/{name}", {"gracePeriodSeconds": "0"})
 

@@ -1,4 +1,4 @@
-"""The kinds of objects that can be scaled in tests, and how an object of each looks."""
+"""The scalable kinds used in tests, with builders for their manifests and statuses."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ class WorkloadKind:
     kind: str
     plural: str
     pod_counters: tuple[str, ...] = ()
-    """Status fields beside ``replicas`` that count all pods."""
+    """Status fields, other than `replicas`, that count all pods."""
     ready_counters: tuple[str, ...] = ()
     """Status fields that count ready pods."""
     custom: bool = False
     """Whether a CustomResourceDefinition has to be created."""
     has_selector: bool = False
-    """Whether a custom kind's status holds the selector, as text, for its scale subresource."""
+    """Whether the CRD's scale subresource has a labelSelectorPath."""
 
     def path(self, namespace: str, name: str | None = None, subresource: str | None = None) -> str:
-        """The path of the collection, of one object, or of a subresource of it."""
+        """Return the API path of the collection, one object or its subresource."""
         root = "/apis" if "/" in self.api_version else "/api"
         parts = [root, self.api_version, "namespaces", namespace, self.plural, name, subresource]
         return "/".join(part for part in parts if part)
@@ -43,9 +43,9 @@ class WorkloadKind:
         containers: Sequence[str] = ("app",),
         labels: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """An object whose pods have the labels (``app=<name>`` if None) and all containers the requests."""
+        """Build a workload. `requests` applies to every container, and `labels` defaults to `app=<name>`."""
         chosen = dict(labels or {"app": name})
-        # Nobody pulls the image: pods run on paper only.
+        # The image is never pulled.
         pod_spec = {
             "containers": [
                 {"name": container, "image": "unused", "resources": {"requests": dict(requests or {})}}
@@ -62,7 +62,7 @@ class WorkloadKind:
         return {"apiVersion": self.api_version, "kind": self.kind, "metadata": {"name": name}, "spec": spec}
 
     def status(self, manifest: Mapping[str, Any], pods: int, ready: int) -> dict[str, Any]:
-        """The status that its controller would write for so many pods."""
+        """Build the status that the workload's controller would write."""
         status: dict[str, Any] = {"replicas": pods}
         status |= dict.fromkeys(self.pod_counters, pods) | dict.fromkeys(self.ready_counters, ready)
         if not self.custom:
@@ -89,12 +89,12 @@ FLEET = WorkloadKind(
     custom=True,
     has_selector=True,
 )
-# Its scale subresource tells no selector.
+# A custom kind whose scale subresource has no selector.
 SWARM = WorkloadKind("e2e.example.com/v1", "Swarm", "swarms", ready_counters=("readyReplicas",), custom=True)
 
 
 async def create_custom_kind(admin: ApiClient, kind: WorkloadKind) -> None:
-    """Defines the kind and returns when it is served. Harmless when it is defined. Raises TimeoutError."""
+    """Apply the kind's CRD and wait until it is served."""
     group, version = kind.api_version.split("/")
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     if kind.has_selector:

@@ -1,4 +1,4 @@
-"""The rules that every controller is held to notice what breaks them."""
+"""The audit rules accept normal controller requests and reject unsafe requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ STATUS = {"metadata": {"name": "web", "resourceVersion": "7"}}
 
 
 def entry(verb: str, resource: str, subresource: str | None = None, **values: Any) -> dict[str, Any]:
-    """An entry of the audit log about an object called web."""
+    """Build an audit log entry for an object named web."""
     return {
         "auditID": "a",
         "verb": verb,
@@ -48,31 +48,31 @@ def entry(verb: str, resource: str, subresource: str | None = None, **values: An
     ],
     ids=lambda each: f"{each['verb']}-{each['objectRef']['resource']}",
 )
-def test_what_a_controller_does_breaks_no_rule(allowed: dict[str, Any]) -> None:
+def test_normal_request_is_allowed(allowed: dict[str, Any]) -> None:
     check_rules([AuditedRequest.from_entry(allowed)])
 
 
 @pytest.mark.parametrize(
     ("broken", "problem"),
     [
-        (entry("get", "pods", userAgent="Python/3.11 aiohttp/3"), "what program it is"),
-        (entry("patch", "deployments", "scale", requestObject=SCALE), "not for a controller of HPAs"),
-        (entry("update", "deployments", requestObject=SCALE), "not for a controller of HPAs"),
-        (entry("update", "horizontalpodautoscalers", requestObject=STATUS), "not for a controller of HPAs"),
-        (entry("patch", "horizontalpodautoscalers", "status", requestObject={}), "not for a controller of HPAs"),
-        (entry("delete", "events"), "not for a controller of HPAs"),
+        (entry("get", "pods", userAgent="Python/3.11 aiohttp/3"), "User-Agent"),
+        (entry("patch", "deployments", "scale", requestObject=SCALE), "unexpected write"),
+        (entry("update", "deployments", requestObject=SCALE), "unexpected write"),
+        (entry("update", "horizontalpodautoscalers", requestObject=STATUS), "unexpected write"),
+        (entry("patch", "horizontalpodautoscalers", "status", requestObject={}), "unexpected write"),
+        (entry("delete", "events"), "unexpected write"),
         (entry("update", "horizontalpodautoscalers", "status", requestObject={"metadata": {}}), "resourceVersion"),
         (entry("update", "deployments", "scale", requestObject=STATUS), "without a uid"),
         (entry("update", "leases", requestObject={"metadata": {"name": "web"}}), "resourceVersion"),
     ],
     ids=lambda value: f"{value['verb']}-{value['objectRef']['resource']}" if isinstance(value, dict) else "",
 )
-def test_what_breaks_a_rule_is_shown(broken: dict[str, Any], problem: str) -> None:
+def test_unsafe_request_is_rejected(broken: dict[str, Any], problem: str) -> None:
     with pytest.raises(ForbiddenRequestError, match=problem):
         check_rules([AuditedRequest.from_entry(entry("get", "pods")), AuditedRequest.from_entry(broken)])
 
 
-def test_an_entry_is_taken_apart() -> None:
+def test_from_entry_parses_fields() -> None:
     request = AuditedRequest.from_entry(entry("watch", "deployments", "scale"))
     assert (request.group, request.resource) == ("apps", "deployments/scale")
     assert (request.namespace, request.name) == ("shop", "web")

@@ -1,4 +1,4 @@
-"""The checker of what must hold under faults finds what is wrong, and nothing else, in hand-made audit logs."""
+"""Test the fault invariants against hand-written audit logs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def at(second: float) -> dt.datetime:
 
 
 def request(user: str, second: float, verb: str, resource: str, name: str = "shop", **fields: Any) -> Seen:
-    values: dict[str, Any] = {"group": "", "code": 200, "sent": {}, "got": {}} | fields
+    values: dict[str, Any] = {"group": "", "code": 200, "request_object": {}, "response_object": {}} | fields
     audited = AuditedRequest(
         verb=verb,
         resource=resource,
@@ -44,12 +44,18 @@ def request(user: str, second: float, verb: str, resource: str, name: str = "sho
 
 
 def lease(user: str, second: float, holder: str | None = "me", code: int = 200) -> Seen:
-    return request(user, second, "update", "leases", sent={"spec": {"holderIdentity": holder}}, code=code)
+    return request(user, second, "update", "leases", request_object={"spec": {"holderIdentity": holder}}, code=code)
 
 
 def scale(user: str, second: float, replicas: int = 3, code: int = 200, name: str = "shop") -> Seen:
     return request(
-        user, second, "update", "statefulsets/scale", name=name, sent={"spec": {"replicas": replicas}}, code=code
+        user,
+        second,
+        "update",
+        "statefulsets/scale",
+        name=name,
+        request_object={"spec": {"replicas": replicas}},
+        code=code,
     )
 
 
@@ -66,35 +72,35 @@ def metric(user: str, second: float, name: str, code: int = 200) -> Seen:
 # --- fenced ---
 
 
-def test_a_handover_by_the_book_breaks_nothing() -> None:
+def test_fencing_allows_clean_handover() -> None:
     log = [lease("a", 0), scale("a", 1), lease("a", 2), status("a", 3), lease("b", 10), scale("b", 11)]
     assert fenced(log) == []
 
 
-def test_a_write_between_the_takeover_and_the_successors_first_write_is_harmless() -> None:
+def test_fencing_allows_write_before_successors_first_write() -> None:
     assert fenced([lease("a", 0), lease("b", 10), scale("a", 10.5), scale("b", 11)]) == []
 
 
-def test_a_write_after_the_successors_first_write_is_found() -> None:
+def test_fencing_detects_write_after_successors_first_write() -> None:
     [found] = fenced([lease("a", 0), lease("b", 10), scale("b", 11), status("a", 11.5)])
     assert "a wrote horizontalpodautoscalers/status" in str(found)
     assert "b has led" in str(found)
 
 
-def test_who_leads_again_may_write_again() -> None:
+def test_fencing_allows_reelected_leader() -> None:
     assert fenced([lease("a", 0), lease("b", 10), scale("b", 11), lease("a", 20), scale("a", 21)]) == []
 
 
-def test_what_was_refused_harms_nobody() -> None:
+def test_fencing_ignores_rejected_requests() -> None:
     assert fenced([lease("a", 0), lease("b", 10), scale("b", 11), scale("a", 12, code=409)]) == []
     assert fenced([lease("a", 0), lease("b", 10, code=409), scale("a", 12)]) == []
 
 
-def test_a_write_before_anybody_leads_is_found() -> None:
+def test_fencing_detects_write_without_leader() -> None:
     assert len(fenced([scale("a", 1), lease("a", 2)])) == 1
 
 
-def test_after_a_release_nobody_may_write_once_another_has() -> None:
+def test_fencing_detects_write_after_release() -> None:
     log = [lease("a", 0), lease("a", 5, holder=""), lease("b", 6), scale("b", 7), scale("a", 8)]
     assert len(fenced(log)) == 1
 
@@ -110,37 +116,37 @@ def scale_read(user: str, second: float, code: int = 200, name: str = "shop") ->
     return request(user, second, "get", "statefulsets/scale", name=name, code=code)
 
 
-def test_writes_of_what_was_read_as_leader_are_fresh() -> None:
+def test_read_in_same_term_is_fresh() -> None:
     assert fresh([process("a", 0, "one"), scale_read("a", 1), scale("a", 2), scale("a", 17)]) == []
 
 
-def test_renewing_does_not_make_reads_old() -> None:
+def test_lease_renewal_keeps_read_fresh() -> None:
     assert fresh([process("a", 0, "one"), scale_read("a", 1), process("a", 2, "one"), scale("a", 3)]) == []
 
 
-def test_a_write_that_rests_on_a_read_of_an_earlier_term_is_found() -> None:
+def test_read_from_earlier_term_is_stale() -> None:
     log = [process("a", 0, "one"), scale_read("a", 1), process("b", 10, "two"), process("a", 20, "one")]
     [found] = fresh([*log, scale("a", 21)])
     assert "which it has not read as leader" in str(found)
 
 
-def test_a_write_that_rests_on_what_the_killed_predecessor_has_read_is_found() -> None:
+def test_read_from_previous_process_is_stale() -> None:
     log = [process("a", 0, "one"), scale_read("a", 1), process("a", 10, "two"), scale("a", 11)]
     assert len(fresh(log)) == 1
 
 
-def test_a_write_in_hand_when_another_takes_over_is_judged_by_fenced_alone() -> None:
+def test_in_flight_write_during_takeover_is_allowed() -> None:
     log = [process("a", 0, "one"), scale_read("a", 1), process("b", 10, "two"), scale("a", 10.1)]
     assert fresh(log) == []
     assert fenced(log) == []
 
 
-def test_reads_of_other_objects_and_users_and_failed_ones_do_not_count() -> None:
+def test_unrelated_or_failed_read_is_not_fresh() -> None:
     for read in (scale_read("a", 1, name="bank"), scale_read("b", 1), scale_read("a", 1, code=500)):
         assert len(fresh([process("a", 0, "one"), read, scale("a", 2)])) == 1
 
 
-def test_a_refused_write_of_what_was_not_read_is_not_found() -> None:
+def test_rejected_write_needs_no_read() -> None:
     assert fresh([process("a", 0, "one"), scale("a", 2, code=409)]) == []
 
 
@@ -154,22 +160,22 @@ def open_watches(user: str, since: float = 0, until: float | None = None) -> lis
     ]
 
 
-def test_a_write_under_open_watches_breaks_nothing() -> None:
+def test_write_with_open_watches_is_allowed() -> None:
     assert watched([scale("a", 5)], open_watches("a")) == []
 
 
-def test_a_write_long_after_a_watch_has_ended_is_found() -> None:
+def test_write_after_watch_grace_period_is_detected() -> None:
     hpas, pods = open_watches("a", until=5)
-    assert watched([scale("a", 6)], [hpas, pods]) == [], "what was in hand may arrive"
+    assert watched([scale("a", 6)], [hpas, pods]) == [], "within the grace period"
     assert [str(found)[:8] for found in watched([scale("a", 9)], [hpas, pods])] == ["watched:", "watched:"]
     assert len(watched([scale("a", 9)], [hpas, Opened("a", "pods", at(0), None)])) == 1
 
 
-def test_watches_of_others_do_not_count() -> None:
+def test_other_users_watches_are_ignored() -> None:
     assert len(watched([scale("a", 5)], open_watches("b"))) == 2
 
 
-def test_a_watch_that_was_opened_anew_counts() -> None:
+def test_reopened_watch_counts() -> None:
     assert watched([scale("a", 9)], [*open_watches("a", until=3), *open_watches("a", since=4)]) == []
 
 
@@ -180,49 +186,49 @@ def reads(user: str, second: float, guard: int = 200) -> list[Seen]:
     return [metric(user, second, "load-shop"), metric(user, second, "guard-shop", code=guard)]
 
 
-def test_shrinking_on_good_metrics_is_fine() -> None:
+def test_scale_down_with_healthy_metrics_is_allowed() -> None:
     assert held([*reads("a", 1), scale("a", 2, 1)], {"shop": 5}, []) == []
 
 
-def test_shrinking_on_a_failed_metric_is_found() -> None:
+def test_scale_down_with_failed_metric_is_detected() -> None:
     [found] = held([*reads("a", 1, guard=503), scale("a", 2, 1)], {"shop": 5}, [])
     assert "from 5 to 1" in str(found)
 
 
-def test_growing_on_a_failed_metric_is_fine() -> None:
+def test_scale_up_with_failed_metric_is_allowed() -> None:
     assert held([*reads("a", 1, guard=503), scale("a", 2, 7)], {"shop": 5}, []) == []
 
 
-def test_what_was_scaled_since_is_what_counts() -> None:
+def test_scale_down_is_relative_to_latest_write() -> None:
     log = [*reads("a", 1), scale("a", 2, 7), *reads("a", 3, guard=500), scale("a", 4, 6)]
     assert len(held(log, {"shop": 5}, [])) == 1
 
 
-def test_an_answer_that_was_a_lie_counts_as_a_failure() -> None:
+def test_corrupt_response_counts_as_failure() -> None:
     log = [*reads("a", 1), scale("a", 2, 1)]
     assert len(held(log, {"shop": 5}, [(at(0), at(1.5))])) == 1
     assert held(log, {"shop": 5}, [(at(1.2), at(1.5))]) == []
 
 
-def test_an_answer_after_the_end_of_a_lie_may_be_true() -> None:
+def test_response_completed_after_fault_is_valid() -> None:
     assert held([*reads("a", 1), scale("a", 2, 1)], {"shop": 5}, [(at(0), at(1.005))]) == []
 
 
-def test_reads_of_another_do_not_count() -> None:
+def test_other_users_metric_reads_are_ignored() -> None:
     assert len(held([*reads("b", 1), scale("a", 2, 1)], {"shop": 5}, [])) == 1
 
 
 # --- resumed ---
 
 
-def test_hpas_that_are_not_synced_in_time_are_named() -> None:
+def test_recovery_check_names_late_hpas() -> None:
     log = [metric("a", 3, "load-shop"), metric("a", 9, "load-bank")]
     assert resumed(log, ["shop", "bank"], at(2), 10) == []
     [found] = resumed(log, ["shop", "bank"], at(2), 5)
     assert "1 HPAs were not synced within 5.0 s: bank" in str(found)
 
 
-def test_intervals_are_those_between_syncs_of_one_hpa() -> None:
+def test_intervals_are_per_hpa() -> None:
     log = [metric("a", 1, "load-shop"), metric("a", 2, "load-bank"), metric("b", 3.5, "load-shop")]
     assert intervals_s(log) == [2.5]
 
@@ -230,28 +236,28 @@ def test_intervals_are_those_between_syncs_of_one_hpa() -> None:
 # --- flat ---
 
 
-def test_what_stays_about_the_same_is_flat() -> None:
+def test_small_growth_is_not_a_leak() -> None:
     assert flat([]) == []
     assert flat([{"a": Costs(100e6, 60, 170)}]) == []
     between = {"a": Costs(500e6, 900, 900)}
     assert flat([{"a": Costs(100e6, 60, 170)}, between, {"a": Costs(156e6, 92, 202)}]) == []
 
 
-def test_a_process_is_held_against_itself_only_and_each_that_grows_is_named() -> None:
+def test_leaks_are_per_process() -> None:
     small, large, larger = Costs(100e6, 60, 170), Costs(300e6, 160, 170), Costs(300e6, 260, 170)
-    assert flat([{"a": small, "b": large}, {"b": large, "a of another life": larger}]) == []
+    assert flat([{"a": small, "b": large}, {"b": large, "a restarted": larger}]) == []
     [found] = flat([{"a": small}, {"a": small, "b": large}, {"b": larger, "a": small}])
     assert str(found) == "flat: descriptors of b went from 160 to 260, over 192"
 
 
-def test_what_is_in_hand_at_one_moment_is_no_leak() -> None:
+def test_temporary_spike_is_not_a_leak() -> None:
     little, much = {"a": Costs(100e6, 60, 12)}, {"a": Costs(100e6, 60, 105)}
     assert flat([little, little, little, much, little]) == []
     assert flat([little, little, little, little, much]) == []
     assert [one.rule for one in flat([much, little, much, much, much])] == ["flat"]
 
 
-def test_each_thing_that_grows_is_named() -> None:
+def test_leak_names_the_resource() -> None:
     first = Costs(100e6, 60, 170)
     for grown, name in (
         (Costs(158e6, 60, 170), "memory_bytes"),

@@ -1,4 +1,4 @@
-"""The checker of recordings finds what is wrong, and nothing else."""
+"""Test the fault suite's checks on recordings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 GOOD = {"type": "ExternalReading"}
-FAILED = {"type": "ReadFailure", "message": "no answer"}
+FAILED = {"type": "ReadFailure", "message": "timeout"}
 
 
 def tick(replicas: int, scaled_to: int | None, *readings: dict[str, str]) -> dict[str, Any]:
@@ -25,21 +25,21 @@ def tick(replicas: int, scaled_to: int | None, *readings: dict[str, str]) -> dic
     }
 
 
-def test_shrinking_on_a_failed_reading_is_found() -> None:
+def test_scale_down_with_failed_metric_is_detected() -> None:
     [found] = held([tick(5, 4, GOOD, GOOD), tick(5, 3, GOOD, FAILED)])
-    assert str(found) == "held: faults/shop went from 5 to 3 at 2026-01-01T00:00:00Z, on: no answer"
+    assert str(found) == "held: faults/shop went from 5 to 3 at 2026-01-01T00:00:00Z, on: timeout"
 
 
-def test_growing_or_staying_on_a_failed_reading_is_fine() -> None:
+def test_scale_up_or_no_change_with_failed_metric_is_allowed() -> None:
     assert held([tick(3, 5, GOOD, FAILED), tick(3, None, FAILED), tick(3, 3, FAILED)]) == []
 
 
-def test_a_sync_without_a_scale_or_an_outcome_is_fine() -> None:
+def test_sync_without_scale_or_outcome_is_allowed() -> None:
     failure = {"type": "ScaleFailure", "message": "gone"}
     assert held([tick(3, None) | {"scale": failure}, {**tick(3, 2, FAILED), "outcome": None}]) == []
 
 
-def test_a_file_of_a_killed_process_is_read_as_far_as_it_goes(tmp_path: Path) -> None:
+def test_truncated_recording_is_read(tmp_path: Path) -> None:
     path, lines = tmp_path / "hpa-0.jsonl.gz", [{"format": "hpa-recording/2"}, tick(5, 3, FAILED), tick(3, 3)]
     texts = [json.dumps(line).encode() + b"\n" for line in lines]
     for unfinished in (b"".join(texts), b"".join(texts) + texts[-1][:20]):
@@ -49,7 +49,7 @@ def test_a_file_of_a_killed_process_is_read_as_far_as_it_goes(tmp_path: Path) ->
     assert [one["outcome"] for one in ticks(path)][:1] == [{"scaledTo": 3}]
 
 
-def test_a_life_that_ended_before_its_first_sync_is_fine(tmp_path: Path) -> None:
+def test_empty_recording_is_allowed(tmp_path: Path) -> None:
     assert judged(tmp_path) == []
     (tmp_path / "hpa-0.jsonl.gz").write_bytes(b"")
     assert judged(tmp_path) == []

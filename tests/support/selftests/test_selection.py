@@ -1,4 +1,4 @@
-"""Which faults a short run takes."""
+"""Test the seeded selection of faults."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ def test_every_selection_has_one_fault_of_each_group() -> None:
         assert sorted(fault.group for fault in selection(seed).faults) == sorted(GROUPS)
 
 
-def test_a_seed_stands_for_one_selection() -> None:
+def test_selection_is_deterministic() -> None:
     assert [selection(seed) for seed in SEEDS] == [selection(seed) for seed in SEEDS]
 
 
-def test_seeds_reach_every_short_fault_under_two_and_three_controllers() -> None:
+def test_seeds_cover_all_short_faults_and_replica_counts() -> None:
     drawn = [selection(seed) for seed in SEEDS]
     assert {fault.name for one in drawn for fault in one.faults} == {fault.name for fault in FAULTS}
     assert {one.replicas for one in drawn} == {2, 3}

@@ -1,4 +1,4 @@
-"""The comparison itself, on observations on paper."""
+"""Test the side-by-side comparison on hand-written observations."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from tests.conformance.side_by_side.compare import Difference, Observed, compare
 _REFERENCE = {"grow": [Observed("first", {"desired": 2, "conditions": []}), Observed("second", {"desired": 4})]}
 
 
-def test_the_same_is_the_same() -> None:
+def test_equal_observations_have_no_differences() -> None:
     again = {"grow": [Observed("first", {"conditions": [], "desired": 2}), Observed("second", {"desired": 4})]}
     assert compare(_REFERENCE, again) == []
     assert "1 scenarios, 2 steps, 0 of them differ" in report(_REFERENCE, again)
 
 
-def test_another_value_is_found_with_both_sides() -> None:
+def test_difference_has_both_values() -> None:
     other = {"grow": [_REFERENCE["grow"][0], Observed("second", {"desired": 5})]}
     assert compare(_REFERENCE, other) == [Difference("grow", "second", "desired", 4, 5)]
     lines = report(_REFERENCE, other).splitlines()
@@ -30,7 +30,7 @@ def test_a_field_that_only_one_has_is_a_difference(fields: dict[str, object]) ->
     assert found.field in ("desired", "rival desired")
 
 
-def test_steps_and_scenarios_that_only_one_has_are_differences() -> None:
+def test_missing_step_or_scenario_is_a_difference() -> None:
     assert [found.step for found in compare(_REFERENCE, {})] == ["first", "second"]
     assert [found.step for found in compare({}, _REFERENCE)] == ["first", "second"]
     shorter = {"grow": _REFERENCE["grow"][:1]}

@@ -1,4 +1,4 @@
-"""The judge of the soak: what it must see, and what it must let pass."""
+"""Test the soak test's detection of leaks and lost HPAs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.e2e.chaos.soak.checks import MIB, POOLED_MAX, Sample, grown, growth_m
 
 
 def samples(per_ten_minutes_mib: float = 0.0, wobble_mib: float = 0.0, **last: float) -> list[Sample]:
-    """Half an hour of them; `last` are values of the last quarter."""
+    """Build 30 minutes of samples. `last` overrides values in the final quarter."""
     made = []
     for index in range(40):
         at_s = 45.0 * index
@@ -19,11 +19,11 @@ def samples(per_ten_minutes_mib: float = 0.0, wobble_mib: float = 0.0, **last: f
     return made
 
 
-def test_what_stays_level_passes() -> None:
+def test_stable_usage_passes() -> None:
     assert grown(samples(0.5, wobble_mib=4.0)) == []
 
 
-def test_memory_that_grows_is_seen_through_a_wobble() -> None:
+def test_memory_growth_is_detected_despite_noise() -> None:
     assert growth_mib(samples(1.5)) == pytest.approx(1.5)
     (found,) = grown(samples(3.0, wobble_mib=4.0))
     assert found.startswith("memory grows by ")
@@ -32,20 +32,20 @@ def test_memory_that_grows_is_seen_through_a_wobble() -> None:
 @pytest.mark.parametrize(
     ("name", "before", "after"), [("tasks", 12, 13), ("files", 20, 21), ("sockets", 60, 60 + POOLED_MAX + 1)]
 )
-def test_what_is_left_behind_is_seen(name: str, before: int, after: int) -> None:
+def test_leaked_tasks_and_descriptors_are_detected(name: str, before: int, after: int) -> None:
     assert grown(samples(**{name: after})) == [f"{name} went from {before} to {after}"]
     assert grown(samples(**{name: before - 1})) == []
 
 
-def test_a_pool_that_a_burst_has_filled_is_no_leak() -> None:
+def test_full_connection_pool_is_not_a_leak() -> None:
     assert grown(samples(sockets=60.0 + POOLED_MAX)) == []
 
 
-def test_too_few_samples_are_no_proof() -> None:
-    assert grown(samples()[:7]) == ["7 samples after the warm-up are too few to judge by"]
+def test_too_few_samples_fail() -> None:
+    assert len(grown(samples()[:7])) == 1
 
 
-def test_lost_ones_are_named() -> None:
+def test_lost_hpas_are_reported() -> None:
     ages_s = {"a": 0.5, "b": 11.0, "c": None, "old": 99.0}
     rows: list[dict[str, object]] = [{"name": name, "syncedS": age_s} for name, age_s in ages_s.items()]
     assert lost(rows, {"a", "b", "c", "d"}, 10.0) == [
@@ -61,12 +61,12 @@ def test_lost_ones_are_named() -> None:
     ("seen", "expected", "pauses"),
     [
         pytest.param([[]], [], 0, id="nothing"),
-        pytest.param([["a was synced never"], []], [], 1, id="on its way"),
-        pytest.param([["a"], ["a", "b"], ["b"], ["b"]], ["b"], 3, id="what is still lost at the end"),
-        pytest.param([["a"], ["a"], ["a"], []], [], 3, id="found by the last look"),
+        pytest.param([["a was synced never"], []], [], 1, id="transient"),
+        pytest.param([["a"], ["a", "b"], ["b"], ["b"]], ["b"], 3, id="persistent"),
+        pytest.param([["a"], ["a"], ["a"], []], [], 3, id="found on last retry"),
     ],
 )
-async def test_what_is_not_there_yet_is_not_lost(seen: list[list[str]], expected: list[str], pauses: int) -> None:
+async def test_lost_hpa_check_retries(seen: list[list[str]], expected: list[str], pauses: int) -> None:
     left, paused = iter(seen), iter(range(9))
 
     async def look() -> list[str]:

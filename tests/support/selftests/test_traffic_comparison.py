@@ -1,4 +1,4 @@
-"""The comparison of recorded traffic notices what differs, and only that."""
+"""Test the normalization and comparison of recorded API traffic."""
 
 from __future__ import annotations
 
@@ -32,34 +32,34 @@ def test_values_and_repetitions_do_not_matter() -> None:
 
 def test_fields_types_and_statuses_matter() -> None:
     assert differences([exchange()], [exchange(got={"spec": {"replicas": "2"}})]) == {
-        ASKED: {"- answer 200 .spec.replicas: int", "+ answer 200 .spec.replicas: str"}
+        ASKED: {"- response 200 .spec.replicas: int", "+ answer 200 .spec.replicas: str"}
     }
     assert differences([exchange()], [exchange(got={"spec": {}})]) == {
-        ASKED: {"- answer 200 .spec.replicas: int", "+ answer 200 .spec: empty"}
+        ASKED: {"- response 200 .spec.replicas: int", "+ answer 200 .spec: empty"}
     }
     assert differences([exchange()], [exchange(), exchange(code=409)])[ASKED] >= {"+ status 409"}
 
 
-def test_what_only_one_was_asked_is_said() -> None:
-    assert differences([exchange()], []) == {ASKED: {"- never asked"}}
+def test_one_sided_request_is_reported() -> None:
+    assert differences([exchange()], []) == {ASKED: {"- never requested"}}
     queried = exchange(query={"labelSelector": "app=web", "resourceVersion": "7"})
     assert differences([], [queried]) == {
-        f"{ASKED}?labelSelector=app=web&resourceVersion={{varies}}": {"+ never asked of the real one"}
+        f"{ASKED}?labelSelector=app=web&resourceVersion={{varies}}": {"+ requested only here"}
     }
 
 
-def test_events_of_a_watch_are_looked_at_one_by_one() -> None:
+def test_watch_events_are_compared_by_type() -> None:
     lines = [{"type": "ADDED", "object": {"a": 1}}, {"type": "BOOKMARK", "object": {"a": None}}]
     watch = exchange(query={"watch": "true"})
     watch.got = bytearray(b"".join(json.dumps(line).encode() + b"\n" for line in lines) + b'{"type": "CUT O')
     (facts,) = traffic.talk([watch], "shop-1").values()
-    assert {fact for fact in facts if fact.startswith("answer 200")} == {
-        "answer 200 ADDED .a: int",
-        "answer 200 BOOKMARK .a: null",
+    assert {fact for fact in facts if fact.startswith("response 200")} == {
+        "response 200 ADDED .a: int",
+        "response 200 BOOKMARK .a: null",
     }
 
 
-def test_order_counts_and_repetition_at_a_stretch_does_not() -> None:
+def test_sequences_collapse_consecutive_duplicates() -> None:
     talk = [exchange(), exchange(), exchange("PUT"), exchange("PUT", code=403), exchange("PUT"), exchange(code=0)]
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/web/scale"
     assert traffic.sequences(talk, "shop-1") == {path: ["GET 200", "PUT 200", "PUT 403", "PUT 200"]}
@@ -67,14 +67,14 @@ def test_order_counts_and_repetition_at_a_stretch_does_not() -> None:
     assert traffic.sequences([event], "shop-1") == {"/api/v1/namespaces/{namespace}/events/web.{id}": ["PATCH 200"]}
 
 
-def test_a_conflict_and_the_read_that_answers_it_are_chance() -> None:
+def test_sequences_omit_conflict_retries() -> None:
     talk = [exchange(), exchange("PUT", code=409), exchange(), exchange("PUT", code=409), exchange(), exchange("PUT")]
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/web/scale"
     assert traffic.sequences(talk, "shop-1") == {path: ["GET 200", "PUT 200"]}
     assert traffic.sequences([*talk, exchange()], "shop-1") == {path: ["GET 200", "PUT 200", "GET 200"]}
 
 
-def test_compressed_and_plain_answers_are_read() -> None:
+def test_gzip_and_text_responses_are_decoded() -> None:
     packed = exchange()
     packed.got = bytearray(gzip.compress(packed.got))
     packed.answer_headers = {**JSON, "Content-Encoding": "gzip"}

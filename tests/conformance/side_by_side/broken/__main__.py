@@ -1,4 +1,4 @@
-"""``python -m tests.conformance.side_by_side.broken run …``: hpa-controller with all broken builds, one per namespace."""
+"""Run hpa-controller with a different deliberate bug in each namespace (see builds.py)."""
 
 import sys
 

@@ -1,7 +1,7 @@
-"""Builds of the controller that are broken in one place each, to see that the comparison notices.
+"""Deliberate bugs that the side-by-side comparison must detect.
 
-A build wraps one function of the core. Each namespace gets the build whose name its own begins with, so that one
-process shows all of them at once; in other namespaces the controller is whole.
+Each build wraps one function and is active only in namespaces that start with its name, so that one process can run
+all builds at once.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True)
 class Build:
-    """One breakage: the function that is wrapped, and what is called instead with that function first."""
+    """A deliberate bug. `replacement` is called with the original function, followed by its arguments."""
 
     name: str
     module: ModuleType
     function: str
     instead: Callable[..., Any]
     scenarios: tuple[str, ...]
-    """Those of which at least one has to tell."""
+    """At least one of these scenarios must expose the bug."""
     namespace_at: int | None = None
-    """Which argument is the namespace; None: the function runs while an HPA is decided on, whose namespace it is."""
+    """The index of the namespace argument. None for functions called by `decide` or `conclude`."""
 
 
 def _forget_recommendations(original: Callable[..., Any], desired: int, *arguments: Any) -> Any:
@@ -92,13 +92,13 @@ def _young_is_ready(original: Callable[..., Any], *arguments: Any) -> Any:
 
 
 def _a_second_longer(original: Callable[..., Any], desired: int, current: int, history: History, *others: Any) -> Any:
-    """Every window lasts a second longer: even one of 0 holds what the first sync begins with."""
+    """Extend every stabilization window by one second, so that a zero window keeps the initial recommendation."""
     later = tuple(replace(past, at_ns=past.at_ns + 10**9) for past in history.recommendations or ())
     return original(desired, current, replace(history, recommendations=later), *others)
 
 
 def _unversioned(original: Callable[..., Any], *arguments: Any) -> Any:
-    """The scale with no version to be held against: whatever happened meanwhile is overwritten."""
+    """Omit the resourceVersion, which makes the scale update unconditional."""
     *target, read, wanted = arguments
     return original(*target, replace(read, version=""), wanted)
 
@@ -163,24 +163,19 @@ BUILDS: tuple[Build, ...] = (
         ("paused-at-zero",),
     ),
     Build("no-resource-version", scale, "serialize_scale", _unversioned, ("pods-policies",), namespace_at=2),
-)
-"""Played with the feature gates as they are by default."""
-
-ZERO_BUILDS: tuple[Build, ...] = (
     Build("zero-is-always-pause", decision, "path_before_metrics", _paused_at_zero, ("to-zero-and-back",)),
     Build("zero-is-never-pause", decision, "path_before_metrics", _never_paused, ("paused-with-a-minimum-of-zero",)),
 )
-"""Played with the feature gate HPAScaleToZero on."""
 
 
 class _Switch:
-    """Which build is on: that of the HPA in hand. Decisions are synchronous, so one at a time is in hand."""
+    """The namespace of the HPA being evaluated. The algorithm is synchronous, so there is only one at a time."""
 
     def __init__(self) -> None:
         self.namespace = ""
 
     def entering(self, original: Callable[..., Any]) -> Callable[..., Any]:
-        """The function, with the switch set by its first argument, an HPA, as long as it runs."""
+        """Wrap a function to record the namespace of its first argument, an HPA, during the call."""
 
         def switched(autoscaler: Any, *arguments: Any) -> Any:
             self.namespace = autoscaler.namespace
@@ -192,7 +187,7 @@ class _Switch:
         return switched
 
     def broken(self, build: Build, original: Callable[..., Any]) -> Callable[..., Any]:
-        """The function, broken where the build is on."""
+        """Wrap a function to apply the bug in the build's namespaces."""
 
         def chosen(*arguments: Any, **keywords: Any) -> Any:
             namespace = self.namespace if build.namespace_at is None else arguments[build.namespace_at]
@@ -204,9 +199,9 @@ class _Switch:
 
 
 def install() -> None:
-    """Breaks the core of this process; to be called once, before the controller starts."""
+    """Patch all builds into this process. Call once, before the controller starts."""
     switch = _Switch()
-    for build in (*BUILDS, *ZERO_BUILDS):
+    for build in BUILDS:
         setattr(build.module, build.function, switch.broken(build, getattr(build.module, build.function)))
     for module, name in itertools.product((reconcile, judgement), ("decide", "conclude")):
         setattr(module, name, switch.entering(getattr(module, name)))

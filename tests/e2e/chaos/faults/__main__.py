@@ -1,7 +1,4 @@
-"""``make e2e-long``: every fault, again and again, and hundreds of kills. Prints figures; exits 1 if a rule was broken.
-
-python -m tests.e2e.chaos.faults [--kills N] [--minutes N] [--rounds N] [--replicas N] [--seed N]
-"""
+"""Inject every fault repeatedly and kill controllers hundreds of times. Exit 1 if an invariant is violated."""
 
 from __future__ import annotations
 
@@ -48,7 +45,7 @@ def _say(text: str) -> None:
 async def _kills(
     plane: ControlPlane, server: MetricsServer, count: int, cells: int, limit_s: float, seed: int
 ) -> list[Violation]:
-    """Several controllers at once, each with HPAs of its own, so that one starts while another works."""
+    """Kill several independent controllers in parallel, each with its own HPAs."""
     began, done = time.monotonic(), itertools.count(1)
 
     def killed() -> None:
@@ -57,9 +54,9 @@ async def _kills(
 
     tallies: list[Tally] = []
     scaled: list[int] = []
-    # One after the other: many that start at once on few cores take longer than a start may.
+    # Start one at a time to avoid startup timeouts on small machines.
     starting = asyncio.Lock()
-    # To judge is to read a whole audit log, which keeps this process, and so its proxies and metrics, from answering.
+    # Parsing the audit log blocks the proxies and the metrics server, so wait until all kills are done.
     all_lived = asyncio.Barrier(cells)
 
     async def cell(number: int, violations: list[Violation]) -> None:
@@ -80,21 +77,21 @@ async def _kills(
             violations += await scene.violations()
 
     found: list[Violation] = []
-    await asyncio.gather(*(_to_its_end(f"cell {number}", cell(number, found), found) for number in range(cells)))
+    await asyncio.gather(*(_to_its_end(f"controller {number}", cell(number, found), found) for number in range(cells)))
     total = sum(tally.total for tally in tallies)
     _say(f"{total} kills in {time.monotonic() - began:.0f} s, {sum(scaled)} scale writes")
     for name in (moment.name for moment in moments("")):
         _say(f"  {sum(tally.kills.get(name, 0) for tally in tallies):5}  {name}")
-    _say(f"  {sum(tally.missed for tally in tallies):5}  at the limit of a life")
-    _say(f"  {sum(tally.judged for tally in tallies):5}  of the lives after a kill were awaited at work")
+    _say(f"  {sum(tally.missed for tally in tallies):5}  after the kill point timed out")
+    _say(f"  {sum(tally.judged for tally in tallies):5}  restarts were checked for recovery")
     return found
 
 
 async def _rounds(
     plane: ControlPlane, server: MetricsServer, chosen: Sequence[Fault], rounds: int, replicas: int, seed: int
 ) -> list[Violation]:
-    """Faults in a new order each round, under several controllers that live through all of it."""
-    began, dice = time.monotonic(), random.Random(seed)  # noqa: S311  # an order, no secret
+    """Inject the faults into one replicated controller, in a new random order each round."""
+    began, dice = time.monotonic(), random.Random(seed)  # noqa: S311  # not cryptographic
     start = Scene.start(plane, server, f"faults-{replicas}", hpas=_HPAS, replicas=replicas, seed=seed)
     found: list[Violation] = []
 
@@ -108,7 +105,7 @@ async def _rounds(
                     _say(f"  round {number + 1}, {time.monotonic() - began:5.0f} s: {fault.name}, {_told(costs[-1])}")
             await scene.world.converges(timeout_s=60.0)
             costs.append(await scene.costs())
-            # Growth counts from when all faults have happened once; with one round, from the start.
+            # With several rounds, the first is a warm-up for the leak check.
             found.extend([*await scene.violations(), *flat(costs[len(chosen) :] if rounds > 1 else costs)])
             _say(
                 f"{rounds} × {len(chosen)} faults under {replicas} controllers in {time.monotonic() - began:.0f} s, "
@@ -127,7 +124,7 @@ def _told(taken: Mapping[str, Costs]) -> str:
 
 
 async def _to_its_end(name: str, part: Awaitable[None], found: list[Violation]) -> None:
-    """Runs a part; that it breaks off, be it on a traceback in a log, is told among the rest and costs no figures."""
+    """Run one phase and record a failure as a violation, so that later phases still run."""
     try:
         await part
     except (
@@ -139,12 +136,12 @@ async def _to_its_end(name: str, part: Awaitable[None], found: list[Violation]) 
         *CONNECTION_ERRORS,
     ) as error:
         found.append(Violation("completed", f"{name}: {type(error).__name__}: {error}"))
-        _say(f"  {name} broke off: {type(error).__name__}; the rest goes on")
+        _say(f"  {name} failed with {type(error).__name__}; continuing")
 
 
 async def _run(arguments: argparse.Namespace) -> int:
     folder = Path(tempfile.mkdtemp(prefix="hpa-controller-faults-"))
-    _say(f"logs stay in {folder / 'logs'}")
+    _say(f"logs: {folder / 'logs'}")
     async with ControlPlane.start(folder) as plane, MetricsServer.start(plane.files) as server:
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
         await install_controller_rbac(plane.admin)
@@ -160,7 +157,7 @@ async def _run(arguments: argparse.Namespace) -> int:
 
 
 def _told_of(violations: list[Violation]) -> list[Violation]:
-    """The same, each part's at its end: a later part may be hours away."""
+    """Print a phase's violations and return them."""
     for violation in violations[:50]:
         _say(f"VIOLATION {violation}")
     _say(f"{len(violations)} violations")
@@ -168,15 +165,15 @@ def _told_of(violations: list[Violation]) -> list[Violation]:
 
 
 def main() -> int:
-    """Run as told."""
+    """Parse the arguments and run the fault campaign."""
     parser = argparse.ArgumentParser(prog="python -m tests.e2e.chaos.faults", description=__doc__.splitlines()[0])
-    parser.add_argument("--kills", type=int, default=510, help="kills in all (default 510; 0 for none)")
-    parser.add_argument("--cells", type=int, default=3, help="controllers that are killed at the same time (default 3)")
-    parser.add_argument("--minutes", type=float, default=60.0, help="after which no more is killed (default 60)")
-    parser.add_argument("--rounds", type=int, default=3, help="how often each fault happens (default 3; 0 for never)")
-    parser.add_argument("--replicas", type=int, default=3, help="2, or 2 and 3 controllers (default 3)")
-    parser.add_argument("--faults", default="", help=f"only these, by comma: {', '.join(BY_NAME)}")
-    parser.add_argument("--seed", type=int, default=20_261, help="of orders, moments and loads (default 20261)")
+    parser.add_argument("--kills", type=int, default=510, help="total number of kills (default 510)")
+    parser.add_argument("--cells", type=int, default=3, help="controllers to kill in parallel (default 3)")
+    parser.add_argument("--minutes", type=float, default=60.0, help="time limit for the kills (default 60)")
+    parser.add_argument("--rounds", type=int, default=3, help="repetitions of each fault (default 3)")
+    parser.add_argument("--replicas", type=int, default=3, help="test 2 up to this many replicas (default 3)")
+    parser.add_argument("--faults", default="", help=f"comma-separated subset of: {', '.join(BY_NAME)}")
+    parser.add_argument("--seed", type=int, default=20_261, help="random seed (default 20261)")
     return asyncio.run(_run(parser.parse_args()))
 
 

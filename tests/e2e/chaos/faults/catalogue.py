@@ -1,4 +1,4 @@
-"""Every fault by name: what is done to a scene, and for how long; and which of them a short run takes."""
+"""The faults that can be injected, and the seeded selection used by `make e2e`."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ _JUMP_S = 3600.0
 
 @dataclasses.dataclass(frozen=True)
 class Fault:
-    """Something that goes wrong for ``hold_s``; whatever the context did is undone at its end."""
+    """A fault whose context manager is held open for `hold_s` seconds."""
 
     name: str
     group: str
-    """What it is a case of: of each group a short run has one."""
+    """The fault's category. A short run picks one fault per group."""
     happens: Callable[[Scene], AbstractAsyncContextManager[None]]
     hold_s: float = HOLD_S
 
     async def befall(self, scene: Scene) -> None:
-        """The fault from its beginning until all is as before."""
+        """Inject the fault, remove it and check that the controllers recover."""
         async with self.happens(scene):
             await asyncio.sleep(self.hold_s)
         await scene.over()
@@ -61,12 +61,12 @@ def _metrics(name: str, fault: MetricsFault, *apis: MetricsApi) -> Fault:
         async with AsyncExitStack() as stack:
             for api in apis:
                 stack.enter_context(scene.server.failing(api, fault, scene.world.namespace))
-            # What was asked before may have been answered before, so that it is none.
+            # Earlier requests may have received valid responses.
             since = now()
             try:
                 yield
             finally:
-                # Answers that look good in the audit log, whatever is in them.
+                # The audit log shows these responses as successful, so record the interval.
                 if fault in (MetricsFault.EMPTY, MetricsFault.GARBAGE) and MetricsApi.CUSTOM in apis:
                     scene.lies.append((since, now()))
 
@@ -135,7 +135,7 @@ async def _clock_jumps(scene: Scene) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def _conflicts(scene: Scene) -> AsyncIterator[None]:
-    """Somebody else changes the targets all the time."""
+    """Update the targets continuously to cause write conflicts."""
 
     async def meddle() -> None:
         count = 0
@@ -180,19 +180,19 @@ FAULTS: tuple[Fault, ...] = (
 
 @asynccontextmanager
 async def _half_open(scene: Scene) -> AsyncIterator[None]:
-    """The watches that are open fall silent; only their watchdog can tell. New ones are well."""
+    """Drop all data on the open watches, which only an idle timeout can detect. New watches work."""
     before = [await one.watch_restarts() for one in scene.replicas]
     for replica in scene.replicas:
         replica.proxy.silence_watches()
     yield
     for replica, restarts in zip(scene.replicas, before, strict=True):
         if await replica.watch_restarts() <= restarts:
-            scene.note(Violation("half-open", f"{replica.user} still listens to silent watches"))
+            scene.note(Violation("half-open", f"{replica.user} did not restart its silent watches"))
 
 
-# Silence is taken for a half-open connection after 150 s.
+# The reflector restarts a watch after 150 s without data.
 LONG_FAULTS: tuple[Fault, ...] = (Fault("half-open-watches", "watches", _half_open, 165.0),)
-"""Those that only ``make e2e-long`` has time for."""
+"""Faults that only `make e2e-long` runs."""
 
 ALL = (*FAULTS, *LONG_FAULTS)
 BY_NAME = {fault.name: fault for fault in ALL}
@@ -201,15 +201,15 @@ GROUPS = tuple(dict.fromkeys(fault.group for fault in ALL))
 
 @dataclasses.dataclass(frozen=True)
 class Selection:
-    """What a short run has time for: under how many controllers which faults, in which order."""
+    """The replica count and the ordered faults of a short run."""
 
     replicas: int
     faults: tuple[Fault, ...]
 
 
 def selection(seed: int) -> Selection:
-    """A short fault of every group, another for another seed."""
-    dice = random.Random(seed)  # noqa: S311  # a choice, no secret
+    """Pick one short fault from each group."""
+    dice = random.Random(seed)  # noqa: S311  # not cryptographic
     chosen = [dice.choice([fault for fault in FAULTS if fault.group == group]) for group in GROUPS]
     dice.shuffle(chosen)
     return Selection(dice.choice((2, 3)), tuple(chosen))

@@ -1,4 +1,4 @@
-"""A proxy between one controller and kube-apiserver that does what networks and overloaded servers do."""
+"""A proxy that injects network and server faults between a controller and kube-apiserver."""
 
 from __future__ import annotations
 
@@ -22,28 +22,28 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass
 class Trouble:
-    """What happens to requests; shares are of all requests, from 0 to 1."""
+    """The faults to inject. Rates are probabilities per request, from 0 to 1."""
 
     delay_s: float = 0.0
-    """Requests wait up to so long. Shorter than the time between a leader's last write and the end of its Lease."""
+    """The maximum random delay. Keep it below the Lease duration minus the renew deadline."""
     cut: float = 0.0
-    """The connection is closed before an answer, half of the time after the request has been carried out."""
+    """The rate of connection resets. Half of them happen after the server has processed the request."""
     doubled: float = 0.0
-    """The request is sent twice; the second answer counts, as it does for a client that repeats itself."""
+    """The rate of requests that are sent twice. The client receives the second response."""
     refused: float = 0.0
-    """429 with Retry-After."""
+    """The rate of 429 responses with Retry-After."""
     failed: float = 0.0
-    """500 or 503."""
+    """The rate of 500 and 503 responses."""
     no_watches: bool = False
-    """Watches are cut and refused; everything else works."""
+    """Whether to close open watches and reject new ones."""
     expired: bool = False
-    """Watches that resume are told that their version is too old."""
+    """Whether resumed watches get 410 Gone."""
     partitioned: bool = False
-    """Nothing comes through at all."""
+    """Whether to reset every connection."""
 
 
 class Trap:
-    """Springs once, at the first request with a method and a path's end: before it is sent on, or before its answer."""
+    """A one-shot callback that fires `before` or `after` the first matching request is forwarded."""
 
     def __init__(self, method: str, path_end: str, moment: str, spring: Callable[[], None]) -> None:
         self.method = method
@@ -53,7 +53,7 @@ class Trap:
         self._spring = spring
 
     def meets(self, request: web.BaseRequest, moment: str) -> bool:
-        """Whether it springs now; it has then sprung."""
+        """Run the callback if the request matches, and return whether it ran."""
         fits = request.method == self.method and request.path.endswith(self.path_end) and moment == self.moment
         if not fits or self.sprung.is_set():
             return False
@@ -63,20 +63,20 @@ class Trap:
 
 
 class FaultyProxy:
-    """``async with FaultyProxy.start(plane, seed) as proxy``; its address is ``url``, its troubles are set by tests."""
+    """A fault-injecting HTTPS proxy to kube-apiserver, listening at `url`."""
 
     def __init__(self, plane: ControlPlane, seed: int) -> None:
         self.url = ""
         self.trouble = Trouble()
         self.trap: Trap | None = None
-        self._dice = random.Random(seed)  # noqa: S311  # which requests fail is no secret
+        self._dice = random.Random(seed)  # noqa: S311  # not cryptographic
         self._watches: dict[asyncio.Task[web.StreamResponse], asyncio.Event] = {}
         self._forwarder = Forwarder.to_api_server(plane)
 
     @classmethod
     @asynccontextmanager
     async def start(cls, plane: ControlPlane, name: str, seed: int) -> AsyncIterator[Self]:
-        """A proxy without trouble; name is that of its certificate, new in the control plane."""
+        """Start a proxy with no faults. `name` is a unique file name for its certificate."""
         proxy = cls(plane, seed)
         context = server_context(plane.files.authority, name)
         async with aclosing(proxy._forwarder), serving(proxy._answer, context) as proxy.url:
@@ -84,7 +84,7 @@ class FaultyProxy:
 
     @contextmanager
     def troubled(self, trouble: Trouble) -> Iterator[None]:
-        """Trouble for a while; watches that are open when it begins get it, too."""
+        """Inject faults for the duration of the context, including into open watches."""
         self.trouble = trouble
         if trouble.no_watches or trouble.partitioned or trouble.expired:
             self.cut_watches()
@@ -94,12 +94,12 @@ class FaultyProxy:
             self.trouble = Trouble()
 
     def silence_watches(self) -> None:
-        """Lets nothing through the watches that are open now any more, for as long as they stay open."""
+        """Drop all further data on the currently open watches without closing them."""
         for silenced in self._watches.values():
             silenced.set()
 
     def cut_watches(self) -> None:
-        """Closes all watches that are open."""
+        """Close all open watches."""
         for task in self._watches:
             task.cancel()
 
@@ -107,7 +107,7 @@ class FaultyProxy:
         try:
             return await self._troubled(request, await request.read())
         except (CutError, aiohttp.ClientError, ConnectionError):
-            # Nobody gets this: it is what is left of a connection, to us or to the API server, that is no more.
+            # The client sees a reset and never receives the 502.
             if request.transport is not None:
                 request.transport.abort()
             return web.Response(status=502)
@@ -125,7 +125,7 @@ class FaultyProxy:
         if self._happens(trouble.failed):
             return _refusal(self._dice.choice((500, 503)), "InternalError")
         if self._happens(trouble.cut):
-            if self._dice.random() < 0.5:  # one half
+            if self._dice.random() < 0.5:
                 await self._quietly(request, body)
             raise CutError
         if self._happens(trouble.doubled):
@@ -165,7 +165,7 @@ class FaultyProxy:
             task.cancel()
 
     async def _quietly(self, request: web.BaseRequest, body: bytes) -> None:
-        """Has the request carried out, whatever comes of it."""
+        """Forward the request and discard the response."""
         await self._forwarder.forward_and_discard(request, body)
 
     def _happens(self, share: float) -> bool:
@@ -173,10 +173,10 @@ class FaultyProxy:
 
 
 class CutError(Exception):
-    """The connection is to be closed, on purpose."""
+    """Raised to reset the client's connection."""
 
 
 def _refusal(code: int, reason: str, headers: dict[str, str] | None = None) -> web.Response:
     status = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code}
-    status["message"] = "trouble on purpose"
+    status["message"] = "injected fault"
     return web.Response(status=code, text=json.dumps(status), content_type="application/json", headers=headers)

@@ -1,27 +1,19 @@
-"""What must hold whatever fails, judged from the audit log of the API server. Pure: requests in, violations out.
+"""Safety and liveness invariants, checked against the API server's audit log.
 
-**Fenced.** A Lease keeps nobody from writing; only the writer's own care does. Who may write when can be read from the
-audit log: an accepted write of the Lease tells who has taken it and from when on. A decision of one who has lost the
-Lease rests on reads from before the loss, so each accepted write of it after the first write of its successor is a
-violation. (A write between taking over and the successor's first write is harmless: the successor reads live before
-its own.)
+fenced: A former leader does not write after its successor's first write. Earlier writes are harmless, because the
+successor reads each scale from the API server before updating it.
 
-**Fresh.** That leaves who leads, loses the Lease and leads again, or is killed and follows itself: its user alone does
-not tell one from the other. So what each scale write rests on is checked, too. The API server refuses what was decided
-for another version of the target (that each write names one is a rule of every test); and the same process must have
-read the target from the API server, not only from a cache, since it took the Lease. Each process contends under an
-identity of its own, which tells its terms apart.
+fresh: A leader updates a scale only after reading it from the API server in its current term. Each process has a
+unique holderIdentity, which distinguishes restarts under the same username.
 
-**Watched.** Nothing may be decided on a cache whose watch is dead. The API server tells when a watch was opened and
-when it ended, so a write while no watch of HPAs, or of pods, was open is a violation; what was in hand when the watch
-ended has a moment to arrive.
+watched: The controller writes only while its HPA and pod watches are open, with a grace period for in-flight syncs.
 
-**Held.** With one metric failing, the others may not lead to fewer replicas (§6.1). Each HPA has metrics of its own,
-so the reads before a write tell on which of them it rests.
+held: No HPA scales down while one of its metrics fails. Metric names are unique per HPA, which links reads to
+writes.
 
-**Resumed.** Somebody leads as soon as a Lease can be taken over, and two periods after that every HPA is synced again.
+resumed: After a fault, a leader is elected once the Lease expires and syncs every HPA within two periods.
 
-**Flat.** Faults leave nothing behind: after many of them a process holds no more than after the first ones.
+flat: Memory, file descriptors and asyncio tasks do not grow across faults.
 """
 
 from __future__ import annotations
@@ -41,12 +33,12 @@ SCALED = "statefulsets/scale"
 STATUS = "horizontalpodautoscalers/status"
 LEASES = "leases"
 GRACE_S = 2.0
-"""For how long what was in hand may still arrive."""
+"""How long in-flight writes may arrive after a watch has closed."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Seen:
-    """A request, and whose it was."""
+    """A request and the user that sent it."""
 
     user: str
     request: AuditedRequest
@@ -54,7 +46,7 @@ class Seen:
 
 @dataclasses.dataclass(frozen=True)
 class Opened:
-    """A watch: whose, of what, from when to when; ``until`` None: it was still open at the end."""
+    """The lifetime of a watch. `until` is None while it is open."""
 
     user: str
     resource: str
@@ -64,7 +56,7 @@ class Opened:
 
 @dataclasses.dataclass(frozen=True)
 class Costs:
-    """What a controller takes at a moment."""
+    """A sample of a controller's resource usage."""
 
     memory_bytes: float
     descriptors: float
@@ -73,7 +65,7 @@ class Costs:
 
 @dataclasses.dataclass(frozen=True)
 class Violation:
-    """A rule that was broken, and by what."""
+    """A violated invariant and the evidence."""
 
     rule: str
     evidence: str
@@ -83,7 +75,7 @@ class Violation:
 
 
 def decided_writes(seen: Iterable[Seen]) -> list[Seen]:
-    """The accepted writes that rest on decisions, oldest first."""
+    """Return the accepted scale and status updates, oldest first."""
     chosen = (one for one in seen if one.request.accepted and one.request.verb == "update")
     return sorted(
         (one for one in chosen if one.request.resource in (SCALED, STATUS)), key=lambda one: one.request.received
@@ -91,7 +83,7 @@ def decided_writes(seen: Iterable[Seen]) -> list[Seen]:
 
 
 def fenced(seen: Sequence[Seen]) -> list[Violation]:
-    """Writes of those who have lost the Lease to somebody who has written since."""
+    """Find writes by a former leader after its successor's first write."""
     terms = _terms(seen)
     starts = [since for since, _ in terms]
     first_write: dict[int, dt.datetime] = {}
@@ -99,7 +91,7 @@ def fenced(seen: Sequence[Seen]) -> list[Violation]:
     for one in decided_writes(seen):
         index = bisect_left(starts, one.request.received) - 1
         if index < 0:
-            found.append(Violation("fenced", f"{_told(one)} before anybody held the Lease"))
+            found.append(Violation("fenced", f"{_told(one)} before the Lease was acquired"))
             continue
         since, holder = terms[index]
         if holder == one.user:
@@ -114,7 +106,7 @@ def fenced(seen: Sequence[Seen]) -> list[Violation]:
 
 
 def fresh(seen: Sequence[Seen]) -> list[Violation]:
-    """Scale writes of targets that the same process has not read from the API server since it took the Lease."""
+    """Find scale updates without a live read in the same leader term."""
     read: set[tuple[str, str]] = set()
     identity, found = "", []
     for one in sorted(seen, key=lambda one: one.request.received):
@@ -125,7 +117,7 @@ def fresh(seen: Sequence[Seen]) -> list[Violation]:
             new = str(request.request_object.get("spec", {}).get("holderIdentity") or "")
             if new != identity:
                 identity = new
-                # Of whoever wrote before, `fenced` tells: up to its successor's first write it harms nobody.
+                # Keep the former leader's reads. `check_fencing` covers its late writes.
                 read = {(user, name) for user, name in read if user != one.user}
         elif request.resource == SCALED and request.verb == "get":
             read.add((one.user, request.name))
@@ -135,7 +127,7 @@ def fresh(seen: Sequence[Seen]) -> list[Violation]:
 
 
 def watched(seen: Sequence[Seen], watches: Sequence[Opened]) -> list[Violation]:
-    """Writes of those who watched no HPAs, or no pods."""
+    """Find writes made without an open HPA or pod watch."""
     found = []
     for one, resource in itertools.product(decided_writes(seen), ("horizontalpodautoscalers", "pods")):
         at = one.request.received
@@ -148,11 +140,12 @@ def watched(seen: Sequence[Seen], watches: Sequence[Opened]) -> list[Violation]:
 def held(
     seen: Sequence[Seen], replicas: Mapping[str, int], lies: Sequence[tuple[dt.datetime, dt.datetime]]
 ) -> list[Violation]:
-    """Scale-downs that rest on a failed metric.
+    """Find scale-downs after a failed read of the target's `guard-<name>` metric.
 
-    replicas are those of the targets at the beginning. lies are spans in which the guarding metric was answered with
-    nonsense, which the audit log does not tell from an answer. The metrics of the target ``x`` are called ``load-x``
-    and ``guard-x``.
+    Args:
+        seen: The controllers' requests.
+        replicas: The initial replica count by target name.
+        corrupt_intervals: When guard metrics returned unusable bodies with status 200.
     """
     known = dict(replicas)
     reads: dict[tuple[str, str], AuditedRequest] = {}
@@ -166,14 +159,14 @@ def held(
             wanted = int(request.request_object.get("spec", {}).get("replicas", 0))
             read = reads.get((one.user, f"guard-{request.name}"))
             if wanted < known.get(request.name, wanted) and (read is None or _failed(read, lies)):
-                why = "its guard was not read" if read is None else f"its guard answered {read.code} or nonsense"
+                why = "guard metric was not read" if read is None else f"guard metric failed (HTTP {read.code})"
                 found.append(Violation("held", f"{_told(one)} from {known[request.name]} to {wanted}: {why}"))
             known[request.name] = wanted
     return found
 
 
 def resumed(seen: Sequence[Seen], targets: Iterable[str], since: dt.datetime, within_s: float) -> list[Violation]:
-    """HPAs whose metric was not read within a time after a fault has ended."""
+    """Find HPAs whose metric was not read within `within_s` seconds after `since`."""
     until = since + dt.timedelta(seconds=within_s)
     read = {_metric(one.request) for one in seen if since <= one.request.received <= until}
     late = [target for target in targets if f"load-{target}" not in read]
@@ -183,11 +176,10 @@ def resumed(seen: Sequence[Seen], targets: Iterable[str], since: dt.datetime, wi
 
 
 def flat(taken: Sequence[Mapping[str, Costs]]) -> list[Violation]:
-    """What of any process has grown from its first measurements to its last; fewer than two of it tell nothing.
+    """Find resource growth in chronological samples, keyed by process.
 
-    taken has what processes took at some moments, oldest first. The least of the first third is held against the least
-    of the last: what is in hand at one moment is no leak. Memory may grow by a quarter and 32 MB: histories fill, and
-    the allocator gives back late.
+    The minimum of the first third is compared with the minimum of the last third, which ignores in-flight work.
+    Memory may grow by 25% plus 32 MB, because histories fill up and the allocator retains freed memory.
     """
     processes = dict.fromkeys(process for moment in taken for process in moment)
     return [
@@ -198,7 +190,7 @@ def flat(taken: Sequence[Mapping[str, Costs]]) -> list[Violation]:
 
 
 def least(costs: Sequence[Costs]) -> Costs:
-    """Of each thing the least; at least one."""
+    """Return the minimum of each field."""
     return Costs(
         min(one.memory_bytes for one in costs),
         min(one.descriptors for one in costs),
@@ -222,7 +214,7 @@ def _grown(process: str, costs: Sequence[Costs]) -> list[Violation]:
 
 
 def intervals_s(seen: Sequence[Seen]) -> list[float]:
-    """The times between syncs of each HPA, all together, sorted."""
+    """Return the sorted intervals between consecutive syncs of the same HPA."""
     moments: dict[str, list[dt.datetime]] = {}
     for one in seen:
         metric = _metric(one.request)
@@ -236,7 +228,7 @@ def intervals_s(seen: Sequence[Seen]) -> list[float]:
 
 
 def _terms(seen: Sequence[Seen]) -> list[tuple[dt.datetime, str]]:
-    """Who has held the Lease from when on; nobody (an empty name) after a release."""
+    """Return (start time, user) for each Lease term. The user is empty after a release."""
     terms: list[tuple[dt.datetime, str]] = []
     writes = (one for one in seen if one.request.resource == LEASES and one.request.is_write and one.request.accepted)
     for one in sorted(writes, key=lambda one: one.request.received):
@@ -251,14 +243,14 @@ def _open_at(watch: Opened, at: dt.datetime) -> bool:
 
 
 def _metric(request: AuditedRequest) -> str | None:
-    """The metric that was asked for."""
+    """Return the name of the requested custom or external metric, if any."""
     if request.group not in ("external.metrics.k8s.io", "custom.metrics.k8s.io"):
         return None
     return request.resource.rpartition("/")[2]
 
 
 def _failed(read: AuditedRequest, lies: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
-    # What was asked before the end of a lie and answered after it may well be true.
+    # A response that completed after the interval may be valid.
     return not read.accepted or any(since <= read.received and read.completed <= until for since, until in lies)
 
 

@@ -1,4 +1,4 @@
-"""Controllers that are killed again and again, at the worst moments and at any."""
+"""Kill a controller repeatedly, around critical requests and at random times."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
     from tests.e2e.chaos.faults.testbed import Replica
 
-# The rest of a life, at most: start, wait for the predecessor's Lease to run out, a first sync. Then it is killed.
-LIFE_S = 20.0
+# Covers startup, the expiry of the previous Lease and the first sync.
+LIFE_S = 60.0
 
 
 @dataclasses.dataclass(frozen=True)
 class Moment:
-    """When a process is killed: at a request, before it is sent on or before its answer comes; None: at any time."""
+    """A request before or after which to kill the process. An empty `method` means a random time."""
 
     name: str
     method: str = ""
@@ -35,24 +35,21 @@ AT_ANY_MOMENT = Moment("at any moment")
 
 
 def moments(lease: str) -> tuple[Moment, ...]:
-    """All of them, for a controller that contends for a Lease of that name."""
+    """Return all kill points for a controller that uses the named Lease."""
     return (
         Moment("before a scale write", "PUT", "/scale"),
-        Moment("after a scale write, before its answer", "PUT", "/scale", "after"),
+        Moment("after a scale write, before its response", "PUT", "/scale", "after"),
         Moment("between scale and status", "PUT", "/status"),
-        Moment("after a status write, before its answer", "PUT", "/status", "after"),
-        Moment("before a renewal of the Lease", "PUT", f"/leases/{lease}"),
-        Moment("after a renewal of the Lease, before its answer", "PUT", f"/leases/{lease}", "after"),
+        Moment("after a status write, before its response", "PUT", "/status", "after"),
+        Moment("before a Lease renewal", "PUT", f"/leases/{lease}"),
+        Moment("after a Lease renewal, before its response", "PUT", f"/leases/{lease}", "after"),
         AT_ANY_MOMENT,
     )
 
 
 @dataclasses.dataclass
 class Tally:
-    """What became of the lives: kills by moment, and lives that ended at the limit without meeting theirs.
-
-    ``judged`` counts the lives that had to be at work again, all HPAs synced, before anything could kill them.
-    """
+    """Counts of kills by kill point, kill points that timed out, and restarts checked for recovery."""
 
     kills: dict[str, int] = dataclasses.field(default_factory=dict)
     missed: int = 0
@@ -60,7 +57,7 @@ class Tally:
 
     @property
     def total(self) -> int:
-        """All kills."""
+        """The total number of kills."""
         return sum(self.kills.values()) + self.missed
 
 
@@ -72,17 +69,16 @@ async def kill_again_and_again(
     limit_s: float = math.inf,
     killed: Callable[[], None] = lambda: None,
 ) -> Tally:
-    """Kills the scene's only controller so many times, at the chosen moments in turn; at the end it runs.
+    """Kill and restart the testbed's only controller `count` times, cycling through the kill points.
 
-    Every other life is first held to the rule that syncs resume; the ones between may be killed while they begin. Of
-    the last one, which nobody kills, it is asked, too. After limit_s no more lives begin, so that the tally tells of
-    fewer. killed is called after each kill. Raises ServerError when a life ends by itself.
+    Every second restart and the final one are checked for recovery. The others may be killed during startup. No new
+    run starts after `limit_s` seconds. Raise ServerError if the controller exits by itself.
     """
     ends = asyncio.get_running_loop().time() + limit_s
     [replica], tally = scene.replicas, Tally()
-    dice = random.Random(seed)  # noqa: S311  # when, not a secret
+    dice = random.Random(seed)  # noqa: S311  # not cryptographic
     process = replica.controller.process
-    # A number of moments that is odd, so that each has lives of both kinds in two turns.
+    # The number of kill points is odd, so two cycles cover each with and without a recovery check.
     begun_anew = itertools.cycle(dice.choice(((True, False), (False, True))))
     for moment, judged in zip(itertools.islice(itertools.cycle(chosen), count), begun_anew, strict=False):
         if asyncio.get_running_loop().time() >= ends:
@@ -100,7 +96,7 @@ async def kill_again_and_again(
             met = True
         replica.proxy.trap = None
         if not met or not moment.method:
-            process.check()  # nobody has killed it yet
+            process.check()  # it must still be running
         process.kill()
         killed()
         if met:

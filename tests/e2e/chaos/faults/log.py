@@ -1,4 +1,4 @@
-"""The audit log as the invariants want it."""
+"""Extract the inputs of the invariant checks from the audit log."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 def read(
     plane: ControlPlane, users: Collection[str], start: int, kills: Sequence[dt.datetime] = ()
 ) -> tuple[list[Seen], list[Opened]]:
-    """Requests and watches of some users from a position in the audit log on.
+    """Return the users' requests and watches from an audit log offset.
 
-    kills are the moments at which the API server was killed: it then does not log the ends of its watches.
+    `kills` lists when the API server was killed, which closes watches without an audit entry.
     """
     seen: dict[str, Seen] = {}
     opened: dict[str, Opened] = {}

@@ -1,8 +1,4 @@
-"""What controllers have recorded of their own syncs: a second witness beside the audit log.
-
-The audit log tells what was asked and written, a recording what was decided on which readings. So it knows for certain
-whether a metric was understood, and that every decision is the one which its readings lead to.
-"""
+"""Check the controllers' own recordings, which show the inputs of each decision that the audit log lacks."""
 
 from __future__ import annotations
 
@@ -19,10 +15,7 @@ if TYPE_CHECKING:
 
 
 def judged(folder: Path) -> list[Violation]:
-    """What should not have happened, by the recordings of a folder; lives that ended before their first sync are fine.
-
-    Raises RecordingError, when a recording is damaged otherwise than by the end of its process.
-    """
+    """Find unsafe scale-downs and replay differences in a recording directory. Truncated files are allowed."""
     files = {path: list(ticks(path)) for path in sorted(folder.glob("*.jsonl.gz"))}
     found = [violation for ticks in files.values() for violation in held(ticks)]
     if any(files.values()):
@@ -34,7 +27,7 @@ def judged(folder: Path) -> list[Violation]:
 
 
 def held(ticks: Iterable[Mapping[str, Any]]) -> list[Violation]:
-    """Scale-downs of syncs in which the reading of a metric had failed (§6.1)."""
+    """Find scale-downs in syncs with a failed metric."""
     found = []
     for tick in ticks:
         failed = [one["message"] for one in tick.get("readings") or () if one["type"] == "ReadFailure"]
@@ -47,10 +40,10 @@ def held(ticks: Iterable[Mapping[str, Any]]) -> list[Violation]:
 
 
 def ticks(path: Path) -> Iterator[dict[str, Any]]:
-    """The syncs of a file, as far as it goes."""
+    """Yield a recording's syncs up to any truncation."""
     try:
         for number, line in read_lines(path):
-            if number > 1 and line.endswith(b"\n"):  # the first is the header, the last may be half a line
+            if number > 1 and line.endswith(b"\n"):  # skip the header and a partial last line
                 yield json.loads(line)
     except TruncatedError:
         return

@@ -1,4 +1,4 @@
-"""A world of moving HPAs with one or several controllers, each behind a proxy of its own, and what comes of it."""
+"""A testbed of HPAs under changing load and controller replicas behind fault-injecting proxies."""
 
 from __future__ import annotations
 
@@ -34,21 +34,21 @@ _LOOK_EVERY_S = 0.5
 
 @dataclasses.dataclass(frozen=True)
 class Replica:
-    """A controller, and the proxy that stands before its API server."""
+    """A controller process and its API server proxy."""
 
     user: str
     proxy: FaultyProxy
     controller: ControllerProcess
 
     async def leading(self) -> bool:
-        """Whether it says that it leads."""
+        """Return whether the replica reports that it is the leader."""
         try:
             return (await self.controller.metrics()).total("hpa_controller_leading") == 1
         except CONNECTION_ERRORS:
             return False
 
     async def costs(self) -> Costs:
-        """The least of what it takes at a few moments, at more of them while syncs in hand become fewer."""
+        """Return the minimum of several usage samples, sampling for longer while the task count falls."""
         taken: list[Costs] = []
         while len(taken) < 4 or (len(taken) < 20 and taken[-1].tasks < min(one.tasks for one in taken[:-3])):
             metrics = await self.controller.metrics()
@@ -63,12 +63,12 @@ class Replica:
         return invariants.least(taken)
 
     async def watch_restarts(self) -> float:
-        """How many of its watches have ended abnormally so far."""
+        """Return the number of watches that have failed."""
         return (await self.controller.metrics()).total("hpa_controller_watch_restarts_total")
 
 
 class Scene:
-    """Faults are done to it; ``violations`` then tells what should not have happened."""
+    """The system under test. Inject faults, then call `violations`."""
 
     def __init__(
         self,
@@ -79,7 +79,6 @@ class Scene:
         pace: Pace,
         start: int,
     ) -> None:
-        """start is the position in the audit log from which on everything counts."""
         self.plane = plane
         self.server = server
         self.world = world
@@ -94,7 +93,7 @@ class Scene:
 
     @classmethod
     @asynccontextmanager
-    async def start(  # a scene has many parts
+    async def start(
         cls,
         plane: ControlPlane,
         server: MetricsServer,
@@ -106,7 +105,7 @@ class Scene:
         broken: str = "",
         pace: Pace = STEADY,
     ) -> AsyncIterator[Scene]:
-        """In motion, with one leader; name must be new in the control plane. broken is a build of the launcher."""
+        """Start the workloads and replicas and wait for a leader. `broken` names a bug in launcher.py."""
         async with AsyncExitStack() as stack:
             world = await stack.enter_async_context(World.start(plane, server, hpas, seed))
             mark, made = plane.audit_log.position(), []
@@ -138,7 +137,7 @@ class Scene:
             yield scene
 
     async def leader(self, timeout_s: float = 30.0) -> Replica:
-        """Who leads, waited for. Raises TimeoutError."""
+        """Wait for a leader and return it."""
 
         async def found() -> Replica | None:
             for replica in self.replicas:
@@ -151,11 +150,11 @@ class Scene:
         return leader
 
     async def over(self) -> None:
-        """A fault is over, all processes run: notes if nobody leads in time, or HPAs are not synced in two periods."""
+        """Record a violation unless a leader is elected and syncs every HPA in time."""
         try:
             await self.leader(self.pace.led_within_s)
         except TimeoutError:
-            self.note(Violation("resumed", f"nobody led within {self.pace.led_within_s:.1f} s"))
+            self.note(Violation("resumed", f"no leader within {self.pace.led_within_s:.1f} s"))
             return
         since, start = now(), self.plane.audit_log.position()
         allowed_s = self.pace.synced_within_s(self._calm_s)
@@ -169,11 +168,11 @@ class Scene:
         self._late += late
 
     def note(self, violation: Violation) -> None:
-        """Something that should not have happened, seen by a fault itself."""
+        """Record a violation."""
         self._late.append(violation)
 
     async def violations(self) -> list[Violation]:
-        """Everything that should not have happened since the start, by the audit log and the recordings."""
+        """Return all violations so far, from the audit log and the recordings."""
         seen, watches = self._read(self._start)
         replicas = dict.fromkeys(self.world.targets, REPLICAS)
         return [
@@ -182,7 +181,7 @@ class Scene:
             *invariants.watched(seen, watches),
             *invariants.held(seen, replicas, self.lies),
             *self._late,
-            # In a thread, as the proxies and the world go on meanwhile.
+            # Replay in a thread to keep the proxies responsive.
             *await asyncio.to_thread(self._recorded),
         ]
 
@@ -190,17 +189,17 @@ class Scene:
         return [violation for one in self.replicas for violation in recorded.judged(one.controller.recordings)]
 
     def scaled(self) -> int:
-        """How many scale writes have been accepted."""
+        """Count the accepted scale updates."""
         seen, _ = self._read(self._start)
         return sum(one.request.resource == invariants.SCALED for one in invariants.decided_writes(seen))
 
     async def costs(self) -> dict[str, Costs]:
-        """What the leader takes now, by who it is and its process id: who stands by takes less, which says nothing."""
+        """Sample the leader's usage, keyed by user and process ID. Standbys use less and are not comparable."""
         leader = await self.leader()
         return {f"{leader.user} ({leader.controller.process.pid})": await leader.costs()}
 
     async def _calm(self) -> None:
-        """Some periods without faults, to know how regular syncs are on this machine."""
+        """Measure the p99 sync interval on this machine without faults."""
         await self.leader()
         start = self.plane.audit_log.position()
         await asyncio.sleep(4 * self.pace.period_s)
@@ -214,35 +213,35 @@ class Scene:
 
 
 def now() -> dt.datetime:
-    """The wall clock, by which the audit log is dated."""
+    """Return the wall-clock time, for comparison with audit timestamps."""
     return dt.datetime.now(dt.UTC)  # noqa: TID251  # see above
 
 
 def pause(replica: Replica) -> None:
-    """Stops the process as a suspended machine would."""
+    """Suspend the process with SIGSTOP."""
     replica.controller.process.signal(signal.SIGSTOP)
 
 
 def resume(replica: Replica) -> None:
-    """Lets it go on where it was."""
+    """Resume the process with SIGCONT."""
     replica.controller.process.signal(signal.SIGCONT)
 
 
 async def restarted(replica: Replica) -> None:
-    """Starts a killed controller again and returns when it is ready."""
+    """Restart a killed controller and wait until it is ready."""
     replica.controller.process.start()
     await ready(replica)
 
 
 async def ready(replica: Replica) -> None:
-    """Returns when it is ready, which says nothing about leading. Raises ServerError when it ended, TimeoutError."""
+    """Wait until /readyz succeeds. The replica may still be a standby."""
     await wait_until(partial(_ready, replica), f"{replica.user} to be ready", timeout_s=30.0)
 
 
 async def _ready(replica: Replica) -> bool:
     replica.controller.process.check()
     try:
-        return (await replica.controller.health())[0] == 200  # HTTP's
+        return (await replica.controller.health())[0] == 200
     except CONNECTION_ERRORS:
         return False
 

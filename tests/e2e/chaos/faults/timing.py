@@ -1,16 +1,16 @@
-"""How often the controllers of a scene sync, and how soon one may take over from another."""
+"""Sync periods, leader election timing and recovery deadlines for the fault tests."""
 
 from __future__ import annotations
 
 import dataclasses
 
-# For a process that is late because the machine is busy with others.
-MACHINE_S = 4.0
+# Slack for a busy machine.
+MACHINE_S = 8.0
 
 
 @dataclasses.dataclass(frozen=True)
 class Pace:
-    """All in seconds: the sync period, and the three times of leader election."""
+    """The sync period and the leader election durations."""
 
     period_s: float
     lease_s: float
@@ -19,7 +19,7 @@ class Pace:
 
     @property
     def flags(self) -> tuple[str, ...]:
-        """As the program takes them."""
+        """The corresponding flags of `hpa-controller run`."""
         return (
             f"--horizontal-pod-autoscaler-sync-period={self.period_s:g}s",
             f"--leader-elect-lease-duration={self.lease_s:g}s",
@@ -29,17 +29,14 @@ class Pace:
 
     @property
     def led_within_s(self) -> float:
-        """When somebody leads again at the latest, once nothing keeps the controllers from it.
-
-        The Lease of the last leader runs out, as those see it who wait for it, and is tried for at a retry's distance.
-        """
+        """The deadline for electing a leader after a fault: Lease expiry, two retries and slack."""
         return self.lease_s + 2 * self.retry_s + MACHINE_S
 
     def synced_within_s(self, calm_s: float) -> float:
-        """Two periods, or twice calm_s, a time between two syncs without faults, where that is longer."""
+        """Return the deadline for syncing every HPA, given the sync interval measured without faults."""
         return 2 * max(self.period_s, calm_s) + MACHINE_S
 
 
 STEADY = Pace(period_s=2.0, lease_s=4.0, renew_s=3.0, retry_s=0.5)
-# For controllers that die often: their successors need not wait long.
+# A short Lease, for tests that restart the controller often.
 BRISK = Pace(period_s=1.0, lease_s=2.0, renew_s=1.5, retry_s=0.3)

@@ -1,4 +1,4 @@
-"""Many HPAs whose load never stands still, and targets that follow them, cheaply: no pods, only counts."""
+"""HPAs under constantly changing load. Their targets have replica counts but no pods, to save CPU."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ _FOLLOW_EVERY_S = 0.3
 
 
 class World:
-    """The HPAs and their targets; ``targets`` are the names that both have."""
+    """A set of HPAs and StatefulSets. Each pair shares a name from `targets`."""
 
     def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, count: int, seed: int) -> None:
         self.namespace = namespace
         self.targets = [f"shop-{index:02}" for index in range(count)]
         self._plane = plane
         self._server = server
-        self._dice = random.Random(seed)  # noqa: S311  # a load, not a secret
+        self._dice = random.Random(seed)  # noqa: S311  # not cryptographic
         self._needed: dict[str, int] = {}
         self._moving = asyncio.Event()
 
     @classmethod
     @asynccontextmanager
     async def start(cls, plane: ControlPlane, server: MetricsServer, count: int, seed: int) -> AsyncIterator[Self]:
-        """A world in motion, in a namespace that is gone afterwards."""
+        """Create the workloads in a temporary namespace and start changing their load."""
         namespace = await create_namespace(plane.admin, "faults")
         world = cls(plane, server, namespace, count, seed)
         for target in world.targets:
@@ -65,10 +65,7 @@ class World:
                 task.result()
 
     async def converges(self, timeout_s: float) -> None:
-        """Stops the load and returns when every target is as large as it needs; then the load moves on.
-
-        Raises TimeoutError, which names those that are not.
-        """
+        """Hold the load constant until every target has the required replicas. Raise TimeoutError otherwise."""
         self._moving.clear()
         try:
 
@@ -78,15 +75,13 @@ class World:
                     name: (sizes[name], size) for name, size in self._needed.items() if not _fits(sizes[name], size)
                 }
                 if wrong:
-                    raise _NotYetError(f"of these it is wrong (is, should be): {wrong}")
+                    raise _NotYetError(f"(actual, expected) replicas: {wrong}")
                 return True
 
             ignoring = (_NotYetError, ApiError, *CONNECTION_ERRORS)
             await wait_until(right, "all targets to fit their load", timeout_s=timeout_s, ignoring=ignoring)
         finally:
             self._moving.set()
-
-    # --- what moves ---
 
     def _need(self, target: str, replicas: int) -> None:
         values, namespace = self._server.values, self.namespace
@@ -119,7 +114,7 @@ class World:
             await asyncio.sleep(_CHANGE_EVERY_S)
 
     async def _follow(self) -> None:
-        """The status of each target follows its spec, as far as a workload controller's would."""
+        """Copy each target's spec.replicas to its status, like the StatefulSet controller."""
         while True:
             await asyncio.sleep(_FOLLOW_EVERY_S)
             try:
@@ -130,7 +125,7 @@ class World:
                         path = STATEFUL_SET.path(self.namespace, item["metadata"]["name"], "status")
                         await self._plane.admin.patch(path, {"status": STATEFUL_SET.status(item, wanted, wanted)})
             except (ApiError, *CONNECTION_ERRORS):
-                continue  # the API server is one of those that fail here
+                continue  # some faults stop the API server
 
     async def _sizes(self) -> dict[str, int]:
         listed = await self._plane.admin.get(STATEFUL_SET.path(self.namespace))
@@ -138,9 +133,9 @@ class World:
 
 
 def _fits(replicas: int, needed: int) -> bool:
-    """Whether nothing is left to be done: a load within the tolerance moves nothing."""
+    """Return whether the replica count is within the HPA's tolerance."""
     return replicas == needed or abs(needed / replicas - 1.0) <= TOLERANCE
 
 
 class _NotYetError(Exception):
-    """Some targets do not fit."""
+    """Some targets have not converged."""

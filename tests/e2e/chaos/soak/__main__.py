@@ -1,7 +1,4 @@
-"""``make e2e-long``, second part: half an hour and more of HPAs that come and go. Exits 1 if anything grew or was lost.
-
-python -m tests.e2e.chaos.soak [--minutes N] [--warm-up N] [--hpas N] [--per-second N] [--seed N]
-"""
+"""Create, edit and delete HPAs for 40 minutes. Exit 1 if the controller leaks resources or loses an HPA."""
 
 from __future__ import annotations
 
@@ -31,14 +28,13 @@ if TYPE_CHECKING:
 _CHECKED_EVERY_S = 20.0
 _REST_S = 4.0
 _SYNCED_MAX_S = 10.0
-"""Ten periods at rest: an HPA that is lost is never synced again, and a busy machine is no loss."""
+"""Ten sync periods, which distinguishes a lost HPA from a slow machine."""
 _LOOKED_AGAIN = 10
-"""How often, a second after each other, before what was made or deleted last is lost."""
+"""Retries, one second apart, before an HPA counts as lost."""
 _RECORDED_MAX = "64Mi"
 _SLOW = Trouble(delay_s=1.0)
 _SLOW_EVERY = 6
-"""Every sixth look comes after a time of slow requests, in the warm-up and later, so that as many connections are open
-as a busy machine ever makes necessary: what they take is kept for the next time, and no leak."""
+"""Delay requests in every sixth cycle, so that the connection pools reach their full size during the warm-up."""
 
 
 def _say(text: str) -> None:
@@ -60,22 +56,22 @@ async def _sample(controller: ControllerProcess, began: float) -> Sample:
 
 
 async def _lost(world: World, controller: ControllerProcess, at_s: float) -> list[str]:
-    """What is lost for good; what was not yet there at a look is said."""
+    """Return the HPAs that remain lost after retries, and print intermediate results."""
 
     async def look() -> list[str]:
         found = lost(await controller.rows(), world.needed, _SYNCED_MAX_S)
         if found:
-            _say(f"{at_s:6.0f} s  not yet, {len(found)} in all: {', '.join(found[:3])}")
+            _say(f"{at_s:6.0f} s  {len(found)} pending: {', '.join(found[:3])}")
         return found
 
     return await lost_for_good(look, lambda: asyncio.sleep(1.0), _LOOKED_AGAIN)
 
 
 def _descriptors(pid: int) -> list[str]:
-    """What each open descriptor of a process is."""
+    """Return the link targets of a process's file descriptors."""
     links = []
     for descriptor in Path(f"/proc/{pid}/fd").iterdir():
-        with suppress(FileNotFoundError):  # closed since
+        with suppress(FileNotFoundError):  # closed in the meantime
             links.append(str(descriptor.readlink()))
     return links
 
@@ -88,7 +84,7 @@ async def _soak(
     minutes: float,
     warm_up: float,
 ) -> list[str]:
-    """What was wrong at any of the looks, and what has grown."""
+    """Run the soak test and return the lost HPAs and leaks."""
     began, wrong, samples = time.monotonic(), [], []
     for look in itertools.count(1):
         if (passed_s := time.monotonic() - began) >= minutes * 60:
@@ -118,8 +114,8 @@ async def _soak(
 
 async def _run(arguments: argparse.Namespace) -> int:
     folder = Path(tempfile.mkdtemp(prefix="hpa-controller-soak-"))
-    _say(f"logs stay in {folder / 'logs'}")
-    # Half an hour of requests would fill a disk, and nothing here is judged by them.
+    _say(f"logs: {folder / 'logs'}")
+    # The audit log is not used here and would fill the disk.
     unaudited = ("--audit-log-path=", "--audit-policy-file=")
     async with (
         ControlPlane.start(folder, api_server_flags=unaudited) as plane,
@@ -141,18 +137,18 @@ async def _run(arguments: argparse.Namespace) -> int:
 
 def _tell(wrong: Sequence[str]) -> None:
     for what in wrong[:50]:
-        _say(f"WRONG {what}")
-    _say(f"{len(wrong)} wrong")
+        _say(f"FAILED {what}")
+    _say(f"{len(wrong)} failures")
 
 
 def main() -> int:
-    """Run as told."""
+    """Parse the arguments and run the soak test."""
     parser = argparse.ArgumentParser(prog="python -m tests.e2e.chaos.soak", description=__doc__.splitlines()[0])
-    parser.add_argument("--minutes", type=float, default=40.0, help="how long (default 40)")
-    parser.add_argument("--warm-up", type=float, default=10.0, help="minutes that memory may still grow (default 10)")
-    parser.add_argument("--hpas", type=int, default=150, help="how many are there at a time (default 150)")
-    parser.add_argument("--per-second", type=float, default=2.0, help="replaced, and changed, per second (default 2)")
-    parser.add_argument("--seed", type=int, default=20_261, help="of loads and choices (default 20261)")
+    parser.add_argument("--minutes", type=float, default=40.0, help="total duration (default 40)")
+    parser.add_argument("--warm-up", type=float, default=10.0, help="minutes before leak checks start (default 10)")
+    parser.add_argument("--hpas", type=int, default=150, help="number of HPAs (default 150)")
+    parser.add_argument("--per-second", type=float, default=2.0, help="HPAs replaced and edited per second (default 2)")
+    parser.add_argument("--seed", type=int, default=20_261, help="random seed (default 20261)")
     return asyncio.run(_run(parser.parse_args()))
 
 

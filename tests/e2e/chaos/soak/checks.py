@@ -1,4 +1,4 @@
-"""What of a long run must not grow, and which HPAs must not be lost."""
+"""Detect leaks and lost HPAs in a soak test."""
 
 from __future__ import annotations
 
@@ -11,16 +11,15 @@ if TYPE_CHECKING:
 
 MIB = 1024 * 1024
 GROWTH_MAX_MIB = 1.0
-"""What memory may grow by in ten minutes, once warm."""
+"""The memory growth allowed per ten minutes after the warm-up."""
 TEN_MINUTES_S = 600.0
 POOLED_MAX = 64
-"""By how many sockets the pools of connections may differ, as bursts have filled them: one lane's worth. One socket
-left behind with each watch that is cut is hundreds."""
+"""The allowed variation in pooled connections. Leaking one socket per closed watch would add hundreds."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Sample:
-    """What the controller takes at a moment, ``at_s`` since the start; files are all descriptors but sockets."""
+    """Resource usage `at_s` seconds into the run. `files` counts descriptors other than sockets."""
 
     at_s: float
     memory_bytes: float
@@ -30,19 +29,18 @@ class Sample:
 
 
 def growth_mib(samples: Sequence[Sample]) -> float:
-    """By how many MiB memory grows in ten minutes: the slope of the line through the samples. At least two."""
+    """Return the memory growth in MiB per ten minutes, by linear regression."""
     times, sizes = [one.at_s for one in samples], [one.memory_bytes for one in samples]
     return statistics.linear_regression(times, sizes).slope * TEN_MINUTES_S / MIB
 
 
 def grown(samples: Sequence[Sample]) -> list[str]:
-    """What has grown over the samples, all taken at rest and after the warm-up; fewer than eight tell nothing.
+    """Describe the leaks in idle samples taken after the warm-up.
 
-    Tasks, files and sockets are held at their least in the first and the last quarter: what is in hand at one moment is
-    no leak.
+    Counts are compared by their minimum in the first and last quarter, which ignores in-flight work.
     """
     if len(samples) < 8:  # two for each quarter
-        return [f"{len(samples)} samples after the warm-up are too few to judge by"]
+        return [f"need at least 8 samples after the warm-up, got {len(samples)}"]
     found = []
     growth = growth_mib(samples)
     if growth >= GROWTH_MAX_MIB:
@@ -56,8 +54,7 @@ def grown(samples: Sequence[Sample]) -> list[str]:
 
 
 def lost(rows: Sequence[Mapping[str, Any]], there: Collection[str], oldest_s: float) -> list[str]:
-    """Of the HPAs that are there those that the controller does not know or has not synced for so long; and the
-    ones that it still knows but are gone. rows are those of ``/top``."""
+    """Describe HPAs that are missing from the /top rows, remain there after deletion or are overdue for a sync."""
     known = {str(row["name"]): row.get("syncedS") for row in rows}
     found = [f"{name} is not known" for name in there if name not in known]
     found += [f"{name} is gone and still known" for name in known if name not in there]
@@ -70,10 +67,7 @@ def lost(rows: Sequence[Mapping[str, Any]], there: Collection[str], oldest_s: fl
 async def lost_for_good(
     look: Callable[[], Awaitable[list[str]]], pause: Callable[[], Awaitable[object]], pauses: int
 ) -> list[str]:
-    """What a look at the world at rest still finds to be lost after so many pauses; empty as soon as one finds nothing.
-
-    An HPA that was made just before the rest is on its way, and on a busy machine it takes a while.
-    """
+    """Retry a check until it finds nothing, and return the last result. New HPAs take a moment to appear."""
     for _ in range(pauses):
         if not await look():
             return []

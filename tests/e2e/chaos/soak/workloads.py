@@ -1,4 +1,4 @@
-"""HPAs that come, change and go without an end, each with a target of its own; no name is ever used again."""
+"""Continuously create, edit and delete HPAs and their targets. Names are never reused."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 PODS = 2
 LEAST, MOST = 3, 12
-"""More than the pods there are, by more than the tolerance, so that every load asks for one size only."""
+"""The range of required replicas. It exceeds PODS by more than the tolerance, so each load has one correct result."""
 PER_REPLICA = 10
 _REQUEST_MILLI = 100
 _KINDS = ("cpu", "external", "object")
@@ -35,7 +35,7 @@ _CREATED_AT_ONCE = 10
 
 @dataclasses.dataclass
 class Counts:
-    """What has been done to HPAs so far."""
+    """The number of HPA operations so far."""
 
     created: int = 0
     changed: int = 0
@@ -43,7 +43,7 @@ class Counts:
 
 
 class World:
-    """``needed`` has the size that each HPA that is there should have come to."""
+    """A changing set of workloads. `needed` maps each HPA to its expected replica count."""
 
     def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, seed: int) -> None:
         self.namespace = namespace
@@ -51,7 +51,7 @@ class World:
         self.counts = Counts()
         self._plane = plane
         self._server = server
-        self._dice = random.Random(seed)  # noqa: S311  # a load, not a secret
+        self._dice = random.Random(seed)  # noqa: S311  # not cryptographic
         self._numbers = itertools.count()
         self._calm = asyncio.Event()
         self._calm.set()
@@ -61,7 +61,7 @@ class World:
     async def start(
         cls, plane: ControlPlane, server: MetricsServer, *, hpas: int, per_s: float, seed: int
     ) -> AsyncIterator[Self]:
-        """A world with so many HPAs, of which so many per second are replaced by new ones, and as many changed."""
+        """Create `hpas` HPAs, then replace and edit `per_s` of them per second."""
         namespace = await create_namespace(plane.admin, "soak")
         world = cls(plane, server, namespace, seed)
         for _ in range(0, hpas, _CREATED_AT_ONCE):
@@ -73,7 +73,7 @@ class World:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
-            # The namespace goes with the control plane: deleting half an hour of events by itself takes minutes.
+            # Leave the namespace: deleting its events would take minutes.
             server.forget(namespace)
         for task in tasks:
             if not task.cancelled():
@@ -81,7 +81,7 @@ class World:
 
     @asynccontextmanager
     async def at_rest(self) -> AsyncIterator[None]:
-        """Nothing comes, changes or goes for a while, and no load moves."""
+        """Pause all object and load changes."""
         self._calm.clear()
         try:
             yield
@@ -89,19 +89,17 @@ class World:
             self._calm.set()
 
     async def fits(self, timeout_s: float) -> None:
-        """Returns when every target has the size that its load asks for. Raises TimeoutError, which names others."""
+        """Wait until every target has its expected replica count."""
 
         async def right() -> bool:
             listed = await self._plane.admin.get(STATEFUL_SET.path(self.namespace))
             sizes = {item["metadata"]["name"]: int(item["spec"]["replicas"]) for item in listed["items"]}
             wrong = {name: (sizes.get(name), size) for name, size in self.needed.items() if sizes.get(name) != size}
             if wrong:
-                raise _NotYetError(f"of these it is wrong (is, should be): {wrong}")
+                raise _NotYetError(f"(actual, expected) replicas: {wrong}")
             return True
 
         await wait_until(right, "all targets to fit their load", timeout_s=timeout_s, ignoring=(_NotYetError,))
-
-    # --- what moves ---
 
     async def _load(self) -> None:
         while True:
@@ -127,7 +125,7 @@ class World:
             case "object":
                 values.set_custom(_service(namespace, name), "load", Series(total))
             case _:
-                # Half of what is requested is the target.
+                # The target utilization is 50%.
                 used = {"app": {"cpu": f"{replicas * _REQUEST_MILLI // 2 // PODS}m"}}
                 for pod in _pods(name):
                     values.set_pod(namespace, pod, PodUsage(used, {"app": name}))
@@ -190,4 +188,4 @@ def _service(namespace: str, name: str) -> DescribedObject:
 
 
 class _NotYetError(Exception):
-    """Some targets do not fit."""
+    """Some targets have not converged."""

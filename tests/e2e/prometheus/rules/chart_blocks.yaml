@@ -1,4 +1,4 @@
-# As charts write it: queries in blocks of several lines, names of fields in quotes.
+# Typical Helm output, with quoted keys and multi-line queries.
 "rules":
 - "seriesQuery": |
     {__name__=~"^container_.*",container!="POD",namespace!="",pod!=""}

@@ -1,4 +1,4 @@
-# What the adapter's generator makes for a rate over 5 minutes and labels without a prefix.
+# The output of prometheus-adapter's config generator for a 5m rate and no label prefix.
 rules:
 - seriesQuery: '{__name__=~"^container_.*",container!="POD",namespace!="",pod!=""}'
   resources:

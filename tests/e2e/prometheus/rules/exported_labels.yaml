@@ -1,4 +1,4 @@
-# Labels of the exporter beside those of its target; a constant name.
+# Labels with the exported_ prefix, and a constant metric name.
 rules:
 - seriesQuery: phpfpm_active_processes{exported_namespace!="",exported_pod!=""}
   resources:

@@ -1,4 +1,4 @@
-# External metrics: of the namespace, and of nobody's.
+# Namespaced and cluster-wide external metrics.
 externalRules:
 - seriesQuery: '{__name__="queue_depth",namespace!=""}'
   resources:

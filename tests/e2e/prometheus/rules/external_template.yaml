@@ -1,4 +1,4 @@
-# External metrics with the namespace by a template, beside rules for objects in the same file.
+# External and custom rules that map labels with a template.
 rules:
 - seriesQuery: '{__name__=~"^queue_.*",service!=""}'
   resources: {template: "<<.Resource>>"}

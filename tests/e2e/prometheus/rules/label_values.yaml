@@ -1,4 +1,4 @@
-# Values of single labels, and the grouping as a list.
+# Templates that use LabelValuesByName and GroupBySlice.
 rules:
 - seriesQuery: kube_deployment_status_replicas{namespace!=""}
   resources:

@@ -1,4 +1,4 @@
-# A quantile: the buckets stay in the grouping, and the name says nothing of them.
+# A histogram quantile.
 rules:
 - seriesQuery: '{__name__=~"^http_request_duration_seconds_bucket$",namespace!=""}'
   resources:

@@ -1,4 +1,4 @@
-# Deployments by the labels of a mesh, ingresses by those of their controller.
+# Object metrics from a service mesh and an ingress controller.
 rules:
 - seriesQuery: istio_requests_total{reporter="destination"}
   resources:

@@ -1,4 +1,4 @@
-# Labels that a scrape configuration has prefixed; the template works both ways, also with the group.
+# Prefixed labels, mapped by a template with the API group and by overrides.
 rules:
 - seriesQuery: '{__name__="shop_orders_open",kube_namespace!=""}'
   resources: {template: "kube_<<if .Group>><<.Group>>_<<end>><<.Resource>>"}

@@ -1,4 +1,4 @@
-# A share of one series in another, whose own name is only the pretext.
+# The ratio of two rates.
 rules:
 - seriesQuery: 'http_requests_total{namespace!="",code="500"}'
   resources: {overrides: {namespace: {resource: namespace}, pod: {resource: pod}, service: {resource: service}}}

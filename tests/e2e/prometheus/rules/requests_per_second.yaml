@@ -1,4 +1,4 @@
-# The way of most guides: one counter, renamed, as a rate.
+# A counter exposed as a per-second rate.
 rules:
   - seriesQuery: 'http_requests_total{namespace!="",pod!=""}'
     resources:

@@ -1,4 +1,4 @@
-# Values below zero and between milli-units.
+# Negative values and fractions of a milli-unit.
 rules:
 - seriesQuery: temperature_difference{namespace!="",pod!=""}
   resources: {overrides: {namespace: {resource: namespaces}, pod: {resource: pods}}}
