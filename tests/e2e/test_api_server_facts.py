@@ -1,19 +1,19 @@
 """Facts about the API server that the controller and its tools rely on."""
 
 from __future__ import annotations
+
+import random
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
 from controller.api.codec.status import serialize_status
-from controller.api.quantity import from_milli
-from controller.api.quantity import parse
-from controller.api.quantity import stored_form
+from controller.api.quantity import from_milli, parse, stored_form
 from controller.kube.errors import Terminating
 from controller.kube.rest.error_mapping import error_from_response
 from tests.support.cluster import autoscalers
 from tests.support.cluster.api_client import ApiError
 from tests.support.cluster.workload_kinds import DEPLOYMENT
-from typing import Any
-from typing import TYPE_CHECKING
-import pytest
-import random
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,18 +1,18 @@
 """`promote`, `demote` and `freeze` take effect in a running controller."""
 
 from __future__ import annotations
-from tests.support.cluster import autoscalers
-from tests.support.cluster import roles
-from tests.support.cluster.controller_process import ControllerProcess
-from tests.support.cluster.controller_process import PROGRAM
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.cluster import autoscalers, roles
+from tests.support.cluster.controller_process import PROGRAM, ControllerProcess
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.roles import LEASE_NAMESPACE
-from tests.support.cluster.server_process import ProcessResult
-from tests.support.cluster.server_process import run_process
+from tests.support.cluster.server_process import ProcessResult, run_process
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT
-from typing import TYPE_CHECKING
-import pytest
 
 if TYPE_CHECKING:
     from tests.support.cluster.control_plane import ControlPlane

@@ -1,18 +1,17 @@
 """The controller works with the built-in controller's ClusterRole and reports missing permissions."""
 
 from __future__ import annotations
-from tests.support.cluster import autoscalers
-from tests.support.cluster import roles
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
-from tests.support.cluster.workload_kinds import DEPLOYMENT
-from tests.support.cluster.workload_kinds import FLEET
-from tests.support.cluster.workload_kinds import REPLICATION_CONTROLLER
-from tests.support.cluster.workload_kinds import WorkloadKind
-from typing import TYPE_CHECKING
-import pytest
+from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER, WorkloadKind
 
 if TYPE_CHECKING:
     from tests.support.cluster.api_client import ApiClient

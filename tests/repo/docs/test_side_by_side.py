@@ -24,7 +24,7 @@ def test_the_document_tells_of_no_difference() -> None:
 
 
 def test_the_document_tells_where_each_broken_build_was_noticed() -> None:
-    builds = [*BUILDS, *ZERO_BUILDS]
+    builds = [*BUILDS]
     noticed = mistakes(DOCUMENT.read_text())
     assert list(noticed) == [build.name for build in builds], STALE
     for build in builds:

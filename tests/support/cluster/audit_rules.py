@@ -51,11 +51,11 @@ class AuditedRequest:
     code: int
     """The HTTP status code."""
     received: dt.datetime
-    answered: dt.datetime
+    completed: dt.datetime
     """When the response was complete. For an open watch, when the response started."""
-    sent: Mapping[str, Any]
+    request_object: Mapping[str, Any]
     """Empty if the audit policy omits the body."""
-    got: Mapping[str, Any]
+    response_object: Mapping[str, Any]
     """Empty if the audit policy omits the body."""
     query: Mapping[str, str]
     user_agent: str

@@ -24,7 +24,7 @@ def test_difference_has_both_values() -> None:
 
 
 @pytest.mark.parametrize("fields", [{}, {"desired": 4, "rival desired": None}])
-def test_a_field_that_only_one_has_is_a_difference(fields: dict[str, object]) -> None:
+def test_missing_field_is_a_difference(fields: dict[str, object]) -> None:
     other = {"grow": [_REFERENCE["grow"][0], Observed("second", fields)]}
     (found,) = compare(_REFERENCE, other)
     assert found.field in ("desired", "rival desired")
