@@ -1,4 +1,4 @@
-"""`python -m controller`."""
+"""Entry point for `python -m controller`."""
 
 import sys
 

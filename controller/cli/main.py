@@ -1,7 +1,7 @@
-"""The command line: which command, its parser, its exit code.
+"""Dispatch the command line to a command.
 
-Every command is a module with `USAGE`, `add_flags(parser)` and `run(parsed) -> exit code`, imported only when it is
-called, so that `lint` does not wait for HTTP libraries.
+A command is a module with `USAGE`, `add_flags(parser)` and `run(args) -> exit code`. It is imported on demand, so
+offline commands such as `lint` do not load the HTTP libraries.
 """
 
 import argparse
@@ -27,39 +27,30 @@ from controller.util.files import describe_error
 from controller.util.version import __version__
 
 COMMANDS: Final = {
-    "run": ("controller.cli.commands.run", "run the controller against a cluster"),
-    "lab": ("controller.cli.commands.lab.command", "a cluster on this machine that moves, with the controller at work"),
-    "lint": ("controller.cli.commands.lint", "check HPA manifests as the API server would, and for what will not work"),
-    "record": ("controller.cli.commands.record", "record what a running controller decides for an HPA"),
-    "replay": ("controller.cli.commands.replay.command", "decide again what recordings saw"),
-    "simulate": ("controller.cli.commands.simulate.command", "what an HPA would do under a load, in virtual time"),
-    "explain": (
-        "controller.cli.commands.explain.command",
-        "why a running controller decided what it did, and what would change it",
-    ),
-    "top": ("controller.cli.commands.top.command", "every HPA in a line: its metric, its replicas, what limits it"),
-    "doctor": (
-        "controller.cli.commands.doctor.command",
-        "what will go wrong with the HPAs of a cluster, and what to do",
-    ),
-    "shadow": ("controller.cli.commands.shadow", "how another controller's decisions compare with those of this one"),
-    "modes": ("controller.cli.commands.modes.command", "show what a running controller may write"),
-    "promote": ("controller.cli.commands.modes.command", "let the controller write, everywhere or in some namespaces"),
-    "demote": (
-        "controller.cli.commands.modes.command",
-        "let the controller only look on and compare itself with another one",
-    ),
-    "freeze": ("controller.cli.commands.modes.command", "stop every write of the controller at once"),
-    "version": ("controller.cli.commands.version", "print the version"),
+    "run": ("run", "Run the controller against a cluster"),
+    "lab": ("lab.command", "Run the controller against a local simulated cluster"),
+    "lint": ("lint", "Validate HPA manifests and warn about common mistakes"),
+    "record": ("record", "Record an HPA's syncs from a running controller"),
+    "replay": ("replay.command", "Replay recorded scaling decisions"),
+    "simulate": ("simulate.command", "Simulate an HPA manifest under a load curve"),
+    "explain": ("explain.command", "Explain an HPA's last scaling decision"),
+    "top": ("top.command", "List HPAs with their metrics, replicas and limits"),
+    "doctor": ("doctor.command", "Check a cluster's HPAs for problems and suggest fixes"),
+    "shadow": ("shadow", "Compare decisions with another HPA controller"),
+    "modes": ("modes.command", "Show the mode of each namespace: write, shadow or freeze"),
+    "promote": ("modes.command", "Switch namespaces to write mode, which enables scaling"),
+    "demote": ("modes.command", "Switch namespaces to read-only shadow mode"),
+    "freeze": ("modes.command", "Stop all scaling and status updates immediately"),
+    "version": ("version", "Print the version"),
 }
-"""Modules and what they do, in the order of the help text."""
+"""Each command's module under `controller.cli.commands` and its summary, in help order."""
 
 
 class Parser(argparse.ArgumentParser):
-    """argparse whose errors are one line that says what is wrong, and one that says where help is."""
+    """An argument parser that prints a short error with a suggestion instead of the full usage."""
 
     def error(self, message: str) -> NoReturn:
-        """Print the message and exit with BAD_INPUT."""
+        """Print the message and exit with code 2."""
         prefix = "unrecognized arguments: "
         if message.startswith(prefix):
             message = self._unknown(message.removeprefix(prefix).split()[0])
@@ -78,10 +69,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a command line and give its exit code.
-
-    0 done, 1 no, 2 bad usage or input, 3 cluster not reached, 130 interrupted, 141 whoever read the output has left.
-    """
+    """Run a command and return its exit code: one of the `EXIT_` constants in `output`."""
     open_what_is_closed()
     escape_what_cannot_be_shown()
     try:
@@ -115,8 +103,8 @@ def _run(called: str, given: list[str]) -> int:
         sys.stderr.write(f"{called}: unknown {kind} {name}{hint}\nSee `{called} --help`.\n")
         return BAD_INPUT
     module_name, text = COMMANDS[name]
-    command = importlib.import_module(module_name)
-    parser = Parser(prog=f"{called} {name}", description=f"{text[0].upper()}{text[1:]}.", allow_abbrev=False)
+    command = importlib.import_module(f"controller.cli.commands.{module_name}")
+    parser = Parser(prog=f"{called} {name}", description=f"{text}.", allow_abbrev=False)
     parser.usage = f"%(prog)s {command.USAGE}"
     parser.set_defaults(command=name)
     command.add_flags(parser)
@@ -129,11 +117,11 @@ def _help(called: str) -> str:
         (
             f"usage: {called} COMMAND [FLAGS]",
             "",
-            f"The Kubernetes Horizontal Pod Autoscaler controller as a standalone program, version {__version__}.",
+            f"A standalone Kubernetes HorizontalPodAutoscaler controller (version {__version__}).",
             "",
             *lines,
             "",
-            f"`{called} COMMAND --help` shows a command's flags.",
+            f"Use `{called} COMMAND --help` for more information about a command.",
             "",
         )
     )

@@ -1,4 +1,4 @@
-"""How commands end and what they print."""
+"""Exit codes and terminal output."""
 
 import errno
 import io
@@ -20,47 +20,44 @@ BAD_INPUT: Final = 2
 UNREACHED: Final = 3
 INTERRUPTED: Final = 130
 UNREAD: Final = 141
-"""As of a program that SIGPIPE ends: what it would have said at last nobody knows."""
+"""The status that a shell reports for a process killed by SIGPIPE."""
 
 _FULL: Final = frozenset((errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO))
 
 
 def escape_what_cannot_be_shown() -> None:
-    """Have what a terminal's encoding lacks, and names of files that are not UTF-8, escaped instead of refused."""
+    """Escape characters that the output encoding cannot represent, instead of raising an error."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
 
 
 def open_what_is_closed() -> None:
-    """Have standard streams lead nowhere where whoever started us has closed them (`>&-`)."""
+    """Connect closed standard streams (`>&-`) to the null device."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
-            setattr(sys, name, Path(os.devnull).open(mode, encoding="utf-8"))  # noqa: SIM115 - for as long as we run
+            setattr(sys, name, Path(os.devnull).open(mode, encoding="utf-8"))  # noqa: SIM115  # Stays open until exit.
 
 
 def program() -> str:
-    """`kubectl hpa` when called as kubectl's plug-in."""
+    """Return the program name: `kubectl hpa` when run as a kubectl plug-in."""
     return "kubectl hpa" if Path(sys.argv[0]).name == "kubectl-hpa" else "hpa-controller"
 
 
 def complain(message: str, code: int) -> int:
-    """Write one line about what is wrong to standard error; gives the exit code back."""
-    # It may quote what somebody wrote, which a terminal must not obey.
+    """Print a one-line message to standard error and return `code`."""
+    # The message may quote untrusted input.
     sys.stderr.write(f"{program()}: {escape_controls(' '.join(message.splitlines()))}\n")
     return code
 
 
 def nobody_reads() -> None:
-    """Whoever read our standard output has had enough (`| head`): what is left of it goes nowhere, unnoticed.
-
-    Without this the interpreter would, at its end.
-    """
+    """Redirect standard output to the null device after a write error, so that the flush at exit does not fail too."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def not_taken(error: OSError) -> bool:
-    """Whether it means that what was written to standard output could not be stored: its disk is full, say."""
+    """Return whether writing to an open stream failed because of a full disk, a size limit or an I/O error."""
     return error.filename is None and error.errno in _FULL
 
 
@@ -71,34 +68,28 @@ def say(*lines: str) -> None:
 
 
 class Console(rich.console.Console):
-    """Standard output, on a terminal in colour; lines are never broken, however long."""
+    """A rich console on standard output that never wraps lines."""
 
     def __init__(self, columns: int) -> None:
-        """`columns`: of the terminal."""
+        """Create a console for a terminal that is `columns` wide."""
         super().__init__(file=sys.stdout, width=max(columns, 1000), highlight=False, soft_wrap=True)
 
     def on_broken_pipe(self) -> NoReturn:
-        """Whoever read has had enough; rich would end the process with 1, which says no."""
+        """Let `main` handle the broken pipe. By default, rich would exit with code 1."""
         raise BrokenPipeError
 
 
 class Outlet:
-    """A stream whose reader may leave (`| head`), or whose disk may be full.
-
-    Whoever writes is not disturbed by that; nothing is written any more.
-
-    Attributes:
-        error: why not; None for as long as the stream takes what is written.
-    """
+    """A stream wrapper that discards output after the first write error, which it stores in `error`."""
 
     def __init__(self, stream: TextIO, left: Callable[[], None]) -> None:
-        """`left` is called once, when the stream takes no more."""
+        """Wrap `stream`. `on_error` is called once, after the first failed write."""
         self._stream = stream
         self._left = left
         self.error: OSError | None = None
 
     def write(self, text: str) -> None:
-        """Write it at once."""
+        """Write and flush the text."""
         if self.error is not None:
             return
         try:
@@ -110,7 +101,7 @@ class Outlet:
 
 
 def stored(path: Path, page: str) -> int:
-    """Have a page in a file, and give the exit code; where it does not fit a line says so, and no part is left."""
+    """Write an HTML report and return the exit code. On failure, print the error and remove a newly created file."""
     is_new = not os.path.lexists(path)
     try:
         path.write_text(page, encoding="utf-8", errors="backslashreplace")

@@ -1,1 +1,1 @@
-"""TODO."""
+"""One module or package per command. `controller.cli.main` describes the interface."""

@@ -1,4 +1,4 @@
-"""`hpa-controller lint`: what the API server and the controller will make of manifests."""
+"""`hpa-controller lint`: validate HPA manifests offline and warn about common mistakes."""
 
 import argparse
 import sys
@@ -6,13 +6,14 @@ import sys
 from controller.analysis.lint import lint, render
 from controller.analysis.lint.load import LoadError
 from controller.api.gates import GateError, parse_gates
+from controller.cli.flags import add_emulated_version_flag, add_output_flag
 from controller.cli.output import BAD_INPUT, DONE, NO, complain, say
 
 USAGE = "-f FILE... [FLAGS]"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Files, how to print, and the gates to assume."""
+    """Add the flags of `lint`."""
     parser.add_argument(
         "-f",
         "--filename",
@@ -20,33 +21,23 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         action="extend",
         required=True,
         metavar="FILE",
-        help="manifests in YAML or JSON, folders of them, or - for standard input",
+        help="YAML or JSON files, directories, or - for standard input",
     )
-    parser.add_argument(
-        "-R",
-        "--recursive",
-        action="store_true",
-        help="read the folders in folders, too",
-    )
-    parser.add_argument(
-        "-o",
-        "--output",
-        choices=("text", "json"),
-        default="text",
-        help="lines for people, or JSON per document (default text)",
-    )
+    parser.add_argument("-R", "--recursive", action="store_true", help="include subdirectories")
+    add_output_flag(parser)
+    add_emulated_version_flag(parser)
     parser.add_argument(
         "--feature-gates",
         default="",
         metavar="GATE=BOOL,…",
-        help="of the API server, if not 1.36's defaults",
+        help="API server feature gates that differ from the emulated version's defaults",
     )
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Print what was found; 1 if any document has errors."""
+    """Print the findings. Return 1 if any document has errors."""
     try:
-        gates = parse_gates(parsed.feature_gates)
+        gates = parse_gates(parsed.feature_gates, parsed.emulated_version)
         results = lint.lint_files(parsed.filename, sys.stdin.buffer, gates, recursive=parsed.recursive)
     except GateError as error:
         return complain(f"--feature-gates: {error}", BAD_INPUT)

@@ -1,4 +1,4 @@
-"""`hpa-controller record`: what a running controller decides for one HPA, for some time, into a file."""
+"""`hpa-controller record`: save one HPA's syncs from a running controller to a file."""
 
 import argparse
 import asyncio
@@ -23,7 +23,10 @@ from controller.analysis.recording.live import replay_tick
 from controller.api.codec.errors import UNDECODABLE, escape_controls, printable
 from controller.api.spec import Settings
 from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, UNREAD, complain, nobody_reads, say
+from controller.cli.remote.client import reached
 from controller.cli.remote.flags import add_hpa, add_whereabouts, hpa_of, misnamed, whereabouts_of
+from controller.cli.remote.location import NotReached
+from controller.kube.errors import ConfigurationError
 from controller.util.clock import SystemClock
 from controller.util.files import describe_error
 from controller.util.flags import seconds
@@ -31,17 +34,17 @@ from controller.util.timestamps import format_rfc3339
 
 USAGE = "[NAMESPACE/]NAME [-n NAMESPACE] [--for DURATION] [-o FILE] [FLAGS]"
 SILENCE_S: Final = 30.0
-"""The controller sends at least a blank line every ten seconds."""
+"""The read timeout. The controller sends a blank line as a heartbeat every ten seconds."""
 
 LINE_BYTES_MAX: Final = 64 * 1024 * 1024
-_ENDED: Final = "the recording has ended early"
-_UNTOLD: Final = f"{_ENDED}: the controller stops or is out of reach"
-_NOTHING: Final = "nothing came in this time; is that the port of --introspection-bind-address?"
+_ENDED: Final = "the recording ended early"
+_UNTOLD: Final = f"{_ENDED}: the controller stopped or is unreachable"
+_NOTHING: Final = "no data received; check that the address is the controller's --introspection-bind-address"
 _REFUSAL: Final = b'{"error":'
 
 
 class Unrecordable(Exception):
-    """Nothing comes, or nothing more; the message says why and `code` is the exit code."""
+    """The stream failed to start or ended early. `code` is the exit code."""
 
     def __init__(self, message: str, code: int = UNREACHED) -> None:
         super().__init__(message)
@@ -49,7 +52,7 @@ class Unrecordable(Exception):
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Which HPA, for how long, where to, and from where."""
+    """Add the flags of `record`."""
     add_hpa(parser)
     parser.add_argument(
         "--for",
@@ -57,20 +60,20 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=None,
         dest="duration_s",
         metavar="DURATION",
-        help="end after this time, such as 10m (default: at Ctrl-C)",
+        help="stop after this duration, such as 10m (default: until Ctrl-C)",
     )
     parser.add_argument(
         "-o",
         "--output",
         default="",
         metavar="FILE",
-        help="where to; compressed if it ends in .gz, - for standard output (default NAMESPACE-NAME-TIME.jsonl.gz)",
+        help="output file, compressed if it ends in .gz; - for standard output (default NAMESPACE-NAME-TIME.jsonl.gz)",
     )
     add_whereabouts(parser)
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Record until the time is over, Ctrl-C, or the controller is gone."""
+    """Record until the duration elapses, a signal arrives or the stream ends."""
     if problem := misnamed(parsed):
         return complain(f"record: {problem}", BAD_INPUT)
     taken = _Taken(parsed.output)
@@ -78,9 +81,9 @@ def run(parsed: argparse.Namespace) -> int:
         ended = _ended(parsed, taken)
     except (OSError, _UnwritableError) as error:
         if isinstance(error.__cause__, BrokenPipeError):
-            nobody_reads()  # `record -o - | head` has what it wants
+            nobody_reads()  # For example, `record -o - | head`.
             return UNREAD
-        # Closing a file that is full fails once more.
+        # On a full disk, close() raises an OSError that replaces the original error.
         reason = str(error) if isinstance(error, _UnwritableError) else describe_error(error)
         kept = "" if taken.header is None else f"; {_are_recorded(taken.syncs)}"
         return complain(f"{taken.name}: {reason}{kept}", BAD_INPUT)
@@ -89,17 +92,13 @@ def run(parsed: argparse.Namespace) -> int:
     if ended is not None:
         complain(f"{ended}; partial: {_are_recorded(taken.syncs)}", ended.code)
     if taken.name != "-":
-        what = f"{taken.syncs} {plural('sync', taken.syncs)} of {taken.header.hpa} in {taken.name}"
-        say(f"{what}; `hpa-controller replay {taken.name}` shows them")
+        what = f"Saved {taken.syncs} {plural('sync', taken.syncs)} of {taken.header.hpa} to {taken.name}"
+        say(f"{what}; view with `hpa-controller replay {taken.name}`")
     return DONE if ended is None else ended.code
 
 
 def _ended(parsed: argparse.Namespace, taken: "_Taken") -> Unrecordable | None:
-    """Record; gives why it ended before its time. Raises OSError or _UnwritableError for the file."""
-    # These libraries take half a second, which `--help` and bad flags need not wait for.
-    from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
-
+    """Record and close the file. Return any stream error; file errors are raised."""
     with taken:
         try:
             asyncio.run(_record(parsed, taken.take))
@@ -108,15 +107,15 @@ def _ended(parsed: argparse.Namespace, taken: "_Taken") -> Unrecordable | None:
         except NotReached as error:
             return Unrecordable(str(error) if taken.header is None else _UNTOLD)
         except ConfigurationError as error:
-            return Unrecordable(f"{error}; or give --introspection-address HOST:PORT", BAD_INPUT)
+            return Unrecordable(f"{error}; or use --introspection-address HOST:PORT", BAD_INPUT)
     return None
 
 
 class _Taken:
-    """Lines on their way into the file, shown as they pass. In a block, at whose end the file is closed.
+    """Writes the stream to a file and prints each sync. Use it as a context manager.
 
-    There is no file, and one from before stays as it is, until a header has come: what has none is no recording. `name`
-    is the file's, empty until the header says which HPA it is named after.
+    The file is opened only after a valid header arrives, so a failed start never overwrites an existing file. An
+    empty `name` is replaced by a default at that point.
     """
 
     def __init__(self, name: str) -> None:
@@ -135,11 +134,11 @@ class _Taken:
             self._file.close()
 
     def take(self, line: bytes) -> None:
-        """Take a line: into the file at once, so that nothing is lost whatever happens next.
+        """Write and flush one line.
 
         Raises:
-            Unrecordable: it should be a header, and is none; or it says why there are no more.
-            _UnwritableError: the file can take no more.
+            StreamError: The header is invalid, or the controller sent an error.
+            _WriteError: The file cannot be written.
         """
         begun = self.header
         header = begun or _header_of(line)
@@ -155,8 +154,8 @@ class _Taken:
         except OSError as error:
             if self.header is None and self._is_new:
                 with suppress(OSError):
-                    Path(self.name).unlink(missing_ok=True)  # what has no header is no recording
-            # Who speaks to the controller takes an OSError for one of the connection.
+                    Path(self.name).unlink(missing_ok=True)  # A file without a header is useless.
+            # The HTTP client would mistake an OSError for a connection failure.
             raise _UnwritableError(describe_error(error)) from error
         self.header = header
         if begun is not None:
@@ -170,27 +169,25 @@ class _Taken:
             outcome, decision = replay_tick(tick, settings)
             text = timeline.format_line(tick.t, None if outcome is None else outcome.scaled_to, decision)
         except (*UNDECODABLE, LookupError, ArithmeticError) as error:
-            text = f"recorded, but another version has to show it: {printable(str(error))}"
+            text = f"recorded, but this version cannot display it: {printable(str(error))}"
         try:
             say(escape_controls(text))
             sys.stdout.flush()
         except BrokenPipeError:
-            nobody_reads()  # the recording goes on for as long as was asked for
+            nobody_reads()  # Keep recording without the progress output.
             self._show = False
 
 
 async def _record(parsed: argparse.Namespace, take: Callable[[bytes], None]) -> None:
-    """Take lines until the time is over or a signal comes.
+    """Pass each line to `write` until the duration elapses or a signal arrives.
 
     Raises:
-        NotReached: the controller does not answer, or no longer.
-        ConfigurationError: there is no usable kubeconfig.
-        Unrecordable: it has said no, or ended the stream.
+        UnreachableError: The connection failed or was lost.
+        ConfigurationError: There is no usable kubeconfig.
+        StreamError: The controller rejected the request or closed the stream.
     """
-    from controller.cli.remote.client import reached  # noqa: PLC0415
-
     loop, current = asyncio.get_running_loop(), asyncio.current_task()
-    assert current is not None  # noqa: S101 - a coroutine that runs is a task
+    assert current is not None  # noqa: S101  # Always called within a task.
     stopped = False
 
     def stop() -> None:
@@ -222,7 +219,7 @@ async def _record(parsed: argparse.Namespace, take: Callable[[bytes], None]) -> 
 
 
 async def _taken(pieces: AsyncIterator[bytes], take: Callable[[bytes], None]) -> None:
-    """Take whole lines, blank ones left out; what is no line at all, too."""
+    """Split chunks into lines, skipping heartbeats and any truncated last line."""
     begun, lines_taken = bytearray(), 0
     async for piece in pieces:
         begun += piece
@@ -236,20 +233,20 @@ async def _taken(pieces: AsyncIterator[bytes], take: Callable[[bytes], None]) ->
             lines_taken += 1
         begun = rest
     if begun.strip() and not lines_taken:
-        take(bytes(begun) + b"\n")  # it may be a page of somebody else
+        take(bytes(begun) + b"\n")  # Probably a different server; the header check will report it.
 
 
 def _refusal(where: str, status: int, body: bytes) -> Unrecordable:
-    """What the controller says, or that it does not know the page."""
+    """Build the error for a non-200 response."""
     said = _said(body)
     if not said:
-        older = "is that the port of --introspection-bind-address? If so, it is too old to record"
-        return Unrecordable(f"{where} answers {status} to a request for a recording: {older}", NO)
+        fix = "check that this is the controller's --introspection-bind-address"
+        return Unrecordable(f"{where}: HTTP status {status}; {fix}", NO)
     return Unrecordable(said, NO)
 
 
 def _said(body: bytes) -> str:
-    """What the controller says; empty if it is nothing that one would say."""
+    """Return the message of an `ErrorResponse`, or "" if the body is something else."""
     try:
         return printable(msgspec.json.decode(body, type=ErrorResponse).error)
     except UNDECODABLE:
@@ -257,14 +254,14 @@ def _said(body: bytes) -> str:
 
 
 class _UnwritableError(Exception):
-    """The file can take no more; the message says why."""
+    """The output file cannot be written."""
 
 
 def _header_of(line: bytes) -> Header:
     try:
         return msgspec.json.decode(line, type=Header)
     except UNDECODABLE as error:
-        raise Unrecordable(f"what answers sends no recording: {printable(str(error))}", NO) from error
+        raise Unrecordable(f"the response is not a recording: {printable(str(error))}", NO) from error
 
 
 def _opened(name: str) -> IO[bytes]:
@@ -279,4 +276,4 @@ def _default_name(key: str) -> str:
 
 
 def _are_recorded(count: int) -> str:
-    return f"{count} {plural('sync', count)} {'is' if count == 1 else 'are'} recorded"
+    return f"{count} {plural('sync', count)} recorded"

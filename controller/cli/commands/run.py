@@ -1,4 +1,4 @@
-"""`hpa-controller run`: the controller against a cluster."""
+"""`hpa-controller run`: run the controller against a cluster."""
 
 import argparse
 import asyncio
@@ -17,20 +17,17 @@ add_flags = run_flags.add_flags
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Control until SIGTERM or SIGINT; a second one ends the program at once."""
+    """Run until SIGTERM or SIGINT. A second signal exits immediately."""
     try:
         chosen = settings.from_arguments(parsed)
     except settings.OptionsError as error:
         return complain(str(error), BAD_INPUT)
-    # The first process of a container has no default action for it: until the loop listens it would be lost.
+    # PID 1 in a container ignores SIGTERM by default, so handle it until the event loop does.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(DONE))
-    # These libraries take half a second, which `run --help` and bad flags need not wait for.
+    # These imports are slow. Do them after the flags are validated and SIGTERM is handled.
     import uvloop  # noqa: PLC0415
 
-    from controller.kube.errors import (
-        ClusterUnreachable,
-        ConfigurationError,
-    )
+    from controller.kube.errors import ClusterUnreachable, ConfigurationError  # noqa: PLC0415
     from controller.manager import manager as app  # noqa: PLC0415
     from controller.server.listener import BindError  # noqa: PLC0415
     from controller.server.observers.recorder import NotRecordableError  # noqa: PLC0415
@@ -49,7 +46,7 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 async def _until_signalled(control: Callable[[asyncio.Event], Awaitable[None]]) -> None:
-    """Run with an event that the first signal sets."""
+    """Run `control` with a stop event that the first signal sets."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
 

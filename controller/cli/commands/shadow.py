@@ -1,4 +1,4 @@
-"""`hpa-controller shadow`: how the decisions of another controller compare with those of a running one of ours."""
+"""`hpa-controller shadow`: compare the decisions of hpa-controller and another HPA controller."""
 
 import argparse
 import shutil
@@ -13,7 +13,9 @@ from controller.analysis.explain.formatting import format_metric_statuses
 from controller.analysis.explain.shadow import PATH, Difference, Differences, ShadowResponse
 from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError, printable
+from controller.cli.flags import add_output_flag
 from controller.cli.output import BAD_INPUT, complain, say
+from controller.cli.remote.client import reached
 from controller.cli.remote.flags import add_hpa, add_whereabouts, count_between, hpa_of, misnamed, whereabouts_of
 from controller.cli.remote.request import asked, finished
 
@@ -24,31 +26,29 @@ METRICS: Final = "currentMetrics"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Which HPA, and how it is shown."""
-    add_hpa(parser, nargs="?", help="only this HPA; with --namespace alone those of a namespace")
+    """Add the flags of `shadow`."""
+    add_hpa(parser, nargs="?", help="show only this HPA (default: all, or all in --namespace)")
     parser.add_argument(
         "--last",
         type=count_between(0, LAST_MAX),
         default=None,
         metavar="N",
-        help=f"show the last N differences (default {LAST_DEFAULT}, as JSON all that are remembered)",
+        help=f"number of recent differences to show (default {LAST_DEFAULT}, or all with -o json)",
     )
-    parser.add_argument("-o", "--output", choices=("text", "json"), default="text", help="for people or programs")
+    add_output_flag(parser)
     add_whereabouts(parser)
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Ask, and show what is answered."""
+    """Query the controller and print the comparison."""
     if problem := misnamed(parsed):
         return complain(f"shadow: {problem}", BAD_INPUT)
     return finished(_shadow(parsed))
 
 
 async def _shadow(parsed: argparse.Namespace) -> None:
-    from controller.cli.remote.client import reached  # noqa: PLC0415 - its libraries take half a second
-
     async with reached(whereabouts_of(parsed)) as controller:
-        body, comparison = await asked(controller, PATH, ShadowResponse, "for `shadow`")
+        body, comparison = await asked(controller, PATH, ShadowResponse)
         own_namespace = controller.namespace
     hpa = "/".join(hpa_of(parsed, own_namespace)) if parsed.hpa else parsed.namespace and f"{parsed.namespace}/"
     if parsed.output == "json":
@@ -60,7 +60,7 @@ async def _shadow(parsed: argparse.Namespace) -> None:
 
 
 def _about(page: ShadowResponse, hpa: str, last: int | None) -> ShadowResponse:
-    """What the page has about some HPAs, see `lines`; the last differences, or all of them."""
+    """Keep the HPAs that match `hpa` and their `last` differences. None keeps all differences."""
     hpas = tuple(one for one in page.hpas if _chosen(hpa, one.hpa))
     latest = [one for one in page.latest if _chosen(hpa, one.hpa)]
     return ShadowResponse(
@@ -73,31 +73,30 @@ def _about(page: ShadowResponse, hpa: str, last: int | None) -> ShadowResponse:
 
 
 def lines(page: ShadowResponse, hpa: str, last: int, width: int) -> Iterator[str]:
-    """The page for people: all in a line, an HPA per line with those that differ first, then the last differences.
+    """Yield the agreement rate, a table of HPAs with the most differences first, and the latest differences.
 
-    `hpa`: only this one; `namespace/` those of a namespace, and empty all.
+    `hpa` is a filter: `namespace/name`, `namespace/`, or "" for all HPAs.
     """
-    hpas = [one for one in page.hpas if _chosen(hpa, one.hpa)]
-    left = {key: writer for key, writer in page.left_to_others.items() if _chosen(hpa, key)}
+    page = _about(page, hpa, last)
+    hpas, left = page.hpas, page.left_to_others
     if left:
         for key, writer in sorted(left.items()):
-            yield f"{key} is left to {printable(writer)}, which writes it, too"
+            yield f"{key} is skipped because {printable(writer)} is updating it"
         yield ""
     if not hpas:
-        yield "no decision of another controller has been seen" + (f" about {hpa.rstrip('/')}" if hpa else "")
+        yield "no decisions by another controller observed" + (f" for {hpa.rstrip('/')}" if hpa else "")
         return
     compared = sum(one.comparisons for one in hpas)
     agreeing = sum(one.agreeing for one in hpas)
-    # Rounded down: 100 % is said only where all agree.
-    share = f"{1000 * agreeing // compared / 10:.1f} %" if compared else "none"
+    # Round down, so that 100% means that every decision agrees.
+    share = f"{1000 * agreeing // compared / 10:.1f}%" if compared else "none"
     yield f"{agreeing} of {compared} decisions agree ({share})"
     yield ""
     names = max(len("NAMESPACE/NAME"), *(len(one.hpa) for one in hpas))
-    yield f"{'NAMESPACE/NAME':<{names}}  {'AGREE':>7}  {'INPUT':>7}  {'LOGIC':>7}"
+    yield f"{'NAMESPACE/NAME':<{names}}  {'AGREE':>7}  INPUT-DIFF  LOGIC-DIFF"
     for one in sorted(hpas, key=lambda one: (-one.differences.logic, -one.differences.input, one.hpa)):
-        yield f"{one.hpa:<{names}}  {one.agreeing:>7}  {one.differences.input:>7}  {one.differences.logic:>7}"
-    told = [one for one in page.latest if _chosen(hpa, one.hpa)][-last:] if last > 0 else []
-    for difference in told:
+        yield f"{one.hpa:<{names}}  {one.agreeing:>7}  {one.differences.input:>10}  {one.differences.logic:>10}"
+    for difference in page.latest:
         yield ""
         yield from _difference(difference, width)
 
@@ -107,7 +106,7 @@ def _chosen(hpa: str, key: str) -> bool:
 
 
 def _difference(one: Difference, width: int) -> Iterator[str]:
-    told = f"{one.time}  {one.hpa}: {one.writer} decided otherwise, {one.kind}: {one.because}"
+    told = f"{one.time}  {one.hpa}: {one.writer} decided differently ({one.kind}): {one.because}"
     yield from textwrap.wrap(_escaped(told), width, subsequent_indent="    ")
     for field in one.fields:
         yield f"    {field.name}"
@@ -117,13 +116,13 @@ def _difference(one: Difference, width: int) -> Iterator[str]:
         yield from _said("theirs", theirs, width)
         yield from _said("ours", ours, width)
     if one.theirs or one.ours:
-        yield "    in words"
+        yield "    reasons"
         yield from _said("theirs", one.theirs, width)
         yield from _said("ours", one.ours, width)
 
 
 def _metrics_in_words(theirs: str, ours: str) -> tuple[str, str]:
-    """Both `currentMetrics`; as they are where words do not tell them apart, or another version wrote them."""
+    """Summarize both `currentMetrics` values. Keep the JSON if it is unparsable or the summaries are identical."""
     try:
         words = [
             format_metric_statuses(parse_status({METRICS: msgspec.json.decode(text)}).metrics)
@@ -139,5 +138,5 @@ def _said(whose: str, text: str, width: int) -> list[str]:
 
 
 def _escaped(text: str) -> str:
-    """All of it, without what a terminal would take for orders: the other controller quotes whatever it was told."""
+    """Escape terminal control characters without truncating."""
     return printable(text, len(text))

@@ -1,4 +1,4 @@
-"""`hpa-controller version`."""
+"""`hpa-controller version`: print the version."""
 
 import argparse
 
@@ -9,7 +9,7 @@ USAGE = ""
 
 
 def add_flags(_: argparse.ArgumentParser) -> None:
-    """It has none."""
+    """Add nothing: this command has no flags."""
 
 
 def run(_: argparse.Namespace) -> int:

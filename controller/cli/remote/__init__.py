@@ -1,1 +1,1 @@
-"""TODO."""
+"""Find a running controller and query its introspection endpoints, directly or like `kubectl port-forward`."""

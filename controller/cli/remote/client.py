@@ -1,7 +1,4 @@
-"""Asking the introspection listener of the controller that decides: by address, or through the API server.
-
-Which pod of a cluster that is `explain_whereabouts` finds out.
-"""
+"""An HTTP client for the leader's introspection endpoints, by address or through a port-forward."""
 
 import os
 import random
@@ -26,9 +23,11 @@ TIMEOUT_S: Final = 30.0
 
 
 class Controller:
-    """A controller that can be asked.
+    """A connection to a running controller.
 
-    `where` names it for people; `namespace` is the kubeconfig's, empty without one.
+    Attributes:
+        name: The address or pod, for error messages.
+        namespace: The kubeconfig's namespace, or "" for a direct connection.
     """
 
     def __init__(
@@ -41,28 +40,24 @@ class Controller:
         self._door = door
 
     async def get(self, path: str) -> tuple[int, bytes]:
-        """Status and body of its answer to a percent-encoded path.
-
-        Raises:
-            NotReached: there was none.
-        """
+        """GET a percent-encoded path and return the status and body, or raise `UnreachableError`."""
         with self._asking():
             if self._http is None:
-                assert self._connection is not None  # noqa: S101 - one of the two is given
+                assert self._connection is not None  # noqa: S101  # Set if there is no HTTP session.
                 return await port_forward.get(self._connection, self._door, path, TIMEOUT_S)
             async with self._http.get(path) as answer:
                 return answer.status, await answer.read()
 
     @asynccontextmanager
     async def stream(self, path: str, silence_s: float) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
-        """Status of its answer to a percent-encoded path, and the body piece by piece as it comes.
+        """GET a percent-encoded path and yield the status and an iterator over the body's chunks.
 
         Raises:
-            NotReached: there was none, or no more of it: broken off, or silent for so long.
+            UnreachableError: The connection failed, or no data arrived for `idle_timeout_s`.
         """
         with self._asking():
             if self._http is None:
-                assert self._connection is not None  # noqa: S101 - one of the two is given
+                assert self._connection is not None  # noqa: S101  # Set if there is no HTTP session.
                 async with port_forward.stream(self._connection, self._door, path, silence_s) as found:
                     yield found
                 return
@@ -76,24 +71,24 @@ class Controller:
             yield
         except AuthError as error:
             raise NotReached(
-                f"{self.where} cannot be asked: {error}; that takes the verbs get and create on pods/portforward"
+                f"cannot reach {self.where}: {error}; you need get and create permissions on pods/portforward"
             ) from error
         except ApiError as error:
-            raise NotReached(f"{self.where} cannot be asked: {error}") from error
+            raise NotReached(f"cannot reach {self.where}: {error}") from error
         except (aiohttp.ClientError, TimeoutError, OSError, UnicodeError) as error:
             raise NotReached(
-                f"no controller answers at {self.where}: {describe_failure(error)}; is it running with "
-                "--introspection-bind-address?"
+                f"cannot reach {self.where}: {describe_failure(error)}; check that the controller is running "
+                "and that the port matches its --introspection-bind-address"
             ) from error
 
 
 @asynccontextmanager
 async def reached(whereabouts: ControllerLocation) -> AsyncIterator[Controller]:
-    """The controller that decides.
+    """Yield a client for the given address, or else for the leader in the cluster.
 
     Raises:
-        NotReached: it was not found; asking it may still fail.
-        ConfigurationError: there is no usable kubeconfig.
+        UnreachableError: The controller cannot be found.
+        ConfigurationError: There is no usable kubeconfig.
     """
     if whereabouts.address:
         async with aiohttp.ClientSession(
@@ -109,11 +104,11 @@ async def reached(whereabouts: ControllerLocation) -> AsyncIterator[Controller]:
 async def connected(
     whereabouts: ControllerLocation, leadership: Leadership | None = None
 ) -> AsyncIterator[tuple[Connection, RestClient]]:
-    """The cluster of the kubeconfig, to read from only unless a leadership allows more.
+    """Yield an API server client, which is read-only unless `leadership` is given.
 
     Raises:
-        NotReached: its API server cannot be reached, or does not do what is asked and nobody made anything of that.
-        ConfigurationError: there is no usable kubeconfig.
+        UnreachableError: The block raised an `ApiError`.
+        ConfigurationError: There is no usable kubeconfig.
     """
     access = load(whereabouts.kubeconfig or None, environment=os.environ, context=whereabouts.context or None)
     connection = Connection(access, SystemClock())
@@ -134,11 +129,7 @@ async def connected(
 
 
 async def holder(connection: Connection, client: RestClient, whereabouts: ControllerLocation) -> Controller:
-    """The controller that decides in the cluster.
-
-    Raises:
-        NotReached: it was not found; asking it may still fail.
-    """
+    """Return a client that port-forwards to the leader's pod, or raise `UnreachableError`."""
     try:
         door = await find(client, whereabouts)
     except ApiError as error:
@@ -147,4 +138,4 @@ async def holder(connection: Connection, client: RestClient, whereabouts: Contro
 
 
 def _by(access: RestConfig, error: ApiError, remedy: str = "") -> NotReached:
-    return NotReached(f"the API server {access.server} ({access.source}): {error}{remedy}")
+    return NotReached(f"API server {access.server} ({access.source}): {error}{remedy}")

@@ -1,47 +1,39 @@
-"""Flags that commands share which ask a controller: where it is, and which HPA it is about."""
+"""Flags that select a running controller and an HPA."""
 
 import argparse
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from controller.cli.remote.location import ControllerLocation
 from controller.util.flags import namespace, parse_int_in_range
-
-if TYPE_CHECKING:
-    from controller.cli.remote.location import ControllerLocation
 
 _NAME: Final = re.compile("[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _NAMES_MAX: Final = 2
 
 
 def add_whereabouts(parser: argparse.ArgumentParser, *, directly: bool = True) -> None:
-    """How to find the controller; without any of them as kubectl finds the cluster, and by the Lease in it.
-
-    `directly`: whether it may also be asked without a cluster.
-    """
-    where = parser.add_argument_group("which controller")
+    """Add the flags that locate the controller. `allow_address` includes `--introspection-address`."""
+    where = parser.add_argument_group("connection")
     if directly:
         where.add_argument(
             "--introspection-address",
             type=_address,
             metavar="HOST:PORT",
-            help="ask this address directly (a controller's --introspection-bind-address) instead of through the "
-            "cluster",
+            help="connect directly to the controller's --introspection-bind-address instead of port-forwarding",
         )
-    where.add_argument("--kubeconfig", default="", metavar="FILE", help="kubeconfig file; else as kubectl finds it")
-    where.add_argument("--context", default="", metavar="NAME", help="context of the kubeconfig")
+    where.add_argument("--kubeconfig", default="", metavar="FILE", help="kubeconfig file (default: same as kubectl)")
+    where.add_argument("--context", default="", metavar="NAME", help="kubeconfig context to use")
     where.add_argument(
         "--lease-namespace", default="", metavar="NAME", help="namespace of the controller's Lease (default: any)"
     )
     where.add_argument(
-        "--lease-name", default="hpa-controller", metavar="NAME", help="name of its Lease (default hpa-controller)"
+        "--lease-name", default="hpa-controller", metavar="NAME", help="name of the Lease (default hpa-controller)"
     )
 
 
-def whereabouts_of(parsed: argparse.Namespace) -> "ControllerLocation":
-    """What the flags say."""
-    from controller.cli.remote.location import ControllerLocation  # noqa: PLC0415 - its libraries take half a second
-
+def whereabouts_of(parsed: argparse.Namespace) -> ControllerLocation:
+    """Build the controller's location from the connection flags."""
     return ControllerLocation(
         address=getattr(parsed, "introspection_address", None) or "",
         kubeconfig=parsed.kubeconfig,
@@ -52,42 +44,39 @@ def whereabouts_of(parsed: argparse.Namespace) -> "ControllerLocation":
 
 
 def count_between(least: int, most: int) -> Callable[[str], int]:
-    """An argparse type: a whole number between these, themselves included."""
+    """Return an argparse type for an integer in an inclusive range."""
 
     def count(text: str) -> int:
         found = parse_int_in_range(text, least, most)
         if found is None:
-            raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from {least} to {most}")
+            raise argparse.ArgumentTypeError(f"{text!r} is not an integer from {least} to {most}")
         return found
 
     return count
 
 
 def add_hpa(parser: argparse.ArgumentParser, **extra: Any) -> None:
-    """Which HPA, as kubectl has it or in one word; see `misnamed` and `hpa_of`.
-
-    `extra` goes to the positional argument.
-    """
-    parser.add_argument("hpa", type=_hpa, metavar="[NAMESPACE/]NAME", **{"help": "the HPA", **extra})
+    """Add `[NAMESPACE/]NAME` and `-n`. `extra` holds argparse options for the positional argument."""
+    parser.add_argument("hpa", type=_hpa, metavar="[NAMESPACE/]NAME", **{"help": "name of the HPA", **extra})
     parser.add_argument(
         "-n",
         "--namespace",
         type=_namespace,
         default="",
         metavar="NAME",
-        help="its namespace (default: the kubeconfig's; with --introspection-address: default)",
+        help='namespace of the HPA (default: from the kubeconfig, or "default" with --introspection-address)',
     )
 
 
 def misnamed(parsed: argparse.Namespace) -> str:
-    """What is wrong with how the HPA is named, empty if nothing."""
+    """Return an error message if the namespace was given twice, otherwise ""."""
     if parsed.namespace and "/" in (parsed.hpa or ""):
-        return f"{parsed.hpa} names a namespace itself: leave --namespace out"
+        return f"{parsed.hpa} already includes a namespace; remove --namespace"
     return ""
 
 
 def hpa_of(parsed: argparse.Namespace, own_namespace: str) -> tuple[str, str]:
-    """Namespace and name of the HPA; `own_namespace` is the kubeconfig's, empty without one."""
+    """Return the HPA's namespace and name, falling back to the kubeconfig's namespace and then to `default`."""
     namespace, _, name = parsed.hpa.rpartition("/")
     return namespace or parsed.namespace or own_namespace or "default", name
 
@@ -107,5 +96,5 @@ def _address(text: str) -> str:
     host, separator, port = text.rpartition(":")
     bare = ":" in host and not (host.startswith("[") and host.endswith("]"))
     if not separator or bare or "/" in host or parse_int_in_range(port, 1, 2**16 - 1) is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is no address such as 127.0.0.1:8082 or [::1]:8082")
+        raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT, such as 127.0.0.1:8082 or [::1]:8082")
     return f"{host or '127.0.0.1'}:{port}"

@@ -1,7 +1,4 @@
-"""Where a running controller is: what a user says of it, and the Lease and the pod that are found in the cluster.
-
-The Lease names the process that decides; in a pod its host name is the pod's name.
-"""
+"""Find the leader's pod through the leader election Lease."""
 
 import re
 from collections.abc import Mapping
@@ -19,21 +16,21 @@ from controller.kube.rest.urls import path_of
 PORT_DEFAULT: Final = 8082
 _LEASES: Final = "/apis/coordination.k8s.io/v1/leases"
 _OWN: Final = {"labelSelector": "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"}
-"""The chart's pods, whatever `nameOverride` calls them."""
+"""Selects the chart's pods, regardless of `nameOverride`."""
 _BIND: Final = re.compile(r"--introspection-bind-address[= ](\S+)")
 _HOST_NAME_MAX: Final = 63
-"""What Linux has room for; names of pods may be longer."""
+"""The kubelet truncates longer pod names to form the hostname."""
 
-ANSWER: Final = "its answer, which is none of an API server,"
-DIRECT: Final = "give --introspection-address HOST:PORT to ask it directly"
+ANSWER: Final = "the response"
+DIRECT: Final = "use --introspection-address HOST:PORT to connect directly"
 
 
 class NotReached(Exception):
-    """No controller could be asked; the message says why and what to do."""
+    """The controller or the API server cannot be found or reached."""
 
 
 class ControllerLocation(msgspec.Struct, frozen=True):
-    """Where to look; empty texts: as kubectl finds it, and in any namespace. `address` needs no cluster."""
+    """The connection flags. If `address` is set, the others are unused. An empty `lease_namespace` searches all."""
 
     address: str = ""
     kubeconfig: str = ""
@@ -85,7 +82,7 @@ class _Pods(msgspec.Struct):
 
 
 class Held(msgspec.Struct, frozen=True):
-    """Who holds the controller's Lease, its namespace and annotations. Empty texts: nobody, and there is none."""
+    """The controller's Lease. `identity` is empty if it has no holder, and `namespace` if it does not exist."""
 
     identity: str = ""
     namespace: str = ""
@@ -93,17 +90,17 @@ class Held(msgspec.Struct, frozen=True):
 
 
 async def find(client: RestClient, whereabouts: ControllerLocation) -> PodPort:
-    """The port to ask, of the pod that holds the Lease.
+    """Return the introspection port of the Lease holder, or of any running controller pod if there is no holder.
 
     Raises:
-        NotReached: nobody holds it, or not a pod.
-        ApiError: the API server did not say.
+        UnreachableError: There is no such pod.
+        ApiError: A request failed.
     """
     held = await lease(client, whereabouts)
     identity, namespace = held.identity, held.namespace
     if not identity:
         return _door(await _running(client, whereabouts, namespace))
-    # hostname_uuid; the host name of a pod is its name.
+    # The identity is hostname_uuid, and a pod's hostname is its name.
     name = identity.rpartition("_")[0] or identity
     try:
         body = await client.get(path_of("api", "v1", "namespaces", namespace, "pods", name), RequestClass.DISCOVERY)
@@ -111,33 +108,33 @@ async def find(client: RestClient, whereabouts: ControllerLocation) -> PodPort:
         pod = await _elsewhere(client, name)
         if pod is None:
             raise NotReached(
-                f"the Lease {namespace}/{whereabouts.lease_name} is held by {identity}, which is no pod of the chart: "
-                f"the controller runs outside of the cluster, or is gone; {DIRECT}"
+                f"Lease {namespace}/{whereabouts.lease_name} is held by {identity}, but no such pod exists; "
+                f"if the controller runs outside the cluster, {DIRECT}"
             ) from error
         return _door(pod)
     return _door(decode_response(body, _Pod, ANSWER))
 
 
 async def lease(client: RestClient, whereabouts: ControllerLocation) -> Held:
-    """Who holds the controller's Lease.
+    """Find the controller's Lease.
 
     Raises:
-        NotReached: there are several.
-        ApiError: the API server did not say.
+        UnreachableError: Several namespaces have a matching Lease.
+        ApiError: The request failed.
     """
     name, namespace = whereabouts.lease_name, whereabouts.lease_namespace
     path = _LEASES if not namespace else _LEASES.replace("/leases", f"/namespaces/{namespace}/leases")
     try:
         body = await client.get(path, RequestClass.DISCOVERY, query={"fieldSelector": f"metadata.name={name}"})
     except AuthError as error:
-        narrower = "" if namespace else "; name the Lease's namespace with --lease-namespace"
+        narrower = "" if namespace else "; specify the Lease's namespace with --lease-namespace"
         raise AuthError(f"{error}{narrower}", error.status, error.reason) from error
     leases = [one for one in decode_response(body, _Leases, ANSWER).items or () if one.metadata.name == name]
-    # One that was given up is left behind where a controller was installed before.
+    # Ignore released Leases left behind by earlier installations.
     leases = [one for one in leases if one.spec.holder_identity] or leases
     if len(leases) > 1:
         found = ", ".join(sorted(one.metadata.namespace for one in leases))
-        raise NotReached(f"there are several Leases {name}, in {found}; choose one with --lease-namespace")
+        raise NotReached(f"Lease {name} exists in several namespaces ({found}); choose one with --lease-namespace")
     if not leases:
         return Held()
     found_one = leases[0]
@@ -147,9 +144,9 @@ async def lease(client: RestClient, whereabouts: ControllerLocation) -> Held:
 
 
 async def _elsewhere(client: RestClient, host: str) -> _Pod | None:
-    """A pod of the chart with this host name, as its Lease may be in another namespace; None if none can be found.
+    """Search all namespaces for a controller pod with this hostname, or return None.
 
-    Of several whose long names begin alike one is asked; if it is not who decides, it says so.
+    Truncated hostnames can collide. If the chosen pod is not the leader, its responses are marked as partial.
     """
     try:
         found = [pod for pod in await _pods(client, "") if pod.metadata.name[:_HOST_NAME_MAX].rstrip("-.") == host]
@@ -159,14 +156,14 @@ async def _elsewhere(client: RestClient, host: str) -> _Pod | None:
 
 
 async def _running(client: RestClient, whereabouts: ControllerLocation, lease_in: str) -> _Pod:
-    """A running pod of the chart: nobody holds the Lease, if there is one, with --leader-elect=false or --shadow."""
+    """Return any running controller pod. No pod holds the Lease with `--leader-elect=false` or `--shadow`."""
     found = await _pods(client, whereabouts.lease_namespace)
     running = [pod for pod in found if pod.status.phase == "Running"]
     if not running:
-        lacking = f"nobody holds the Lease {lease_in}/" if lease_in else "there is no Lease "
+        state = f"in namespace {lease_in} has no holder" if lease_in else "does not exist"
         raise NotReached(
-            f"{lacking}{whereabouts.lease_name}, and there is no pod of the chart: no controller runs in this cluster, "
-            f"or it runs without --leader-elect; {DIRECT}"
+            f"no running hpa-controller pod found, and Lease {whereabouts.lease_name} {state}; "
+            f"if the controller runs outside the cluster, {DIRECT}"
         )
     return min(running, key=_place)
 
@@ -176,14 +173,14 @@ def _place(pod: _Pod) -> tuple[str, str]:
 
 
 async def _pods(client: RestClient, namespace: str) -> list[_Pod]:
-    """All pods of the chart, of a namespace if that is not empty."""
+    """List the chart's pods in a namespace, or in all namespaces if it is empty."""
     segments = ("namespaces", namespace, "pods") if namespace else ("pods",)
     body = await client.get(path_of("api", "v1", *segments), RequestClass.DISCOVERY, query=_OWN)
     return decode_response(body, _Pods, ANSWER).items or []
 
 
 def _door(pod: _Pod) -> PodPort:
-    """The introspection port as the pod's command line has it."""
+    """Read the introspection port from the pod's command line."""
     words = " ".join(word for one in pod.spec.containers for word in (*(one.command or ()), *(one.args or ())))
     matched = _BIND.search(words)
     where = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
@@ -193,5 +190,5 @@ def _door(pod: _Pod) -> PodPort:
         return PodPort(pod.metadata.namespace, pod.metadata.name, PORT_DEFAULT)
     port = matched[1].rpartition(":")[2]
     if not port.isascii() or not port.isdigit() or int(port) == 0:
-        raise NotReached(f"{where} runs with --introspection-bind-address={matched[1]}: it cannot be asked")
+        raise NotReached(f"{where} runs with --introspection-bind-address={matched[1]}; set a fixed port")
     return PodPort(pod.metadata.namespace, pod.metadata.name, int(port))

@@ -1,50 +1,44 @@
-"""Asking a running controller for a page: how that ends, and in which words, is the same for every command."""
+"""Fetch and poll JSON from a running controller, and map failures to exit codes."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from http import HTTPStatus
+from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
 from controller.analysis.explain.response import ErrorResponse
 from controller.api.codec.errors import UNDECODABLE
 from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, complain
-
-if TYPE_CHECKING:
-    from controller.cli.remote.client import Controller
-    from controller.cli.remote.location import ControllerLocation
+from controller.cli.remote.client import Controller, reached
+from controller.cli.remote.location import ControllerLocation, NotReached
+from controller.kube.errors import ConfigurationError
 
 
 class Page(Protocol):
-    """An answer that may lack something; `partial` says what, empty if nothing."""
+    """A response that may be incomplete, for example because it came from a standby replica."""
 
     @property
     def partial(self) -> str:
-        """What is missing."""
+        """The reason the response is incomplete, or ""."""
         ...
 
 
 T = TypeVar("T")
 P = TypeVar("P", bound=Page)
 WATCH_PERIOD_S: Final = 2.0
-_OK: Final = 200
-_NOT_FOUND: Final = 404
 
 
 class Unanswered(Exception):
-    """The controller answered that it cannot tell; the text is what it said."""
+    """The controller returned an error or an undecodable response."""
 
 
 def finished(asking: Coroutine[Any, Any, None]) -> int:
-    """The exit code of a command that asks a controller; what went wrong is said in one line."""
-    # These libraries take half a second, which `--help` and bad flags need not wait for.
-    from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
-
+    """Run a command's coroutine, print any connection or response error, and return the exit code."""
     try:
         asyncio.run(asking)
     except ConfigurationError as error:
-        return complain(f"{error}; or give --introspection-address HOST:PORT", BAD_INPUT)
+        return complain(f"{error}; or use --introspection-address HOST:PORT", BAD_INPUT)
     except NotReached as error:
         return complain(str(error), UNREACHED)
     except Unanswered as error:
@@ -52,53 +46,51 @@ def finished(asking: Coroutine[Any, Any, None]) -> int:
     return DONE
 
 
-async def asked(controller: "Controller", path: str, answer: type[T], purpose: str) -> tuple[bytes, T]:
-    """The answer to a percent-encoded path, as it came and decoded. `purpose` ends the sentence "it is too old …".
+async def asked(controller: Controller, path: str, response_type: type[T]) -> tuple[bytes, T]:
+    """GET a percent-encoded path and return the raw and decoded body.
 
     Raises:
-        NotReached: nobody answered.
-        Unanswered: it cannot tell, or answers in another form.
+        UnreachableError: The request failed.
+        ResponseError: The status is not 200, or the body does not match `response_type`.
     """
     status, body = await controller.get(path)
-    if status != _OK:
+    if status != HTTPStatus.OK:
         try:
             said = msgspec.json.decode(body, type=ErrorResponse).error
         except UNDECODABLE:
             said = f"HTTP status {status}"
-            if status == _NOT_FOUND:
-                said += f"; is that the port of --introspection-bind-address? If so, it is too old {purpose}"
+            if status == HTTPStatus.NOT_FOUND:
+                said += "; check that this is the controller's --introspection-bind-address"
         raise Unanswered(f"{controller.where}: {said}")
     try:
-        return body, msgspec.json.decode(body, type=answer)
+        return body, msgspec.json.decode(body, type=response_type)
     except UNDECODABLE as error:
-        raise Unanswered(f"{controller.where} answers in a form that this version does not know: {error}") from error
+        raise Unanswered(
+            f"{controller.where}: cannot decode the response: {error}; use the same version as the controller"
+        ) from error
 
 
 async def answers(
-    whereabouts: "ControllerLocation",
-    ask: "Callable[[Controller], Awaitable[tuple[bytes, P]]]",
+    whereabouts: ControllerLocation,
+    ask: Callable[[Controller], Awaitable[tuple[bytes, P]]],
     *,
     watch: bool,
     lost: Callable[[str], None],
 ) -> AsyncIterator[tuple[bytes, P]]:
-    """What `ask` gets, once; to watch, every WATCH_PERIOD_S for good.
+    """Yield the result of `fetch` once, or every `WATCH_PERIOD_S` if `watch` is set.
 
-    After a first answer the lack of one ends nothing: whoever watches a controller while it is replaced wants to see
-    what comes then. `lost` is told why, each time, and whoever decides is looked for anew.
+    After the first response, errors go to `on_error` and the leader is looked up again. A watch therefore survives a
+    restart or failover.
 
     Raises:
-        ConfigurationError, NotReached, Unanswered: there was no first answer.
+        ConfigurationError, UnreachableError, ResponseError: The first request failed.
     """
-    from controller.cli.remote.client import reached  # noqa: PLC0415
-    from controller.cli.remote.location import NotReached  # noqa: PLC0415
-    from controller.kube.errors import ConfigurationError  # noqa: PLC0415
-
     answered = False
     while True:
         try:
             async with reached(whereabouts) as controller:
                 partial = ""
-                while not partial:  # else somebody else may decide by now
+                while not partial:  # After a partial response, the leader may have changed.
                     found = await ask(controller)
                     answered, partial = True, found[1].partial
                     yield found
@@ -113,17 +105,17 @@ async def answers(
 
 
 class Losses:
-    """Tells on standard error why there is no answer: once, until there is another reason or was an answer."""
+    """Prints watch errors to standard error, skipping consecutive duplicates."""
 
     def __init__(self) -> None:
         self._told = ""
 
     def __call__(self, why: str) -> None:
-        """There is none."""
+        """Report a failed request."""
         if why != self._told:
-            complain(f"{why}; still trying", UNREACHED)
+            complain(f"{why}; retrying", UNREACHED)
         self._told = why
 
     def over(self) -> None:
-        """There was one."""
+        """Forget the last error after a successful request."""
         self._told = ""

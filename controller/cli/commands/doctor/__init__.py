@@ -1,1 +1,1 @@
-"""TODO."""
+"""The `doctor` command."""

@@ -1,4 +1,4 @@
-"""Reading what a check-up looks at from a cluster; what cannot be read is said, and the rest is looked at."""
+"""Read the cluster snapshot for `doctor`, continuing past resources that cannot be read."""
 
 from collections.abc import AsyncIterator, Iterable
 from http import HTTPStatus
@@ -55,7 +55,7 @@ class _Service(msgspec.Struct):
 
 
 class Reader:
-    """Reads a cluster; `namespace` empty for all. `missing` says what could not be read."""
+    """Reads one namespace, or all if `namespace` is empty. `missing` collects the read failures."""
 
     def __init__(self, client: RestClient, namespace: str) -> None:
         self._client = client
@@ -63,16 +63,16 @@ class Reader:
         self.missing: list[str] = []
 
     async def facts(self, rows: TopResponse | None, missing: Iterable[str] = ()) -> ClusterSnapshot:
-        """Everything there is to look at; `rows` are a controller's.
+        """Build the snapshot, including the controller's `/top` response if there is one.
 
         Raises:
-            ApiError: not even the HPAs can be listed.
+            ApiError: The HPAs cannot be listed.
         """
         self.missing = list(missing)
         try:
             patients = [patient async for patient in self._patients()]
         except DecodeError as error:
-            raise ServerFailure(f"its list of HPAs cannot be understood: {error}", HTTPStatus.OK) from error
+            raise ServerFailure(f"cannot decode the HPA list: {error}", HTTPStatus.OK) from error
         served, unavailable = await self._served(), {}
         for version in required_api_versions(patients) if served is not None else ():
             reason = await self._unavailable(version)
@@ -104,7 +104,7 @@ class Reader:
             yield CheckedHPA(watched.namespace, watched.name, watched.spec, watched.status, watched.problem)
 
     async def _core(self, patients: list[CheckedHPA]) -> AsyncIterator[tuple[TargetKey, Target]]:
-        """The targets of kinds that Kubernetes itself has: a list of each kind that is needed."""
+        """Yield the targets of built-in kinds, with one list request per kind."""
         wanted = {one.target for one in patients}
         for (group, kind), resource in CORE_SCALABLE.items():
             keys = {key for key in wanted if key[:2] == (group, kind)}
@@ -119,7 +119,7 @@ class Reader:
                         keys.discard(key)
                         yield key, _target(body, raw, kind)
             except (ApiError, DecodeError) as error:
-                self._not_seen(f"{resource} cannot be listed: {error}")
+                self._not_seen(f"cannot list {resource}: {error}")
                 for key in keys:
                     yield key, Target(scalable=True)
                 continue
@@ -127,7 +127,7 @@ class Reader:
                 yield key, Target(exists=False, scalable=True)
 
     async def _other(self, one: CheckedHPA, served: frozenset[str]) -> Target:
-        """A target of another kind: whether it can be scaled, in whatever version is served (§19), and exists."""
+        """Look up a target of any other kind. Like `scaleForResourceMappings`, try every served version."""
         reference = one.spec.target
         version = reference.api_version or "v1"
         group = version.rpartition("/")[0]
@@ -137,7 +137,7 @@ class Reader:
             entries = await self._resources(tried, prefix)
             if entries is None:
                 return Target()
-            named = (one.name for one in entries if names.matches_kind(reference.kind, one.kind))
+            named = (every.name for every in entries if names.matches_kind(reference.kind, every.kind))
             plural = next((name for name in named if "/" not in name), None)
             if plural is None or not any(every.name == f"{plural}/scale" for every in entries):
                 continue
@@ -147,23 +147,23 @@ class Reader:
             except NotFound:
                 return Target(exists=False, scalable=True)
             except ApiError as error:
-                self._not_seen(f"{plural} of {tried} cannot be read: {error}")
+                self._not_seen(f"cannot get {plural} in {tried}: {error}")
                 return Target(scalable=True)
             return Target(exists=True, scalable=True)
         return Target(scalable=False)
 
     async def _resources(self, version: str, prefix: str) -> list[ResourceEntry] | None:
-        """What there is of a version, nothing if it is not served; None when that could not be found out."""
+        """Return the resources of a group/version: empty if it is not served, or None if discovery failed."""
         try:
             return await get_resources(self._client, prefix)
         except NotFound:
             return []
         except ApiError as error:
-            self._not_seen(f"what {version} has cannot be read: {error}")
+            self._not_seen(f"API discovery failed for {version}: {error}")
             return None
 
     async def _as_admitted(self, one: CheckedHPA, target: Target) -> Target:
-        """The requests of a real pod where the template lacks some, or a container: admission may have added them."""
+        """Use a real pod's requests if the template lacks a request or container, which admission may have added."""
         if target.requests is None or target.selector is None:
             return target
         requests = target.requests
@@ -186,18 +186,18 @@ class Reader:
                 _, pod, _ = decode_pod(bytes(item))
                 return msgspec.structs.replace(target, requests=pod.requests)
         except (ApiError, DecodeError) as error:
-            self._not_seen(f"pods cannot be read, so only templates tell what they request: {error}")
+            self._not_seen(f"cannot list pods, so requests were checked only in pod templates: {error}")
         return target
 
     async def _served(self) -> frozenset[str] | None:
         try:
             return await get_group_versions(self._client)
         except ApiError as error:
-            self._not_seen(f"the API server does not say what it serves: {error}")
+            self._not_seen(f"API discovery failed: {error}")
             return None
 
     async def _unavailable(self, version: str) -> str:
-        """Why an aggregated API does not work; empty if it does, or is none."""
+        """Return the reason an APIService is not Available, or ""."""
         group, _, number = version.partition("/")
         path = path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}")
         try:
@@ -205,7 +205,7 @@ class Reader:
         except NotFound:
             return ""
         except ApiError as error:
-            self._not_seen(f"whether metrics APIs work cannot be read: {error}")
+            self._not_seen(f"cannot get the APIServices of the metrics APIs: {error}")
             return ""
         for condition in service.status.conditions or ():
             if condition.type == "Available" and condition.status != "True":
@@ -213,13 +213,13 @@ class Reader:
         return ""
 
     async def _failing(self, version: str) -> str:
-        """What an API answers that claims to work, or of which nobody claims it; empty if it does work."""
+        """Send a request to an API and return its server or network error, or ""."""
         try:
             await self._client.get(f"/apis/{version}", RequestClass.DISCOVERY, timeout_s=_ANSWERS_WITHIN_S)
         except (ServerFailure, TransportError) as error:
             return str(error)
         except ApiError:
-            pass  # a permission that is missing says nothing about who answers behind
+            pass  # A client error, such as Forbidden, does not mean that the backend is down.
         return ""
 
     def _not_seen(self, text: str) -> None:
@@ -227,7 +227,7 @@ class Reader:
             self.missing.append(text)
 
     async def _listed(self, prefix: str, resource: str) -> AsyncIterator[bytes]:
-        """The encoded objects of a resource, page by page."""
+        """Yield the JSON of each object in a paginated list."""
         path = prefix + (path_of("namespaces", self._namespace, resource) if self._namespace else f"/{resource}")
         query = {"limit": str(PAGE)}
         while True:
@@ -263,7 +263,7 @@ def _target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
 
 
 def _requests(template: dict[str, Any]) -> PodRequests | None:
-    """What the pods of a template request, read as those of a pod are."""
+    """Decode the resource requests of a pod template, or return None if it is malformed."""
     pod = {"metadata": {"name": "template", "namespace": "template"}, "spec": template.get("spec") or {}, "status": {}}
     try:
         return decode_pod(msgspec.json.encode(pod))[1].requests
@@ -272,17 +272,17 @@ def _requests(template: dict[str, Any]) -> PodRequests | None:
 
 
 def _replicas_from(raw: dict[str, Any]) -> str:
-    """What sets the replicas each time it is applied; empty if nothing does."""
+    """Describe the applied manifest that sets `spec.replicas`, or return "" if there is none."""
     metadata = raw.get("metadata") or {}
     for entry in metadata.get("managedFields") or ():
         fields = (entry.get("fieldsV1") or {}).get("f:spec") or {}
         if entry.get("operation") == "Apply" and not entry.get("subresource") and "f:replicas" in fields:
-            return f"the manifest that {entry.get('manager', 'somebody')} applies"
+            return f"the manifest applied by {entry.get('manager', 'an unknown manager')}"
     applied = (metadata.get("annotations") or {}).get(_APPLIED, "")
     try:
         content = msgspec.json.decode(applied) if applied else {}
     except UNDECODABLE:
         return ""
-    # Anybody may write anything there. The server's own defaults are not in it.
+    # Annotations are user input, so the value can have any shape.
     said = content.get("spec") if isinstance(content, dict) else None
-    return "the manifest that kubectl applies" if isinstance(said, dict) and "replicas" in said else ""
+    return "the manifest applied by kubectl" if isinstance(said, dict) and "replicas" in said else ""

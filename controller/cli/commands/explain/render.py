@@ -1,4 +1,4 @@
-"""An explanation as lines for people: the sentence first, then what would change it, then the numbers."""
+"""Format an explanation for the terminal: the summary, the alternatives, then the calculation."""
 
 import textwrap
 from collections.abc import Iterator
@@ -21,11 +21,10 @@ PODS_SHOWN: Final = 12
 WIDTH_MIN: Final = 60
 WIDTH_MAX: Final = 200
 _TEXT_MAX: Final = 4000
-_OLD: Final = "the controller is older than this program and gives no explanation in words: only its reasons are shown"
 
 
 def page(answer: ExplainResponse, width: int) -> Iterator[Text]:
-    """All lines: earlier syncs in one each, the newest in full."""
+    """Yield a summary of each earlier sync and the full explanation of the latest, wrapped to `width` columns."""
     width = max(WIDTH_MIN, min(width, WIDTH_MAX))
     if answer.partial:
         yield from _wrapped(f"partial: {answer.partial}", width, style="yellow")
@@ -36,47 +35,40 @@ def page(answer: ExplainResponse, width: int) -> Iterator[Text]:
     yield from _newest(answer, answer.syncs[-1], width)
 
 
-def line(sync: SyncReport, width: int) -> Iterator[Text]:
-    """One sync in short."""
-    yield from _wrapped(f"{_time(sync)}  {_summary(sync)}", width, indent=len(_time(sync)) + 2)
-
-
 def _newest(answer: ExplainResponse, sync: SyncReport, width: int) -> Iterator[Text]:
     yield Text.assemble((answer.hpa, "bold"), f"  {sync.time}")
     explained = sync.explained
     yield from _wrapped(_summary(sync), width, style=_colour(sync))
     if explained is None:
-        yield from _wrapped(_OLD, width, style="yellow")
         return
     if explained.not_written:
-        yield from _wrapped(f"not written: {explained.not_written}", width, style="yellow")
-    yield from _section("what would change it", _alternatives(explained), width)
+        yield from _wrapped(f"not applied: {explained.not_written}", width, style="yellow")
+    yield from _section("What would change the result", _alternatives(explained), width)
     for number, metric in enumerate(explained.metrics, 1):
-        mark = ", which binds" if metric.binds and len(explained.metrics) > 1 else ""
-        title = f"metric {number} of {len(explained.metrics)}: {metric.name} ({metric.type}){mark}"
+        mark = ", highest recommendation" if metric.binds and len(explained.metrics) > 1 else ""
+        title = f"Metric {number} of {len(explained.metrics)}: {metric.name} ({metric.type}){mark}"
         yield from _section(title, _metric(metric), width)
-    yield from _section("windows, policies, bounds", explained.windows, width)
-    yield from _section("cost and age of data", (*_cost(explained.requests), *_ages(explained.metrics)), width)
+    yield from _section("Stabilization and limits", explained.windows, width)
+    yield from _section("API requests and data age", (*_cost(explained.requests), *_ages(explained.metrics)), width)
     for note in explained.notes:
         yield from _wrapped(f"note: {note}", width, style="yellow")
 
 
 def _alternatives(explained: Explanation) -> tuple[str, ...]:
-    said = tuple(f"{one.description}" for one in explained.alternatives)
-    if said:
-        return said
+    if explained.alternatives:
+        return tuple(alternative.description for alternative in explained.alternatives)
     if not explained.alternatives_complete:
-        return ("nothing of what was tried",)
+        return ("nothing found (the search was incomplete)",)
     if any(metric.error for metric in explained.metrics):
-        return ("nothing, before the metrics that failed can be read again: see below",)
-    return ("no change of a single metric, of time or of the bounds",) if explained.metrics else ()
+        return ("fix the failing metrics below",)
+    return ("no single change to a metric or bound, and no amount of waiting",) if explained.metrics else ()
 
 
 def _metric(metric: MetricExplanation) -> Iterator[str]:
     if metric.error:
         yield f"failed: {metric.error}"
     if metric.remedy:
-        yield f"what helps: {metric.remedy}"
+        yield f"fix: {metric.remedy}"
     yield from metric.arithmetic
     if metric.pods_used is None or (metric.error and not metric.pods):
         return
@@ -93,10 +85,10 @@ def _metric(metric: MetricExplanation) -> Iterator[str]:
 
 
 def _cost(requests: RequestCounts) -> Iterator[str]:
-    shared = " (shared with HPAs that ask the same)" if requests.metrics else ""
-    parts = [f"{requests.metrics} metrics {plural('question', requests.metrics)}{shared}"]
+    shared = " (may be shared with other HPAs)" if requests.metrics else ""
+    parts = [f"{requests.metrics} metrics {plural('request', requests.metrics)}{shared}"]
     if requests.scale_writes:
-        parts.append("1 write of the scale")
+        parts.append("1 scale write")
     if requests.status_writes:
         parts.append("1 status write")
     if requests.events:
@@ -108,11 +100,11 @@ def _ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
     for metric in metrics:
         if metric.ages_s is None:
             if not metric.error:
-                yield f"{metric.name}: the answer does not say how old it was{_given(metric)}"
+                yield f"{metric.name}: samples have no timestamp{_given(metric)}"
             continue
         youngest, oldest = metric.ages_s
         age = f"{youngest:g} s" if youngest == oldest else f"{youngest:g} to {oldest:g} s"
-        yield f"{metric.name}: {age} old when decided on{_given(metric)}"
+        yield f"{metric.name}: samples were {age} old{_given(metric)}"
 
 
 def _given(metric: MetricExplanation) -> str:
@@ -120,7 +112,7 @@ def _given(metric: MetricExplanation) -> str:
         case "":
             return ""
         case "annotation":
-            return ", by the query in the HPA's annotation"
+            return ", from the query in the HPA's annotation"
         case origin:
             return f", from {origin}"
 
@@ -137,8 +129,8 @@ def _section(title: str, lines: tuple[str, ...] | Iterator[str], width: int) -> 
 
 
 def _wrapped(text: str, width: int, *, indent: int = 2, style: str = "") -> Iterator[Text]:
-    """The text in lines of that width, further ones indented; long words stay whole so that they can be copied."""
-    # What API servers and adapters say must not steer a terminal.
+    """Wrap text with a hanging indent. Long words are not split, so that they can be copied."""
+    # Errors from API servers and adapters may contain terminal control sequences.
     plain = printable(" ".join(text.splitlines()), _TEXT_MAX)
     lead = len(plain) - len(plain.lstrip())
     for part in textwrap.wrap(

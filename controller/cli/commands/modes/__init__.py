@@ -1,1 +1,1 @@
-"""TODO."""
+"""The `modes`, `promote`, `demote` and `freeze` commands."""

@@ -1,28 +1,41 @@
-"""Reading and changing the ConfigMap of the modes, wherever the controller runs."""
+"""Read and patch the controller's modes ConfigMap."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
+from collections.abc import Mapping
 from contextlib import suppress
-
-import msgspec
-
 from controller.api.codec.objects import ConfigMap
 from controller.cli.remote.client import connected
-from controller.cli.remote.location import ANSWER, ControllerLocation, Held, NotReached, lease
-from controller.kube.errors import ApiError, NotFound
+from controller.cli.remote.location import ANSWER
+from controller.cli.remote.location import ControllerLocation
+from controller.cli.remote.location import Held
+from controller.cli.remote.location import NotReached
+from controller.cli.remote.location import lease
+from controller.kube.errors import ApiError
+from controller.kube.errors import NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.reconciler.modes import MODE_KEY, MODES_ANNOTATION, Mode, Modes, parse_modes
+from controller.reconciler.modes import MODES_ANNOTATION
+from controller.reconciler.modes import MODE_KEY
+from controller.reconciler.modes import Mode
+from controller.reconciler.modes import Modes
+from controller.reconciler.modes import parse_modes
+import msgspec
 
 
 class NoModes(Exception):
-    """There is nothing to change; the message says why and what to do."""
+    """The modes ConfigMap does not exist."""
 
 
 class Said(msgspec.Struct, frozen=True):
-    """What a ConfigMap says, why that may not be what was meant, and why nobody obeys it (empty: somebody may)."""
+    """The modes in the ConfigMap.
+
+    Attributes:
+        notes: Possible mistakes, such as a namespace that does not exist.
+        error: Set if the leader is known to ignore this ConfigMap.
+    """
 
     modes: Modes
     doubts: tuple[str, ...] = ()
@@ -30,7 +43,7 @@ class Said(msgspec.Struct, frozen=True):
 
 
 async def read(whereabouts: ControllerLocation, name: str) -> Said:
-    """What the ConfigMap of that name says. Raises ConfigurationError, NotReached or NoModes."""
+    """Read the ConfigMap `name`. Raises the same errors as `set_mode`."""
     async with connected(whereabouts) as (_, client):
         namespace = await _namespace(client, whereabouts)
         modes = _modes(await _get(client, namespace, name))
@@ -39,12 +52,14 @@ async def read(whereabouts: ControllerLocation, name: str) -> Said:
 
 
 async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespaces: tuple[str, ...]) -> Said:
-    """Set the mode of some namespaces, or of all if none is named, which then have none of their own any more.
+    """Set the mode of some namespaces, or the global mode if `namespaces` is empty.
 
-    Freezing all leaves the modes of single namespaces for later.
+    Setting the global mode removes the per-namespace modes, except that a freeze keeps them.
 
     Raises:
-        ConfigurationError, NotReached, NoModes.
+        ConfigurationError: There is no usable kubeconfig.
+        UnreachableError: A request failed, or the controller's namespace cannot be found.
+        ConfigMapNotFoundError: The ConfigMap does not exist.
     """
     async with connected(whereabouts, AlwaysLeading()) as (_, client):
         namespace = await _namespace(client, whereabouts)
@@ -61,39 +76,39 @@ async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespa
         doubts = [doubt async for doubt in _mistyped(client, namespaces)]
         if held is not None and not held.namespace:
             doubts.append(
-                f"there is no Lease {namespace}/{whereabouts.lease_name}: no controller obeys this, unless one runs "
-                "with --leader-elect=false"
+                f"Lease {namespace}/{whereabouts.lease_name} not found: this change has no effect unless the "
+                "controller runs with --leader-elect=false"
             )
         if mode != "freeze" and namespaces and modes.default == "freeze":
-            doubts.append(f"{', '.join(namespaces)}: still frozen, as all namespaces are, until `promote --all`")
+            doubts.append(f"{', '.join(namespaces)}: still under the global freeze; `promote --all` lifts it")
         return Said(modes, tuple(doubts), "" if held is None else _unheard(held, name))
 
 
 async def _held(client: RestClient, whereabouts: ControllerLocation, beside: str) -> Held | None:
-    """The Lease beside the ConfigMap; None if it cannot be looked at, which not everybody may."""
+    """Return the Lease in the ConfigMap's namespace, or None if it cannot be read."""
     with suppress(ApiError, NotReached):
         return await lease(client, msgspec.structs.replace(whereabouts, lease_namespace=beside))
     return None
 
 
 def _unheard(held: Held, name: str) -> str:
-    """Why whoever holds the Lease does not obey that ConfigMap; empty if it does, or does not say."""
+    """Return an error if the leader's Lease annotation shows that it ignores this ConfigMap, otherwise ""."""
     obeyed = held.annotations.get(MODES_ANNOTATION)
     if not held.identity or obeyed is None or obeyed == name:
         return ""
     started = f"with --modes-configmap={obeyed}" if obeyed else "without --modes-configmap"
-    return f"this is not obeyed: {held.identity}, which leads, was started {started} and goes on as before"
+    return f"these modes have no effect: the leader {held.identity} was started {started}"
 
 
 async def _mistyped(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIterator[str]:
-    """Namespaces that there are not. Before they are made that is in order."""
+    """Yield a note for each missing namespace. This is not an error, because it may be created later."""
     for namespace in namespaces:
         try:
             await client.get(path_of("api", "v1", "namespaces", namespace), RequestClass.DISCOVERY)
         except NotFound:
-            yield f"there is no namespace {namespace}"
+            yield f"namespace {namespace} not found"
         except ApiError:
-            return  # not everybody who may change modes may look
+            return  # The user may lack permission to get namespaces.
 
 
 def _modes(body: bytes) -> Modes:
@@ -109,21 +124,19 @@ async def _get(client: RestClient, namespace: str, name: str) -> bytes:
         return await client.get(_path(namespace, name), RequestClass.DISCOVERY)
     except NotFound as error:
         raise NoModes(
-            f"there is no ConfigMap {namespace}/{name}, so no controller can be told what to write. Create it, "
-            f"`kubectl -n {namespace} create configmap {name}`, and have the controller read it: --modes-configmap, or "
-            "modesConfigMap in the values of the chart"
+            f"ConfigMap {namespace}/{name} not found; run `kubectl -n {namespace} create configmap {name}` "
+            "and start the controller with --modes-configmap (chart value modesConfigMap)"
         ) from error
 
 
 async def _namespace(client: RestClient, whereabouts: ControllerLocation) -> str:
-    """Where the ConfigMap is: beside the Lease."""
+    """Return the namespace of the ConfigMap, which is the namespace of the Lease."""
     if whereabouts.lease_namespace:
         return whereabouts.lease_namespace
     namespace = (await lease(client, whereabouts)).namespace
     if not namespace:
         raise NotReached(
-            f"the controller is found by its Lease {whereabouts.lease_name}, and there is none; name its namespace "
-            "with --lease-namespace"
+            f"Lease {whereabouts.lease_name} not found; specify the controller's namespace with --lease-namespace"
         )
     return namespace
 

@@ -1,1 +1,1 @@
-"""TODO."""
+"""The `replay` command."""

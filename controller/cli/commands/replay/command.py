@@ -1,4 +1,4 @@
-"""`hpa-controller replay`: recordings through the decision code."""
+"""`hpa-controller replay`: rerun recorded syncs through the algorithm."""
 
 import argparse
 import shutil
@@ -17,36 +17,29 @@ from controller.api.codec.errors import escape_controls
 from controller.api.spec import Settings
 from controller.cli.commands.replay.manifests import Asked, Manifest, ManifestError, check_stdin, parted
 from controller.cli.commands.replay.views import VARIANTS_MAX, comparison_lines, json_lines, listed, timeline_lines
+from controller.cli.flags import add_output_flag
 from controller.cli.output import BAD_INPUT, DONE, NO, complain, say, stored
 from controller.util.flags import file_name, file_path, output_file
 
 USAGE = "PATH... [--check] [FLAGS]"
 NAMED_MAX = 3
 WIDE = 120
-"""Columns of a terminal from which on bars are drawn."""
+"""The minimum terminal width for drawing bars."""
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Paths, what to do with them, and what to change."""
-    parser.add_argument("paths", nargs="+", type=file_path, metavar="PATH", help="recordings, or folders of them")
+    """Add the flags of `replay`."""
+    parser.add_argument("paths", nargs="+", type=file_path, metavar="PATH", help="recording files or directories")
     parser.add_argument(
         "--check",
         action="store_true",
-        help="compare with the recorded outcomes and end with `N passed, N failed`; exit 1 if any differ",
+        help="compare the results with the recorded outcomes; exit 1 if any differ",
     )
-    parser.add_argument("--name", default="", metavar="NAMESPACE/NAME", help="only the syncs of this HPA")
-    parser.add_argument(
-        "-o",
-        "--output",
-        choices=("text", "json"),
-        default="text",
-        help="a line per sync, for people or as JSON (default text)",
-    )
-    parser.add_argument(
-        "--report", type=output_file, metavar="FILE.html", help="draw all of it into a page that needs no network"
-    )
+    parser.add_argument("--name", default="", metavar="NAMESPACE/NAME", help="replay only this HPA")
+    add_output_flag(parser)
+    parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
     variants = parser.add_argument_group(
-        "what if", "Other settings, or another HPA, held against what was recorded. The recorded load does not react."
+        "what-if", "Compare other configurations with the recording. Recorded metrics do not react to other decisions."
     )
     variants.add_argument(
         "--set",
@@ -54,13 +47,13 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         dest="assignments",
         metavar="NAME=VALUE",
-        help=f"decide under another setting (repeatable), such as tolerance=0.05; NAME is one of {', '.join(NAMES)}",
+        help=f"override a setting, such as tolerance=0.05 (repeatable); NAME is one of {', '.join(NAMES)}",
     )
     variants.add_argument(
         "--hpa",
         type=file_name,
         metavar="FILE",
-        help="decide for the HPA in this file instead of the recorded one; of several, for that of the same name",
+        help="replace the recorded spec with this manifest; if it has several HPAs, they are matched by name",
     )
     variants.add_argument(
         "--variant",
@@ -68,13 +61,13 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         dest="variants",
         metavar="NAME=VALUE,…",
-        help="one more way to decide, beside the others (repeatable): tolerance=0.2,hpa=FILE; it stands by itself: "
-        "what --set and --hpa say is another one",
+        help="add a configuration to compare, such as tolerance=0.2,hpa=FILE (repeatable); "
+        "it does not inherit --set or --hpa",
     )
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Replay every recording; one that cannot be read does not stop the others."""
+    """Replay every recording, continuing past any that cannot be read."""
     try:
         asked = _asked(parsed)
         paths = find(parsed.paths)
@@ -82,7 +75,7 @@ def run(parsed: argparse.Namespace) -> int:
         return complain(str(error), BAD_INPUT)
     if parsed.check:
         if parsed.name or parsed.report is not None or parsed.output == "json":
-            return complain("--check compares every sync: it takes neither --name nor --report nor --output", BAD_INPUT)
+            return complain("--check cannot be combined with --name, --report or --output", BAD_INPUT)
         return _check(paths, asked)
     return _replay(parsed, group_recordings(paths), asked)
 
@@ -90,7 +83,7 @@ def run(parsed: argparse.Namespace) -> int:
 def _replay(
     parsed: argparse.Namespace, openings: Iterator[Callable[[], ReplaySource]], asked: tuple[Asked, ...]
 ) -> int:
-    """Show every recording; the report is written at the end."""
+    """Print every recording, then write the report if requested."""
     report = None if parsed.report is None else Report([one.variant for one in asked])
     shown, code = 0, DONE
     seen: set[str] = set()
@@ -116,15 +109,15 @@ def _replay(
             if report is not None:
                 report.note(note)
     if parsed.name and not shown and code == DONE:
-        others = f", only of {listed(seen, parsed.name)}" if seen else ""
-        return complain(f"--name: no sync of {parsed.name} is in these recordings{others}", BAD_INPUT)
+        others = f"; found {listed(seen, parsed.name)}" if seen else ""
+        return complain(f"--name: the recordings have no sync of {parsed.name}{others}", BAD_INPUT)
     if report is not None:
         code = max(code, _write(parsed.report, report, parsed.paths))
     return code
 
 
 class _Counted:
-    """The frames that are to be shown, counted, and told to the report; `seen` are the HPAs of all others, too."""
+    """Yields the frames that match `--name` and adds them to the report. `seen` collects all HPA keys."""
 
     def __init__(self, course: ReplaySource, name: str, ways: tuple[Variant, ...], report: Report | None) -> None:
         self._course, self._name, self._ways, self._report = course, name, ways, report
@@ -144,7 +137,7 @@ class _Counted:
 
 
 def _ways(output: str, variants: tuple[Variant, ...], report: Report | None) -> tuple[Variant, ...]:
-    """What a frame has to hold for what is shown: JSON of variants does without the recorded way."""
+    """Return the variants to compute. JSON output alone does not need the recorded baseline."""
     if not variants:
         return (AS_RECORDED,)
     return variants if output == "json" and report is None else (AS_RECORDED, *variants)
@@ -153,7 +146,7 @@ def _ways(output: str, variants: tuple[Variant, ...], report: Report | None) -> 
 def _lines(
     output: str, course: ReplaySource, frames: _Counted, variants: tuple[Variant, ...], hpa: str
 ) -> Iterator[str]:
-    """What is shown; `hpa`: the only one that the frames are of, empty if there may be several."""
+    """Format the frames. `hpa` is empty if they may belong to several HPAs."""
     if output == "json":
         return json_lines(course, iter(frames), variants or (AS_RECORDED,), named=not hpa)
     wide = sys.stdout.isatty() and shutil.get_terminal_size().columns >= WIDE
@@ -162,7 +155,7 @@ def _lines(
         if variants
         else timeline_lines(course, iter(frames), hpa, bars=wide)
     )
-    return map(escape_controls, told)  # recordings quote what API servers and adapters said
+    return map(escape_controls, told)  # Recordings contain untrusted error messages.
 
 
 def _write(path: Path, report: Report, replayed: list[Path]) -> int:
@@ -183,7 +176,7 @@ def _check(paths: list[Path], asked: tuple[Asked, ...]) -> int:
         try:
             [opened] = group_recordings([path])
             course = opened()
-            result = check_source(course, way.of(course, "", "without --check, --name chooses it"))
+            result = check_source(course, way.of(course, "", "use --name instead of --check"))
         except (RecordingError, ManifestError) as error:
             failed += 1
             code = complain(str(error), BAD_INPUT)
@@ -195,7 +188,7 @@ def _check(paths: list[Path], asked: tuple[Asked, ...]) -> int:
             code = complain(f"{path}: none of its syncs can be compared", BAD_INPUT)
         elif result.inputs_only and not result.compared:
             failed += 1
-            code = complain(f"{path}: only inputs: none of its syncs has an outcome to compare with", BAD_INPUT)
+            code = complain(f"{path}: the recording has only inputs, and no outcomes to compare", BAD_INPUT)
         elif result.differing:
             failed += 1
             code = max(code, NO)
@@ -207,11 +200,11 @@ def _check(paths: list[Path], asked: tuple[Asked, ...]) -> int:
 
 
 def _asked(parsed: argparse.Namespace) -> tuple[Asked, ...]:
-    """The ways to decide that were asked for, in their order; none: as recorded.
+    """Parse `--set`, `--hpa` and `--variant`. An empty result means replaying as recorded.
 
     Raises:
-        VariantError: one cannot be understood, or there are too many.
-        UnreadableError, ManifestError: a manifest cannot be used.
+        VariantError: A variant is malformed, or there are too many.
+        LoadError, ManifestError: A manifest cannot be used.
     """
     ways = [[part.strip() for part in text.split(",")] for text in parsed.variants]
     if parsed.assignments or parsed.hpa is not None:
@@ -220,17 +213,17 @@ def _asked(parsed: argparse.Namespace) -> tuple[Asked, ...]:
     check_stdin(chain.from_iterable(ways))
     asked = [_variant(parts) for parts in ways]
     if len(asked) > VARIANTS_MAX:
-        raise VariantError(f"{len(asked)} variants are too many; {VARIANTS_MAX} can be held against each other")
+        raise VariantError(f"too many variants: {len(asked)} (at most {VARIANTS_MAX})")
     if parsed.check and len(asked) > 1:
-        raise VariantError("--check compares with what was recorded: give one variant at most")
+        raise VariantError("--check accepts at most one variant")
     return tuple(asked)
 
 
 def _variant(parts: list[str]) -> Asked:
     assignments, files = parted(parts)
     if len(files) > 1:
-        raise VariantError(f"{', '.join(files)}: one manifest at a time; use --variant for each")
+        raise VariantError(f"{', '.join(files)}: a variant takes one manifest; use a --variant for each")
     if files == [""]:
-        raise VariantError("'hpa=' names no file")
+        raise VariantError("'hpa=' needs a file name")
     override_settings(Settings(), assignments)
     return Asked(Variant(", ".join(parts), assignments), Manifest(files[0]) if files else None)

@@ -1,4 +1,4 @@
-"""The HPAs that `replay --hpa` puts in the place of recorded ones."""
+"""HPA manifests and what-if variants, shared by `replay` and `simulate`."""
 
 import sys
 from collections.abc import Iterable, Sequence
@@ -21,42 +21,40 @@ _ALL_GATES: Final = parse_gates("AllAlpha=true,AllBeta=true")
 
 
 class ManifestError(ValueError):
-    """A manifest cannot be used; the message begins with its file."""
+    """A manifest is invalid or does not contain the requested HPA."""
 
 
 class Manifest:
-    """A file, or a folder of files, with one HPA for any recorded one, or several of which the namesake is meant."""
+    """The HPAs in a file or directory. A single HPA matches any name; several are matched by name."""
 
-    def __init__(self, file: str, gates_hint: str = "here the recorded gates count, or those of --set") -> None:
-        """Read it; `gates_hint`: where gates come from, said where they do not allow what is in it.
+    def __init__(self, file: str, gates_hint: str = "use --set to override the recorded feature gates") -> None:
+        """Load the manifest. `gates_hint` is appended to errors caused by a disabled feature gate.
 
         Raises:
-            UnreadableError: it cannot be read.
-            ManifestError: there is no HPA in it, or only one that no API server would take.
+            LoadError: The file cannot be read.
+            ManifestError: It has no HPA, or its only HPA is invalid.
         """
         self._file = file
         self._gates_hint = gates_hint
         self._loaded = load([file], sys.stdin.buffer)
-        # Which gates were on, recordings say: here it is only asked whether it is an HPA at all.
+        # The actual gates are not known yet, so start with the most permissive ones.
         self._results = lint.lint(self._loaded, _ALL_GATES)
         self._by_gates = {_ALL_GATES: self._results}
         if not self._results:
-            raise ManifestError(f"{file}: it holds no HorizontalPodAutoscaler, one is needed")
+            raise ManifestError(f"{file}: no HorizontalPodAutoscaler found")
         if len(self._results) == 1:
             _usable(self._results[0])
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Of the HPAs that have one, `namespace/name` or, where the manifest leaves the namespace open, `name`."""
+        """The HPA names, as `namespace/name` or just `name` if the manifest has no namespace."""
         return tuple(result.name for result in self._results if result.name)
 
     def spec(self, hpa: str, gates: Gates) -> dict[str, Any]:
-        """What stands for an HPA, `namespace/name`, as an API server with these gates would store it.
-
-        The others of several are not looked at.
+        """Return the defaulted v2 spec for the key `hpa`. Errors in other HPAs are ignored.
 
         Raises:
-            ManifestError: there are several, but none for that one, or the one that is has errors.
+            ManifestError: The HPA is missing, duplicated, or invalid with these gates.
         """
         meant = self._meant(hpa)
         _usable(meant)
@@ -67,53 +65,54 @@ class Manifest:
     def _meant(self, hpa: str) -> lint.LintResult:
         if len(self._results) == 1:
             return self._results[0]
-        # Manifests may leave their namespace to whoever applies them.
+        # Manifests often omit the namespace.
         for name in (hpa, hpa.partition("/")[2]):
             found = [result for result in self._results if name and result.name == name]
             if len(found) == 1:
                 return found[0]
             if found:
                 lines = " and ".join(f"{result.file}:{result.line}" for result in found[:2])
-                raise ManifestError(f"{self._file}: it holds {name} {len(found)} times, at {lines}; keep one")
+                raise ManifestError(f"{self._file}: {name} is defined {len(found)} times, at {lines}; keep one")
         for result in self._results:
             if not result.name:
-                _usable(result)  # what cannot be read may be the one
+                _usable(result)  # The undecodable document may be the requested HPA.
         names = listed(set(self.names), hpa)
-        raise ManifestError(f"{self._file}: none of its HorizontalPodAutoscalers is {hpa}; it holds {names}")
+        raise ManifestError(f"{self._file}: no HorizontalPodAutoscaler named {hpa}; found {names}")
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """A variant as it was asked for; with a manifest, its spec depends on what was recorded."""
+    """A variant from the command line. Its manifest is resolved separately for each recording."""
 
     variant: Variant
     manifest: Manifest | None = None
 
     def of(self, course: ReplaySource, name: str, instead: str) -> Variant:
-        """What it is for a recording, or for the HPA of that name in it; `instead` says how to choose one.
+        """Return the variant for a recording, or for the HPA `name` in it.
 
         Raises:
-            RecordingError: a manifest is for one HPA, and there may be several.
-            ManifestError: the manifest does not have it, or not without errors.
+            RecordingError: A manifest was given, but the recording may have several HPAs. The message ends with
+                `hint`.
+            ManifestError: The HPA is missing from the manifest or invalid.
         """
         if self.manifest is None:
             return self.variant
         hpa = name or course.hpa
         if not hpa:
-            raise RecordingError(f"{course.name}: {self.variant.label} is for one HPA, here may be several; {instead}")
+            raise RecordingError(f"{course.name} may have several HPAs, but {self.variant.label} needs one; {instead}")
         gates = override_settings(course.settings, self.variant.assignments).gates
         return replace(self.variant, spec=self.manifest.spec(hpa, gates))
 
 
 def parted(parts: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
-    """The assignments among the parts of a variant, and the names of files in its `hpa=FILE`."""
+    """Split a variant into its setting assignments and its `hpa=FILE` file names."""
     files = [part.removeprefix(_HPA) for part in parts if part.startswith(_HPA)]
     return tuple(part for part in parts if not part.startswith(_HPA)), files
 
 
 def check_stdin(parts: Iterable[str]) -> None:
-    """Raises ManifestError where more than one of the parts of all variants names standard input."""
+    """Raise `ManifestError` if more than one manifest comes from standard input."""
     if [*parts].count(f"{_HPA}{STDIN}") > 1:
-        raise ManifestError("standard input can be read once only; one of the manifests has to be a file")
+        raise ManifestError("standard input can be read only once; use files for the other manifests")
 
 
 def _usable(result: lint.LintResult, hint: str = "") -> dict[str, Any]:

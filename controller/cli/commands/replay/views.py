@@ -1,4 +1,4 @@
-"""Replays on a terminal and as JSON lines."""
+"""Format replays as text or JSON Lines."""
 
 import difflib
 from collections.abc import Collection, Iterator, Sequence
@@ -23,9 +23,9 @@ LISTED_MAX: Final = 10
 def json_lines(
     course: ReplaySource, frames: Iterator[Frame], variants: Sequence[Variant], *, named: bool
 ) -> Iterator[str]:
-    """`{"recording", "t", "outcome"}` per sync; with `hpa` if it is to be named, `variant` if there are several."""
+    """Yield `{"recording", "t", "outcome"}` per sync, plus `hpa` if `named` and `variant` if there are several."""
     for frame in frames:
-        # With a report, the recorded way comes before the variants.
+        # With --report, the frame also starts with the recorded baseline.
         for variant, moment in zip(variants, frame.syncs[-len(variants) :], strict=True):
             body: dict[str, object] = {"recording": course.name, "t": frame.t, "outcome": moment.outcome}
             if named:
@@ -36,7 +36,7 @@ def json_lines(
 
 
 def timeline_lines(course: ReplaySource, frames: Iterator[Frame], hpa: str, *, bars: bool) -> Iterator[str]:
-    """A heading, then a line per sync, with a bar if there is room; each names its HPA unless all are of `hpa`."""
+    """Yield a heading and one line per sync. Lines include the HPA's key if `hpa` is empty."""
     yield _heading(course, hpa)
     for frame in frames:
         [moment] = frame.syncs
@@ -47,10 +47,7 @@ def timeline_lines(course: ReplaySource, frames: Iterator[Frame], hpa: str, *, b
 def comparison_lines(
     course: ReplaySource, frames: Iterator[Frame], variants: Sequence[Variant], hpa: str
 ) -> Iterator[str]:
-    """What variants would have decided: a line per sync in which one of them differs, then what each comes to.
-
-    `hpa` as for `timeline_lines`.
-    """
+    """Yield the syncs in which a variant differs from the recording, then a summary of each variant."""
     named = not hpa
     yield _heading(course, hpa)
     yield CAVEAT
@@ -86,23 +83,24 @@ def comparison_lines(
 
 
 def summary_lines(label: str, tally: VariantStats, *, named: bool) -> Iterator[str]:
-    """How much a variant differs, where it begins to, and what cannot be told."""
+    """Summarize how often a variant differs, its first difference, and any unrecorded metrics."""
     first, wish = tally.first, tally.first_decision()
     if first is None or wish is None:
         yield f"{label}: {tally.describe_agreement()}"
     else:
         of = f" of {first.hpa}" if named else ""
         yield (
-            f"{label}: differs in {tally.differing} of {tally.syncs} syncs, first at {timeline.format_time(first.t)}{of}: "
+            f"{label}: differs in {tally.differing} of {tally.syncs} syncs, "
+            f"first at {timeline.format_time(first.t)}{of}: "
             f"{_count(wish.desired)} instead of {_count(first.desired)} ({wish.reason}); "
             f"{tally.describe_range()}"
         )
     if tally.missing_metrics:
-        yield f"   partial: in {tally.missing_metrics} of them it asks for a metric that was not recorded"
+        yield f"   partial: {tally.missing_metrics} of these syncs need a metric that was not recorded"
 
 
 def listed(names: Collection[str], wanted: str) -> str:
-    """At most LISTED_MAX of these names, those most like the one that is wanted, and how many more there are."""
+    """List the names most similar to `wanted`, and count the rest."""
     likely = sorted(difflib.get_close_matches(wanted, names, n=LISTED_MAX, cutoff=0.0))
     more = f" and {len(names) - LISTED_MAX} more" if len(names) > LISTED_MAX else ""
     return printable(f"{', '.join(likely)}{more}", _HEADING_MAX)
@@ -137,4 +135,4 @@ def _count(replicas: int | None) -> str:
 
 
 def _alike(count: int) -> str:
-    return f"{'':>9}  … {count} {plural('sync', count)} alike"
+    return f"{'':>9}  … {count} {plural('sync', count)} without a difference"

@@ -1,1 +1,1 @@
-"""TODO."""
+"""The `simulate` command."""

@@ -1,4 +1,4 @@
-"""`hpa-controller simulate`: what an HPA would do under a load, in virtual time."""
+"""`hpa-controller simulate`: run an HPA manifest against a load curve in virtual time."""
 
 import argparse
 import random
@@ -31,6 +31,7 @@ from controller.cli.commands.simulate.views import (
     summary_lines,
     timeline_lines,
 )
+from controller.cli.flags import add_emulated_version_flag, add_output_flag
 from controller.cli.output import BAD_INPUT, DONE, complain, say, stored
 from controller.util.flags import (
     StoreOnce,
@@ -48,7 +49,7 @@ USAGE = "-f FILE [--load CURVE] [FLAGS]"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """The HPA, its load, how its pods behave, and what to hold against each other."""
+    """Add the flags of `simulate`."""
     parser.add_argument(
         "-f",
         "--filename",
@@ -56,30 +57,23 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         type=file_name,
         required=True,
         metavar="FILE",
-        help="the manifest with the HPA, or - for standard input",
+        help="HPA manifest, or - for standard input",
     )
-    parser.add_argument("--name", default="", metavar="NAMESPACE/NAME", help="the HPA, if the manifest has several")
-    parser.add_argument(
-        "-o",
-        "--output",
-        choices=("text", "json"),
-        default="text",
-        help="lines for people, or JSON per sync and a summary (default text)",
-    )
-    parser.add_argument(
-        "--report", type=output_file, metavar="FILE.html", help="draw it into a page that needs no network"
-    )
+    parser.add_argument("--name", default="", metavar="NAMESPACE/NAME", help="HPA to simulate, if the file has several")
+    add_output_flag(parser)
+    parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
+    add_emulated_version_flag(parser)
     _add_load(parser)
     _add_pods(parser)
-    ways = parser.add_argument_group("what if", "Other ways to decide; each has pods of its own under the same load.")
-    add_flag(ways, "--horizontal-pod-autoscaler-sync-period", positive_duration, "15s", "how often the HPA is synced")
+    ways = parser.add_argument_group("what-if", "Each configuration is simulated separately under the same load.")
+    add_flag(ways, "--horizontal-pod-autoscaler-sync-period", positive_duration, "15s", "interval between syncs")
     ways.add_argument(
         "--set",
         action="append",
         default=[],
         dest="assignments",
         metavar="NAME=VALUE",
-        help=f"another setting (repeatable), such as tolerance=0.05; NAME is one of {', '.join(NAMES)}",
+        help=f"override a setting, such as tolerance=0.05 (repeatable); NAME is one of {', '.join(NAMES)}",
     )
     ways.add_argument(
         "--variant",
@@ -87,17 +81,16 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         dest="variants",
         metavar="NAME=VALUE,…",
-        help="one more way to decide, held against the others (repeatable): tolerance=0.2,hpa=FILE; what --set says "
-        "holds for it, too",
+        help="add a configuration to compare, such as tolerance=0.2,hpa=FILE (repeatable); it inherits --set",
     )
 
 
 def _add_load(parser: argparse.ArgumentParser) -> None:
     load = parser.add_argument_group(
         "load",
-        "In replicas' worth: 4 is what four ready pods carry at exactly the target. A curve is a number (4), a wave "
-        "(2~10/30m: from 2 to 10 and back in half an hour), or points with straight lines between them "
-        "(4@0s,4@5m,12@5m: 4 for five minutes, then 12); @FILE has lines of a time and a load, as they were.",
+        "Load is measured in pods: a load of 4 keeps four pods exactly at the target. CURVE is a constant (4), "
+        "a wave (2~10/30m: from 2 to 10 and back every 30 minutes), linearly interpolated points "
+        "(4@0s,4@5m,12@5m: 4 for five minutes, then 12), or @FILE with lines of TIME,LOAD.",
     )
     load.add_argument(
         "--load",
@@ -105,15 +98,15 @@ def _add_load(parser: argparse.ArgumentParser) -> None:
         default=[],
         dest="loads",
         metavar="[METRIC=]CURVE",
-        help="the load, or that of one metric by its name (repeatable; default a wave within the HPA's replicas)",
+        help="load on all metrics, or on METRIC (repeatable; default: a wave from minReplicas to near maxReplicas)",
     )
-    add_flag(load, "--noise", fraction, "0", "the share by which a measurement differs from the load at most")
-    add_flag(load, "--seed", count, "1", "another number is another noise")
+    add_flag(load, "--noise", fraction, "0", "maximum relative measurement error, such as 0.1")
+    add_flag(load, "--seed", count, "1", "random seed for --noise")
     load.add_argument(
         "--duration",
         type=positive_duration,
         metavar="DURATION",
-        help="how long is simulated (default: two waves, or until a quarter of an hour after the last point)",
+        help="time to simulate (default: two wave periods, or until 15m after the last point)",
     )
 
 
@@ -123,34 +116,33 @@ def _add_pods(parser: argparse.ArgumentParser) -> None:
         "--replicas",
         type=_replicas,
         metavar="NUMBER",
-        help="how many there are at first (default: as the load needs, at least one)",
+        help="initial replicas (default: enough for the initial load, and at least 1)",
     )
-    add_flag(pods, "--start-up", duration, "30s", "how long a new pod is not ready")
+    add_flag(pods, "--start-up", duration, "30s", "time until a new pod is ready")
     add_flag(
         pods,
         "--start-up-usage",
         _times,
         "0",
-        "what it uses of CPU and memory until then, in shares of the target",
+        "CPU and memory usage of an unready pod, as a multiple of the target",
         "NUMBER",
     )
     pods.add_argument(
         "--capacity",
         type=_capacity,
         metavar="NUMBER",
-        help="how many times the target a pod can carry at most, as with a CPU limit (default: without an end)",
+        help="maximum load per pod, as a multiple of the target; models a CPU limit (default: unlimited)",
     )
     add_flag(
         pods,
         "--metric-resolution",
         positive_duration,
         "15s",
-        "how often metrics are measured; CPU is the mean since the measurement before",
+        "interval between measurements; CPU is averaged over this interval",
     )
 
 
 def _times(text: str) -> float:
-    """So many times the target."""
     times = non_negative_number(text)
     if times > VALUE_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {VALUE_MAX:,}")
@@ -158,15 +150,13 @@ def _times(text: str) -> float:
 
 
 def _capacity(text: str) -> float:
-    """So many times the target, but not none at all."""
     times = _times(text)
     if times == 0:
-        raise argparse.ArgumentTypeError(f"{text!r} is not above 0")
+        raise argparse.ArgumentTypeError(f"{text!r} must be greater than 0")
     return times
 
 
 def _replicas(text: str) -> int:
-    """A number of pods that can be simulated."""
     replicas = count(text)
     if replicas > PODS_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {PODS_MAX:,}")
@@ -174,9 +164,9 @@ def _replicas(text: str) -> int:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Simulate every way, and show it."""
+    """Simulate every variant and print the results."""
     try:
-        ways = ways_of(parsed.filename, parsed.name, parsed.assignments, parsed.variants)
+        ways = ways_of(parsed.filename, parsed.name, parsed.assignments, parsed.variants, parsed.emulated_version)
         plan, loads = plan_of(parsed, ways)
         length_ns = duration_ns(parsed, plan)
     except (AskedError, ManifestError, LoadError, VariantError) as error:
@@ -197,7 +187,7 @@ def run(parsed: argparse.Namespace) -> int:
 def _lines(
     output: str, about: str, labels: Sequence[str], moments: Moments, tallies: Sequence[SummaryBuilder], key: str
 ) -> Iterator[str]:
-    """What is shown; `tallies` are full when `moments` have been gone through."""
+    """Yield the output. The summary builders are complete only after `syncs` has been consumed."""
     if output == "json":
         yield from json_lines(key, labels, moments, tallies)
         return
@@ -207,7 +197,7 @@ def _lines(
 
 
 class _Course:
-    """All ways, sync by sync, counted and drawn as they are gone through."""
+    """Runs all variants in lockstep, feeding their summaries and the report."""
 
     def __init__(self, parsed: argparse.Namespace, ways: Sequence[Way], plan: WorkloadModel) -> None:
         self._simulations = [
@@ -223,7 +213,7 @@ class _Course:
         self.report = None if parsed.report is None else Report([way.label for way in ways])
 
     def moments(self, duration_ns: int, sync_period_ns: int) -> Iterator[tuple[Step, ...]]:
-        """Every sync, with what each way does at it."""
+        """Yield one tuple per sync, with a step for each variant."""
         for moment in zip(*(one.steps(duration_ns, sync_period_ns) for one in self._simulations), strict=True):
             for tally, step in zip(self.tallies, moment, strict=True):
                 tally.add(step)
@@ -233,14 +223,14 @@ class _Course:
 
 
 class _Noise:
-    """Random numbers, the same for a metric by its name whatever others there are."""
+    """One random stream per metric, so that adding a metric does not change the noise of the others."""
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
         self._random: dict[str, random.Random] = {}
 
     def uniform(self, name: str) -> float:
-        """The next one of a metric, from 0 to 1."""
+        """Return the metric's next number in [0, 1)."""
         if name not in self._random:
-            self._random[name] = random.Random(f"{self._seed}/{name}")  # noqa: S311 - noise is no secret
+            self._random[name] = random.Random(f"{self._seed}/{name}")  # noqa: S311  # Not used for security.
         return self._random[name].random()

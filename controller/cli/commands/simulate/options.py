@@ -1,4 +1,4 @@
-"""What `simulate` is asked for: the ways to decide, the load, and the pods at first."""
+"""Turn the flags of `simulate` into variants, a workload model and a duration."""
 
 import argparse
 import math
@@ -16,72 +16,77 @@ from controller.analysis.simulation.loop import TICK_NS
 from controller.analysis.simulation.meter import WorkloadModel, load_key
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.codec.errors import DecodeError
+from controller.api.gates import resolve_gates
 from controller.api.spec import Autoscaler, Settings
 from controller.cli.commands.replay.manifests import Manifest, check_stdin, parted
 from controller.cli.commands.replay.views import VARIANTS_MAX, listed
 from controller.util.duration import format_duration
 from controller.util.files import describe_error
 
-AS_GIVEN: Final = "as given"
+AS_GIVEN: Final = "baseline"
 NAMESPACE: Final = "default"
 MOMENTS_MAX: Final = 1_000_000
-"""How often it may be looked at what happens, be it for a sync, for a measurement or in between."""
+"""The maximum number of syncs, measurements or ticks in a simulation."""
 
 PODS_MAX: Final = 10_000
-"""How many pods a target may come to have."""
+"""The largest replica count that can be simulated."""
 
-_GATES: Final = "gates are given with --set"
+_GATES: Final = "use --set or --emulated-version to change feature gates"
 _USUAL_SHARE: Final = 0.9
-"""How far the load goes if nothing is said: to so much of what all replicas can carry."""
+"""The peak of the default load, as a fraction of maxReplicas."""
 
 
 class AskedError(ValueError):
-    """It cannot be simulated; the message says why."""
+    """The flags of `simulate` are invalid or inconsistent."""
 
 
 class Way(msgspec.Struct, frozen=True):
-    """A way to decide, and what it is called."""
+    """A labelled configuration to simulate."""
 
     label: str
     autoscaler: Autoscaler
 
 
-def ways_of(file: str, name: str, assignments: Sequence[str], variants: Sequence[str]) -> list[Way]:
-    """The HPA of a manifest under `NAME=VALUE` assignments, then its variants: further ones, separated by commas.
+def ways_of(file: str, name: str, assignments: Sequence[str], variants: Sequence[str], version: str) -> list[Way]:
+    """Build the baseline, followed by one configuration per `--variant`.
 
-    A variant has the assignments, too, where it does not say otherwise, and its label names them. `name` chooses one of
-    several HPAs; `hpa=FILE` in a variant puts another manifest in its place.
+    Args:
+        file: The HPA manifest.
+        name: The HPA to use, or "" if the manifest has only one.
+        assignments: The `--set` values, which apply to all configurations.
+        variants: Comma-separated `NAME=VALUE` overrides. `hpa=FILE` replaces the manifest.
+        version: The Kubernetes version that determines the default feature gates.
 
     Raises:
-        AskedError, VariantError: something is not understood, or ambiguous.
-        ManifestError, UnreadableError: a manifest cannot be used.
+        UsageError, VariantError: A flag is invalid or ambiguous.
+        ManifestError, LoadError: A manifest cannot be used.
     """
     asked = [[part.strip() for part in text.split(",")] for text in variants]
     check_stdin([f"hpa={file}", *chain.from_iterable(asked)])
     manifest = Manifest(file, _GATES)
-    settings = override_settings(Settings(), assignments)
+    settings = override_settings(Settings(gates=resolve_gates(version)), assignments)
     key = _key(manifest, name)
     ways = [Way(_label(assignments) or AS_GIVEN, _autoscaler(key, manifest, settings))]
     for text, parts in zip(variants, asked, strict=True):
         changes, files = parted(parts)
         if len(files) > 1 or "" in files:
-            raise VariantError(f"{text!r}: name one manifest, as in hpa=FILE")
+            raise VariantError(f"{text!r}: expected exactly one manifest, as in hpa=FILE")
         changed = override_settings(settings, changes)
         other = Manifest(files[0], _GATES) if files else manifest
         label = _label([*assignments, *parts])
         if any(way.label == label for way in ways):
-            raise AskedError(f"--variant {text}: it is given twice")
+            raise AskedError(f"--variant {text}: specified twice")
         ways.append(Way(label, _autoscaler(key, other, changed)))
     if len(ways) > VARIANTS_MAX:
-        raise AskedError(f"{len(ways)} ways are too many; {VARIANTS_MAX} can be held against each other")
+        raise AskedError(f"too many variants: {len(ways)} including the baseline (at most {VARIANTS_MAX})")
     return ways
 
 
 def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[WorkloadModel, str]:
-    """How the target behaves, and its loads as they are written.
+    """Return the workload model and a description of its load.
 
     Raises:
-        AskedError: a load cannot be understood, or is of a metric that there is not.
+        UsageError: A load is malformed, repeated, or names an unknown metric.
     """
     names = {load_key(metric) for way in ways for metric in way.autoscaler.metrics}
     texts: dict[str, str] = {}
@@ -90,15 +95,15 @@ def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[WorkloadMo
         if not named or text.startswith("@"):
             name, curve = "", text
         elif not name:
-            raise AskedError(f"--load {text}: name a metric before the =, or leave it away")
+            raise AskedError(f"--load {text}: expected a metric name before =")
         if name and name not in names:
-            raise AskedError(f"--load {text}: the HPA has no metric {name}, only {', '.join(sorted(names))}")
+            raise AskedError(f"--load {text}: the HPA has no metric {name}; found {', '.join(sorted(names))}")
         if name in texts:
-            raise AskedError(f"--load {text}: the load of {name or 'all metrics'} is given twice")
+            raise AskedError(f"--load {text}: the load for {name or 'all metrics'} is specified twice")
         texts[name] = curve
     if names <= texts.keys():
         if "" in texts:
-            raise AskedError(f"--load {texts['']}: the HPA has no other metric than {', '.join(sorted(names))}")
+            raise AskedError(f"--load {texts['']}: unused because every metric has its own load; remove it")
     elif "" not in texts:
         texts[""] = _usual(ways[0].autoscaler)
     plan = WorkloadModel(
@@ -113,45 +118,39 @@ def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[WorkloadMo
 
 
 def duration_ns(parsed: argparse.Namespace, plan: WorkloadModel) -> int:
-    """How long is simulated.
-
-    Raises:
-        AskedError: it would be too much.
-    """
+    """Return the time to simulate, or raise `UsageError` if it needs too many steps."""
     length_ns: int = plan.end_ns if parsed.duration is None else parsed.duration
     often_ns = min(parsed.horizontal_pod_autoscaler_sync_period, plan.resolution_ns, TICK_NS)
     if length_ns > often_ns * MOMENTS_MAX:
         most = format_duration(often_ns * MOMENTS_MAX)
-        raise AskedError(
-            f"{format_duration(length_ns)} is too long to be simulated; with these periods {most} is the most"
-        )
+        raise AskedError(f"{format_duration(length_ns)} is too long to simulate; use a --duration of at most {most}")
     return length_ns
 
 
 def replicas_at_first(asked: int | None, autoscaler: Autoscaler, plan: WorkloadModel) -> int:
-    """What was asked for, else what the load needs at first within the HPA's bounds, at least one."""
+    """Return `requested`, or else the count that the initial load needs within the HPA's bounds."""
     if asked is not None:
         return asked
-    # None at all, which no HPA has brought about, is a pause (§12.3).
+    # Starting at zero without a ScaledToZero condition would pause autoscaling.
     return min(max(math.ceil(plan.demand(0)), autoscaler.replicas_min, 1), autoscaler.spec.replicas_max)
 
 
 def _label(parts: Sequence[str]) -> str:
-    """All that holds: of several values of one name the last."""
+    """Join the assignments, keeping the last value of each name."""
     held = {part.partition("=")[0]: part for part in parts}
-    # A name of a file need not be Unicode, what is shown has to be.
+    # File names may not be valid Unicode.
     return ", ".join(held.values()).encode("utf-8", "backslashreplace").decode()
 
 
 def _key(manifest: Manifest, name: str) -> str:
-    """Namespace and name of the HPA that is meant."""
+    """Return the `namespace/name` of the HPA to simulate."""
     names = manifest.names
     if not name and len(names) > 1:
         raise AskedError(
             f"there are several HorizontalPodAutoscalers; choose one with --name: {listed(set(names), '')}"
         )
     if name and names and not {name, name.partition("/")[2]} & {*names}:
-        raise AskedError(f"--name: no HorizontalPodAutoscaler in it is {name}, only {listed(set(names), name)}")
+        raise AskedError(f"--name: no HorizontalPodAutoscaler named {name}; found {listed(set(names), name)}")
     meant = name or "".join(names)
     return meant if "/" in meant else f"{NAMESPACE}/{meant}"
 
@@ -163,14 +162,12 @@ def _autoscaler(key: str, manifest: Manifest, settings: Settings) -> Autoscaler:
     except DecodeError as error:
         raise AskedError(f"{key}: {error}") from error
     if spec.replicas_max > PODS_MAX:
-        raise AskedError(
-            f"{key}: spec.maxReplicas: {spec.replicas_max} is more than the {PODS_MAX:,} that are simulated"
-        )
-    return Autoscaler(namespace, name, spec, settings)
+        raise AskedError(f"{key}: spec.maxReplicas: {spec.replicas_max} exceeds the simulation limit of {PODS_MAX:,}")
+    return Autoscaler(namespace, name, spec, settings, generation=int(settings.gates.generation))
 
 
 def _usual(autoscaler: Autoscaler) -> str:
-    """A wave that takes an HPA through nearly all of its replicas."""
+    """Return a wave that covers most of the HPA's replica range."""
     least = max(autoscaler.replicas_min, 1)
     return f"{least}~{max(float(least), _USUAL_SHARE * autoscaler.spec.replicas_max):g}/30m"
 
@@ -189,5 +186,5 @@ def _read(path: Path) -> str:
     except OSError as error:
         raise ValueError(describe_error(error)) from error
     if len(text) > FILE_BYTES_MAX:
-        raise ValueError(f"it is larger than {FILE_BYTES_MAX // 2**20} MiB")
+        raise ValueError(f"the file is larger than {FILE_BYTES_MAX // 2**20} MiB")
     return text.decode("utf-8-sig", "backslashreplace")

@@ -1,4 +1,4 @@
-"""A simulation as a page that needs no network: load, replicas and usage of every way over time."""
+"""The HTML report of a simulation: load, replicas and usage over time for each variant."""
 
 import html
 from collections.abc import Iterator, Sequence
@@ -16,7 +16,7 @@ from controller.util.timestamps import NANOSECONDS
 
 
 class _Story(msgspec.Struct):
-    """One way as columns."""
+    """The time series of one variant."""
 
     replicas: list[float | None] = []
     ready: list[float | None] = []
@@ -24,17 +24,17 @@ class _Story(msgspec.Struct):
 
 
 class Report:
-    """Takes moments in their order; `page` then draws them."""
+    """Collects simulation steps and renders them as HTML."""
 
     def __init__(self, labels: Sequence[str]) -> None:
-        """`labels`: what the ways are called, in their order."""
+        """Start an empty report with one label per variant."""
         self._labels = tuple(labels)
         self._stories = tuple(_Story() for _ in labels)
         self._times_s: list[float] = []
         self._loads: list[float | None] = []
 
     def take(self, moment: Sequence[Step]) -> None:
-        """Add a sync of all ways."""
+        """Add one sync, with a step for each variant."""
         self._times_s.append(moment[0].t_ns / NANOSECONDS)
         self._loads.append(round(moment[0].load, 3))
         for story, step in zip(self._stories, moment, strict=True):
@@ -44,7 +44,7 @@ class Report:
             story.ratios.append(timeline.highest_ratio(decision))
 
     def page(self, title: str, about: str, tallies: Sequence[SummaryBuilder]) -> str:
-        """The whole page; `about` says what is simulated, `tallies` are the ways', in their order."""
+        """Render the report, with one summary row per variant."""
         body = (
             f"<p>{html.escape(about)}</p>",
             '<div class="chart" id="simulation"></div>',
@@ -62,13 +62,13 @@ class Report:
         yield "</table>"
 
     def _figure(self) -> dict[str, Any]:
-        lines = [trace("load, in replicas' worth", self._times_s, self._loads, {"color": "#aaaaaa", "width": 4})]
+        lines = [trace("load (pods needed)", self._times_s, self._loads, {"color": "#aaaaaa", "width": 4})]
         for index, (letter, story) in enumerate(zip(LETTERS, self._stories, strict=False)):
             lines.extend(self._lines(letter, story, COLORS[index % len(COLORS)]))
         return {"data": lines, "layout": layout("seconds since the start", "replicas", "usage / target")}
 
     def _lines(self, letter: str, story: _Story, colour: str) -> Iterator[dict[str, Any]]:
-        """Of one way; it has one entry in the legend, which shows and hides all of them."""
+        """Yield the traces of one variant, which share a legend entry."""
         group = {"legendgroup": letter}
         hidden = {**group, "showlegend": False}
         yield {**trace(f"{letter}: replicas", self._times_s, story.replicas, {**STEPS, "color": colour}), **group}

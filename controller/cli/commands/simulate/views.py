@@ -1,4 +1,4 @@
-"""Simulations on a terminal and as JSON lines."""
+"""Format simulations as text or JSON Lines."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
@@ -20,17 +20,17 @@ Moments = Iterable[tuple[Step, ...]]
 
 
 def heading(key: str, loads: str, plan: WorkloadModel, duration_ns: int, sync_period_ns: int) -> str:
-    """What is simulated."""
+    """Describe the simulation's parameters in one line."""
     length, period = format_duration(duration_ns), format_duration(sync_period_ns)
     start_up, resolution = format_duration(plan.start_up_ns), format_duration(plan.resolution_ns)
     return (
-        f"{key}: {length} under a load of {loads} replicas' worth, a sync every {period}; "
-        f"pods are ready after {start_up}, metrics are measured every {resolution}"
+        f"{key}: simulating {length} of load {loads} (in pods); "
+        f"sync period {period}, pod start-up {start_up}, metric resolution {resolution}"
     )
 
 
 def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
-    """A line per sync and way, then a summary of each way; with `variant` if there are several."""
+    """Yield one object per sync and variant, then one summary per variant."""
     for moment in moments:
         for label, step in zip(labels, moment, strict=True):
             body: dict[str, object] = {
@@ -49,8 +49,8 @@ def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Seque
 
 
 def timeline_lines(moments: Moments) -> Iterator[str]:
-    """A line for every sync that scales, or whose count comes about in another way than that of the one before."""
-    yield f"{'TIME':>9}  {'LOAD':>6}  {'READY':>5}  {'OF TARGET':>9}  {'REPLICAS':<12}  WHY"
+    """Yield a line for each sync that rescales or is limited differently from the previous sync."""
+    yield f"{'TIME':>9}  {'LOAD':>6}  {'READY':>5}  {'OF TARGET':>9}  {'REPLICAS':<12}  REASON"
     known: tuple[object, ...] | None = None
     alike = 0
     for [step] in moments:
@@ -63,14 +63,15 @@ def timeline_lines(moments: Moments) -> Iterator[str]:
         alike, known = 0, found
         yield (
             f"{_start(step)}  {step.ready:>5}  {_of_target(step.decision):>9}  "
-            f"{timeline.format_change(step.conclusion.scaled_to, step.decision):<12}  {timeline.format_reasons(step.decision)}"
+            f"{timeline.format_change(step.conclusion.scaled_to, step.decision):<12}  "
+            f"{timeline.format_reasons(step.decision)}"
         )
     if alike:
         yield _alike(alike)
 
 
 def comparison_lines(labels: Sequence[str], moments: Moments) -> Iterator[str]:
-    """A line for every sync at which one of the ways scales; the ways have letters."""
+    """Yield a line for each sync in which any variant rescales, with one column per variant."""
     lettered = list(zip(LETTERS, labels, strict=False))
     yield from (f"  {letter}: {label}" for letter, label in lettered)
     yield f"{'TIME':>9}  {'LOAD':>6}" + "".join(f"  {letter:<9}" for letter, _ in lettered).rstrip()
@@ -89,7 +90,7 @@ def comparison_lines(labels: Sequence[str], moments: Moments) -> Iterator[str]:
 
 
 def summary_lines(tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
-    """What each way comes to: one in a sentence, several as a table."""
+    """Summarize a single variant in sentences, or several variants in a table."""
     summaries = [tally.summary() for tally in tallies]
     if len(summaries) == 1:
         yield from _sentences(summaries[0])
@@ -100,12 +101,11 @@ def summary_lines(tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
         yield "  ".join(f"{cell:>{width}}" for cell, width in zip(row, widths, strict=True))
 
 
-HEADS: Final = ("REPLICAS", "MEAN", "POD-HOURS", "UP", "DOWN", "REVERSALS", "TOO FEW FOR", "WORST", "LOST")
-"""Of the columns that `cells` fills."""
+HEADS: Final = ("REPLICAS", "MEAN", "POD-HOURS", "UP", "DOWN", "REVERSALS", "OVERLOADED", "PEAK", "UNSERVED")
 
 
 def cells(summary: Summary) -> tuple[str, ...]:
-    """A summary as a row of a table."""
+    """Format a summary as the table cells for `HEADERS`."""
     return (
         f"{summary.replicas_least} to {summary.replicas_most}",
         f"{summary.replicas_mean:.1f}",
@@ -125,15 +125,15 @@ def _sentences(summary: Summary) -> Iterator[str]:
         f"{summary.pod_hours:.1f} pod-hours; scaled up {_times(summary.scale_ups)} and down "
         f"{_times(summary.scale_downs)}, with {summary.reversals} {plural('reversal', summary.reversals)}"
     )
-    worst = "none was ready" if summary.worst is None else f"a ready pod had {summary.worst:.0%} of its target"
+    worst = "no pod was ready" if summary.worst is None else f"pods ran at {summary.worst:.0%} of the target"
     yield (
-        f"too few pods were ready for {_length(summary.short_s)} of {_length(summary.duration_s)}; at worst {worst}; "
-        f"{summary.lost:.1%} of the load was more than they could carry"
+        f"overloaded for {_length(summary.short_s)} of {_length(summary.duration_s)}; at the peak, {worst}; "
+        f"{summary.lost:.1%} of the load was not served"
     )
 
 
 def _kind(decision: Decision) -> tuple[object, ...]:
-    """How a count comes about, without its numbers."""
+    """Return a key that is equal for decisions with the same code path and constraints."""
     stabilization, limit = decision.stabilization, decision.limit
     held = stabilization is not None and stabilization.stabilized != stabilization.desired
     return decision.path, held, None if limit is None else limit.reason

@@ -1,1 +1,1 @@
-"""TODO."""
+"""The `top` command."""

@@ -1,50 +1,50 @@
-"""`hpa-controller top`: every HPA in a line, as the controller saw it at its last sync."""
+"""`hpa-controller top`: list HPAs as of the controller's last sync."""
 
 import argparse
 import shutil
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlencode
+
+from rich.text import Text
 
 from controller.analysis.explain.top import PATH, TopResponse
 from controller.api import selectors
+from controller.cli.commands.top.table import SORTS, order, table
+from controller.cli.flags import add_output_flag
+from controller.cli.output import Console
+from controller.cli.remote.client import Controller
 from controller.cli.remote.flags import add_whereabouts, whereabouts_of
 from controller.cli.remote.request import Losses, answers, asked, finished
 
-if TYPE_CHECKING:
-    from controller.cli.remote.client import Controller
-
 USAGE: Final = "[-n NAMESPACE | -A] [-l SELECTOR] [--sort COLUMN] [--watch] [FLAGS]"
 _PIPED_COLUMNS: Final = 1000
-SORTS: Final = ("name", "ratio", "replicas", "change", "scaled", "data", "lag", "limit")
 _CLEARED: Final = "\x1b[H\x1b[2J"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Which HPAs, in which order."""
+    """Add the flags of `top`."""
     which = parser.add_mutually_exclusive_group()
     which.add_argument(
         "-n",
         "--namespace",
         default="",
         metavar="NAME",
-        help="of this namespace (default: the kubeconfig's; with --introspection-address: all)",
+        help="namespace to list (default: from the kubeconfig, or all with --introspection-address)",
     )
-    which.add_argument("-A", "--all-namespaces", action="store_true", help="of all namespaces")
+    which.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
     parser.add_argument(
-        "-l", "--selector", type=_selector, default="", metavar="SELECTOR", help="with these labels, as in kubectl"
+        "-l", "--selector", type=_selector, default="", metavar="SELECTOR", help="label selector, such as app=web"
     )
     parser.add_argument(
         "--sort",
         choices=SORTS,
         default="name",
-        help="by name; or highest first: ratio of metric to target, replicas, change, age of data, lag; latest scaled "
-        "first; limited ones first (default name)",
+        help="sort order (default name); ratio (value/target), replicas, change, data (sample age) and lag put the "
+        "highest first, scaled the most recent, and limit the limited HPAs",
     )
-    parser.add_argument("-w", "--watch", action="store_true", help="go on; on a terminal the screen is kept up to date")
-    parser.add_argument(
-        "-o", "--output", choices=("text", "json"), default="text", help="a table, or everything in it (default text)"
-    )
+    parser.add_argument("-w", "--watch", action="store_true", help="refresh the list continuously")
+    add_output_flag(parser)
     add_whereabouts(parser)
 
 
@@ -57,7 +57,7 @@ def _selector(text: str) -> str:
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Ask, and show the rows."""
+    """Query the controller and print the table."""
     return finished(_top(parsed))
 
 
@@ -65,16 +65,16 @@ async def _top(parsed: argparse.Namespace) -> None:
     namespace, latest, losses = "", TopResponse(()), Losses()
     screen = parsed.watch and parsed.output == "text" and sys.stdout.isatty()
 
-    async def ask(controller: "Controller") -> tuple[bytes, TopResponse]:
+    async def ask(controller: Controller) -> tuple[bytes, TopResponse]:
         nonlocal namespace
         namespace = "" if parsed.all_namespaces else parsed.namespace or controller.namespace
         query = {"namespace": namespace, "labelSelector": parsed.selector}
         given = urlencode({name: value for name, value in query.items() if value})
-        return await asked(controller, f"{PATH}?{given}" if given else PATH, TopResponse, "for `top`")
+        return await asked(controller, f"{PATH}?{given}" if given else PATH, TopResponse)
 
     def lost(why: str) -> None:
         if screen:
-            _show(parsed, latest, namespace, warning=f"as it was; still trying: {why}")
+            _show(parsed, latest, namespace, warning=f"stale data; retrying: {why}")
         else:
             losses(why)
 
@@ -89,14 +89,6 @@ async def _top(parsed: argparse.Namespace) -> None:
 
 
 def _show(parsed: argparse.Namespace, answer: TopResponse, namespace: str, *, warning: str = "") -> None:
-    from rich.text import Text  # noqa: PLC0415
-
-    from controller.cli.commands.top.table import (
-        order,
-        table,
-    )
-    from controller.cli.output import Console  # noqa: PLC0415
-
     size = shutil.get_terminal_size((120, 40))
     screen = parsed.watch and sys.stdout.isatty()
     warnings = [warning] * bool(warning) + [f"partial: {answer.partial}"] * bool(answer.partial)
@@ -105,7 +97,7 @@ def _show(parsed: argparse.Namespace, answer: TopResponse, namespace: str, *, wa
         warnings = [_in_a_line(text, size.columns) for text in warnings]
         room = max(1, size.lines - 3 - len(warnings))
         rows, hidden = rows[:room], max(0, len(rows) - room)
-    # Whoever pipes it wants all of it, as of kubectl.
+    # Like kubectl, do not truncate piped output.
     width = size.columns if sys.stdout.isatty() else _PIPED_COLUMNS
     lines = list(table(rows, width, namespaced=not namespace)) if rows else [Text(_none(namespace, parsed.selector))]
     lines[:0] = [Text(text, style="yellow") for text in warnings]
@@ -123,8 +115,8 @@ def _show(parsed: argparse.Namespace, answer: TopResponse, namespace: str, *, wa
 
 
 def _none(namespace: str, selector: str) -> str:
-    where = f"in the namespace {namespace}" if namespace else "in any namespace"
-    return f"no HPAs {where}" + (f" with labels {selector}" if selector else "")
+    where = f"in namespace {namespace}" if namespace else "in any namespace"
+    return f"no HPAs found {where}" + (f" with labels {selector}" if selector else "")
 
 
 def _in_a_line(text: str, width: int) -> str:

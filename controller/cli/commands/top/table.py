@@ -1,4 +1,4 @@
-"""The rows of `top` as lines of a given width: quick enough for ten thousand of them."""
+"""Format the `top` table. Columns are padded by hand because rich's Table is slow with 10,000 rows."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
@@ -10,7 +10,7 @@ from controller.api.codec.errors import printable
 
 WIDE: Final = 120
 _COLUMNS_LEAST: Final = 5
-"""The first ones, up to the limit: without them a row says nothing."""
+"""The columns up to LIMIT are always shown."""
 
 _WORRYING: Final = frozenset(("max", "failed", "error"))
 _MINUTE: Final = 60
@@ -27,11 +27,11 @@ SORTS: Final[dict[str, Callable[[Row], tuple[float | str, ...]]]] = {
     "lag": lambda row: (-(row.lag_s or 0.0), row.namespace, row.name),
     "limit": lambda row: (not row.limited_by, row.limited_by, row.namespace, row.name),
 }
-"""By name, or with what deserves attention first."""
+"""The sort key for each `--sort` value."""
 
 
 def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text]:
-    """A head and a line per row; narrow ones do without notes, then without some columns."""
+    """Yield the header and one line per row. Narrow terminals lose the notes first, then the last columns."""
     cells = [_cells(row, namespaced=namespaced) for row in rows]
     titles = (
         "NAMESPACE/NAME" if namespaced else "NAME",
@@ -46,7 +46,7 @@ def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text
     widths = [max(len(title), *(len(one[column]) for one in cells), 0) for column, title in enumerate(titles)]
     room = width - sum(widths) - 2 * (len(titles) - 1)
     if room < 0:
-        # Names and metrics give way, names last: they are what one looks for.
+        # Shorten metric names before HPA names.
         for column, least in ((3, 12), (0, 16), (3, 6)):
             cut = min(-room, max(0, widths[column] - least))
             widths[column] -= cut
@@ -61,13 +61,13 @@ def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text
         line = "  ".join(_fitted(one[column], widths[column]) for column in shown)
         note = _note(row) if notes else ""
         left = width - len(line) - 2
-        if note and left >= 20:  # noqa: PLR2004 - less says nothing
+        if note and left >= 20:  # noqa: PLR2004  # A shorter note would be unreadable.
             line += "  " + (note if len(note) <= left else note[: left - 1] + "…")
         yield Text(line.rstrip(), style=_style(row))
 
 
 def order(rows: Sequence[Row], by: str) -> list[Row]:
-    """The rows sorted by one of SORTS."""
+    """Sort rows by a key of `SORTS`."""
     return sorted(rows, key=SORTS[by])
 
 
@@ -91,14 +91,11 @@ def _cells(row: Row, *, namespaced: bool) -> tuple[str, ...]:
 
 
 def age(seconds: float | None) -> str:
-    """Seconds in one unit: `0.4s`, `45s`, `12m`, `3h`, `8d`; nothing for None.
-
-    Where hosts' clocks differ, what has just happened would be in the future: it is of now.
-    """
+    """Format an age such as `0.4s`, `12m` or `8d`. None gives "", and a negative age from clock skew gives `0s`."""
     if seconds is None:
         return ""
     seconds = max(seconds, 0.0)
-    if seconds < 10 and seconds != int(seconds):  # noqa: PLR2004 - digits after the point matter below
+    if seconds < 10 and seconds != int(seconds):  # noqa: PLR2004  # Show tenths below 10 s.
         return f"{seconds:.1f}s"
     for unit, size in (("d", _DAY), ("h", _HOUR), ("m", _MINUTE)):
         if seconds >= 2 * size:
@@ -109,9 +106,9 @@ def age(seconds: float | None) -> str:
 def _note(row: Row) -> str:
     notes = [row.error] if row.error else []
     if row.twin:
-        notes.insert(0, "another hpa-controller scales it, too")
+        notes.insert(0, "also scaled by another hpa-controller")
     if row.not_written:
-        notes.insert(0, f"not written: {row.not_written}")
+        notes.insert(0, f"not applied: {row.not_written}")
     return printable("; ".join(notes))
 
 
