@@ -1,28 +1,20 @@
 """Read and patch the controller's modes ConfigMap."""
 
-from collections.abc import AsyncIterator
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
+
+import msgspec
+
 from controller.api.codec.objects import ConfigMap
 from controller.cli.remote.client import connected
-from controller.cli.remote.location import ANSWER
-from controller.cli.remote.location import ControllerLocation
-from controller.cli.remote.location import Held
-from controller.cli.remote.location import NotReached
-from controller.cli.remote.location import lease
-from controller.kube.errors import ApiError
-from controller.kube.errors import NotFound
+from controller.cli.remote.location import ANSWER, ControllerLocation, Held, NotReached, lease
+from controller.kube.errors import ApiError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.reconciler.modes import MODES_ANNOTATION
-from controller.reconciler.modes import MODE_KEY
-from controller.reconciler.modes import Mode
-from controller.reconciler.modes import Modes
-from controller.reconciler.modes import parse_modes
-import msgspec
+from controller.reconciler.modes import MODE_KEY, MODES_ANNOTATION, Mode, Modes, parse_modes
 
 
 class NoModes(Exception):
