@@ -12,7 +12,7 @@ from aiohttp import web
 from controller.analysis.doctor.findings import Finding
 from controller.analysis.doctor.snapshot import find_missing_requests
 from controller.analysis.explain.top import PATH, Row, TopResponse
-from controller.cli.commands.doctor.command import Report, _rows, lines
+from controller.cli.commands.doctor.command import Report, lines
 from controller.cli.commands.doctor.facts import _replicas_from, _target
 from controller.cli.main import main
 from controller.cli.remote.client import reached
