@@ -12,16 +12,16 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from controller.cli.output import (
-    BAD_INPUT,
-    DONE,
-    INTERRUPTED,
-    UNREAD,
-    complain,
-    escape_what_cannot_be_shown,
-    nobody_reads,
-    not_taken,
-    open_what_is_closed,
-    program,
+    EXIT_BROKEN_PIPE,
+    EXIT_INTERRUPTED,
+    EXIT_OK,
+    EXIT_USAGE,
+    discard_stdout,
+    escape_unencodable_output,
+    is_storage_error,
+    print_error,
+    program_name,
+    reopen_closed_streams,
 )
 from controller.util.files import describe_error
 from controller.util.version import __version__
@@ -53,10 +53,10 @@ class Parser(argparse.ArgumentParser):
         """Print the message and exit with code 2."""
         prefix = "unrecognized arguments: "
         if message.startswith(prefix):
-            message = self._unknown(message.removeprefix(prefix).split()[0])
-        self.exit(BAD_INPUT, f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
+            message = self._describe_unknown(message.removeprefix(prefix).split()[0])
+        self.exit(EXIT_USAGE, f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
 
-    def _unknown(self, argument: str) -> str:
+    def _describe_unknown(self, argument: str) -> str:
         if not argument.startswith("-"):
             return f"unexpected argument {argument!r}"
         flag = argument.partition("=")[0]
@@ -64,64 +64,64 @@ class Parser(argparse.ArgumentParser):
         close = difflib.get_close_matches(flag, known, n=1, cutoff=0.75)
         if close:
             return f"unknown flag {flag}; did you mean {close[0]}?"
-        passes_on = any(action.dest == "run_flags" for action in self._actions)
-        return f"unknown flag {flag}" + ("; flags of `hpa-controller run` go after --" if passes_on else "")
+        forwards_flags = any(action.dest == "run_flags" for action in self._actions)
+        return f"unknown flag {flag}" + ("; flags of `hpa-controller run` go after --" if forwards_flags else "")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command and return its exit code: one of the `EXIT_` constants in `output`."""
-    open_what_is_closed()
-    escape_what_cannot_be_shown()
+    reopen_closed_streams()
+    escape_unencodable_output()
     try:
-        code = _run(program(), list(sys.argv[1:] if arguments is None else arguments))
+        code = _run(program_name(), list(sys.argv[1:] if arguments is None else arguments))
         sys.stdout.flush()
     except BrokenPipeError:
-        nobody_reads()
-        return UNREAD
+        discard_stdout()
+        return EXIT_BROKEN_PIPE
     except OSError as error:
-        if not not_taken(error):
+        if not is_storage_error(error):
             raise
-        nobody_reads()
-        return complain(f"standard output: {describe_error(error)}", BAD_INPUT)
+        discard_stdout()
+        return print_error(f"standard output: {describe_error(error)}", EXIT_USAGE)
     except KeyboardInterrupt:
-        return INTERRUPTED
+        return EXIT_INTERRUPTED
     return code
 
 
-def _run(called: str, given: list[str]) -> int:
-    name = given[0] if given else "--help"
-    if name == "help" and given[1:2] and given[1] in COMMANDS:
-        name, given = given[1], [given[1], "--help"]
+def _run(program: str, argv: list[str]) -> int:
+    name = argv[0] if argv else "--help"
+    if name == "help" and argv[1:2] and argv[1] in COMMANDS:
+        name, argv = argv[1], [argv[1], "--help"]
     if name in ("-h", "--help", "help"):
-        sys.stdout.write(_help(called))
-        return DONE
+        sys.stdout.write(_format_help(program))
+        return EXIT_OK
     name = "version" if name == "--version" else name
     if name not in COMMANDS:
         close = difflib.get_close_matches(name, COMMANDS, n=1)
         hint = f"; did you mean {close[0]}?" if close else ""
         kind = "flag" if name.startswith("-") else "command"
-        sys.stderr.write(f"{called}: unknown {kind} {name}{hint}\nSee `{called} --help`.\n")
-        return BAD_INPUT
+        sys.stderr.write(f"{program}: unknown {kind} {name}{hint}\nSee `{program} --help`.\n")
+        return EXIT_USAGE
     module_name, text = COMMANDS[name]
     command = importlib.import_module(f"controller.cli.commands.{module_name}")
-    parser = Parser(prog=f"{called} {name}", description=f"{text}.", allow_abbrev=False)
+    parser = Parser(prog=f"{program} {name}", description=f"{text}.", allow_abbrev=False)
     parser.usage = f"%(prog)s {command.USAGE}"
     parser.set_defaults(command=name)
     command.add_flags(parser)
-    return int(command.run(parser.parse_args(given[1:])))
+    return int(command.run(parser.parse_args(argv[1:])))
 
 
-def _help(called: str) -> str:
+def _format_help(program: str) -> str:
     lines = [f"  {name:<10} {text}" for name, (_, text) in COMMANDS.items()]
     return "\n".join(
         (
-            f"usage: {called} COMMAND [FLAGS]",
+            f"usage: {program} COMMAND [FLAGS]",
             "",
             f"A standalone Kubernetes HorizontalPodAutoscaler controller (version {__version__}).",
             "",
             *lines,
             "",
-            f"Use `{called} COMMAND --help` for more information about a command.",
+            f"Use `{program} COMMAND --help` for more information about a command.",
             "",
         )
     )

@@ -14,54 +14,54 @@ import rich.console
 from controller.api.codec.errors import escape_controls
 from controller.util.files import describe_error
 
-DONE: Final = 0
-NO: Final = 1
-BAD_INPUT: Final = 2
-UNREACHED: Final = 3
-INTERRUPTED: Final = 130
-UNREAD: Final = 141
+EXIT_OK: Final = 0
+EXIT_FAILED: Final = 1
+EXIT_USAGE: Final = 2
+EXIT_UNREACHABLE: Final = 3
+EXIT_INTERRUPTED: Final = 130
+EXIT_BROKEN_PIPE: Final = 141
 """The status that a shell reports for a process killed by SIGPIPE."""
 
-_FULL: Final = frozenset((errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO))
+_STORAGE_ERRNOS: Final = frozenset((errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO))
 
 
-def escape_what_cannot_be_shown() -> None:
+def escape_unencodable_output() -> None:
     """Escape characters that the output encoding cannot represent, instead of raising an error."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
 
 
-def open_what_is_closed() -> None:
+def reopen_closed_streams() -> None:
     """Connect closed standard streams (`>&-`) to the null device."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
             setattr(sys, name, Path(os.devnull).open(mode, encoding="utf-8"))  # noqa: SIM115  # Stays open until exit.
 
 
-def program() -> str:
+def program_name() -> str:
     """Return the program name: `kubectl hpa` when run as a kubectl plug-in."""
     return "kubectl hpa" if Path(sys.argv[0]).name == "kubectl-hpa" else "hpa-controller"
 
 
-def complain(message: str, code: int) -> int:
+def print_error(message: str, code: int) -> int:
     """Print a one-line message to standard error and return `code`."""
     # The message may quote untrusted input.
-    sys.stderr.write(f"{program()}: {escape_controls(' '.join(message.splitlines()))}\n")
+    sys.stderr.write(f"{program_name()}: {escape_controls(' '.join(message.splitlines()))}\n")
     return code
 
 
-def nobody_reads() -> None:
+def discard_stdout() -> None:
     """Redirect standard output to the null device after a write error, so that the flush at exit does not fail too."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def not_taken(error: OSError) -> bool:
+def is_storage_error(error: OSError) -> bool:
     """Return whether writing to an open stream failed because of a full disk, a size limit or an I/O error."""
-    return error.filename is None and error.errno in _FULL
+    return error.filename is None and error.errno in _STORAGE_ERRNOS
 
 
-def say(*lines: str) -> None:
+def print_lines(*lines: str) -> None:
     """Write lines to standard output."""
     for line in lines:
         sys.stdout.write(f"{line}\n")
@@ -79,13 +79,13 @@ class Console(rich.console.Console):
         raise BrokenPipeError
 
 
-class Outlet:
+class SafeWriter:
     """A stream wrapper that discards output after the first write error, which it stores in `error`."""
 
-    def __init__(self, stream: TextIO, left: Callable[[], None]) -> None:
+    def __init__(self, stream: TextIO, on_error: Callable[[], None]) -> None:
         """Wrap `stream`. `on_error` is called once, after the first failed write."""
         self._stream = stream
-        self._left = left
+        self._on_error = on_error
         self.error: OSError | None = None
 
     def write(self, text: str) -> None:
@@ -97,10 +97,10 @@ class Outlet:
             self._stream.flush()
         except OSError as error:
             self.error = error
-            self._left()
+            self._on_error()
 
 
-def stored(path: Path, page: str) -> int:
+def write_report(path: Path, page: str) -> int:
     """Write an HTML report and return the exit code. On failure, print the error and remove a newly created file."""
     is_new = not os.path.lexists(path)
     try:
@@ -109,5 +109,5 @@ def stored(path: Path, page: str) -> int:
         if is_new:
             with suppress(OSError):
                 path.unlink(missing_ok=True)
-        return complain(f"--report: {path}: {describe_error(error)}", BAD_INPUT)
-    return DONE
+        return print_error(f"--report: {path}: {describe_error(error)}", EXIT_USAGE)
+    return EXIT_OK

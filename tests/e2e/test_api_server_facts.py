@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from controller.api.codec.status import serialize_status
-from controller.api.quantity import from_milli, parse, stored_form
+from controller.api.quantity import parse, stored_form
 from controller.kube.errors import Terminating
 from controller.kube.rest.error_mapping import error_from_response
 from tests.support.cluster import autoscalers

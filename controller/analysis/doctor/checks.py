@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 
-from controller.analysis.doctor.findings import Finding, format_hpas, format_target, plural, problem, warning
+from controller.analysis.doctor.findings import Finding, format_hpas, format_target, problem, warning
 from controller.analysis.doctor.snapshot import CheckedHPA, ClusterSnapshot, TargetKey, find_missing_requests
 from controller.analysis.doctor.sync_checks import (
     check_at_max,
@@ -11,6 +11,7 @@ from controller.analysis.doctor.sync_checks import (
     check_last_syncs,
     check_modes,
 )
+from controller.analysis.explain.formatting import plural
 from controller.analysis.explain.remedies import UNAVAILABLE
 from controller.api.metrics_apis import METRICS_APIS
 from controller.api.selector_index import SelectorIndex

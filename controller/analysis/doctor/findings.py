@@ -43,11 +43,6 @@ def warning(hpa: CheckedHPA, code: str, text: str, remedy: str) -> Finding:
     return Finding("advice", code, hpa.key, text, remedy)
 
 
-def plural(noun: str, count: int) -> str:
-    """Pluralize a noun unless `count` is 1."""
-    return noun if count == 1 else f"{noun}s"
-
-
 def format_hpas(keys: Sequence[str]) -> str:
     """Format a count with the first few keys, such as `2 HPAs (shop/api, shop/web)`."""
     shown = ", ".join(sorted(keys)[:_SHOWN])

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from controller.analysis.doctor.findings import Finding, format_hpas, plural, problem, warning
+from controller.analysis.doctor.findings import Finding, format_hpas, problem, warning
 from controller.analysis.doctor.snapshot import CheckedHPA, ClusterSnapshot
-from controller.analysis.explain.formatting import format_duration
+from controller.analysis.explain.formatting import format_duration, plural
 from controller.analysis.explain.top import DUPLICATE_CONTROLLER_FIX, Row
 from controller.api import conditions
 from controller.util.timestamps import NANOSECONDS

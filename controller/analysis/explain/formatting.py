@@ -133,3 +133,8 @@ def _resource(name: str) -> str:
 def resource_name(metric: MetricSpec) -> str:
     """Return the resource name of a Resource or ContainerResource metric, or ""."""
     return metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
+
+
+def plural(noun: str, count: int) -> str:
+    """Pluralize a noun unless `count` is 1."""
+    return noun if count == 1 else f"{noun}s"

@@ -16,7 +16,7 @@ from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.lines import FORMAT_V2
 from controller.api.codec.status import serialize_status
 from controller.api.observed import Observation, Pod, PodRequests, Readiness, Reading, Scale, ScaleFailure
-from controller.api.spec import Rules, Settings, Spec
+from controller.api.spec import Settings, Spec
 from controller.api.status import Status
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
 

@@ -7,7 +7,7 @@ from controller.analysis.lint import lint, render
 from controller.analysis.lint.load import LoadError
 from controller.api.gates import GateError, parse_gates
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import BAD_INPUT, DONE, NO, complain, say
+from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_USAGE, print_error, print_lines
 
 USAGE = "-f FILE... [FLAGS]"
 
@@ -34,14 +34,14 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if any document has errors."""
     try:
-        gates = parse_gates(parsed.feature_gates, parsed.emulated_version)
-        results = lint.lint_files(parsed.filename, sys.stdin.buffer, gates, recursive=parsed.recursive)
+        gates = parse_gates(args.feature_gates, args.emulated_version)
+        results = lint.lint_files(args.filename, sys.stdin.buffer, gates, recursive=args.recursive)
     except GateError as error:
-        return complain(f"--feature-gates: {error}", BAD_INPUT)
+        return print_error(f"--feature-gates: {error}", EXIT_USAGE)
     except LoadError as error:
-        return complain(str(error), BAD_INPUT)
-    say(*(render.format_json_lines(results) if parsed.output == "json" else render.format_text(results)))
-    return NO if lint.has_errors(results) else DONE
+        return print_error(str(error), EXIT_USAGE)
+    print_lines(*(render.format_json_lines(results) if args.output == "json" else render.format_text(results)))
+    return EXIT_FAILED if lint.has_errors(results) else EXIT_OK

@@ -15,17 +15,32 @@ from urllib.parse import quote
 
 import msgspec
 
-from controller.analysis.doctor.findings import plural
+from controller.analysis.explain.formatting import plural
 from controller.analysis.explain.response import ErrorResponse
 from controller.analysis.recording import timeline
 from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.live import replay_tick
 from controller.api.codec.errors import UNDECODABLE, escape_controls, printable
 from controller.api.spec import Settings
-from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, UNREAD, complain, nobody_reads, say
-from controller.cli.remote.client import reached
-from controller.cli.remote.flags import add_hpa, add_whereabouts, hpa_of, misnamed, whereabouts_of
-from controller.cli.remote.location import NotReached
+from controller.cli.output import (
+    EXIT_BROKEN_PIPE,
+    EXIT_FAILED,
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    discard_stdout,
+    print_error,
+    print_lines,
+)
+from controller.cli.remote.client import connect_controller
+from controller.cli.remote.flags import (
+    add_connection_flags,
+    add_hpa_arguments,
+    build_location,
+    resolve_hpa,
+    validate_hpa_arguments,
+)
+from controller.cli.remote.location import UnreachableError
 from controller.kube.errors import ConfigurationError
 from controller.util.clock import SystemClock
 from controller.util.files import describe_error
@@ -33,27 +48,27 @@ from controller.util.flags import seconds
 from controller.util.timestamps import format_rfc3339
 
 USAGE = "[NAMESPACE/]NAME [-n NAMESPACE] [--for DURATION] [-o FILE] [FLAGS]"
-SILENCE_S: Final = 30.0
+IDLE_TIMEOUT_S: Final = 30.0
 """The read timeout. The controller sends a blank line as a heartbeat every ten seconds."""
 
 LINE_BYTES_MAX: Final = 64 * 1024 * 1024
 _ENDED: Final = "the recording ended early"
-_UNTOLD: Final = f"{_ENDED}: the controller stopped or is unreachable"
-_NOTHING: Final = "no data received; check that the address is the controller's --introspection-bind-address"
-_REFUSAL: Final = b'{"error":'
+_CONNECTION_LOST: Final = f"{_ENDED}: the controller stopped or is unreachable"
+_NO_DATA: Final = "no data received; check that the address is the controller's --introspection-bind-address"
+_ERROR_PREFIX: Final = b'{"error":'
 
 
-class Unrecordable(Exception):
+class StreamError(Exception):
     """The stream failed to start or ended early. `code` is the exit code."""
 
-    def __init__(self, message: str, code: int = UNREACHED) -> None:
+    def __init__(self, message: str, code: int = EXIT_UNREACHABLE) -> None:
         super().__init__(message)
         self.code = code
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `record`."""
-    add_hpa(parser)
+    add_hpa_arguments(parser)
     parser.add_argument(
         "--for",
         type=seconds,
@@ -69,49 +84,49 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="FILE",
         help="output file, compressed if it ends in .gz; - for standard output (default NAMESPACE-NAME-TIME.jsonl.gz)",
     )
-    add_whereabouts(parser)
+    add_connection_flags(parser)
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Record until the duration elapses, a signal arrives or the stream ends."""
-    if problem := misnamed(parsed):
-        return complain(f"record: {problem}", BAD_INPUT)
-    taken = _Taken(parsed.output)
+    if problem := validate_hpa_arguments(args):
+        return print_error(f"record: {problem}", EXIT_USAGE)
+    writer = _RecordingWriter(args.output)
     try:
-        ended = _ended(parsed, taken)
-    except (OSError, _UnwritableError) as error:
+        failure = _record_to_file(args, writer)
+    except (OSError, _WriteError) as error:
         if isinstance(error.__cause__, BrokenPipeError):
-            nobody_reads()  # For example, `record -o - | head`.
-            return UNREAD
+            discard_stdout()  # For example, `record -o - | head`.
+            return EXIT_BROKEN_PIPE
         # On a full disk, close() raises an OSError that replaces the original error.
-        reason = str(error) if isinstance(error, _UnwritableError) else describe_error(error)
-        kept = "" if taken.header is None else f"; {_are_recorded(taken.syncs)}"
-        return complain(f"{taken.name}: {reason}{kept}", BAD_INPUT)
-    if taken.header is None:
-        return complain(str(ended or _NOTHING), UNREACHED if ended is None else ended.code)
-    if ended is not None:
-        complain(f"{ended}; partial: {_are_recorded(taken.syncs)}", ended.code)
-    if taken.name != "-":
-        what = f"Saved {taken.syncs} {plural('sync', taken.syncs)} of {taken.header.hpa} to {taken.name}"
-        say(f"{what}; view with `hpa-controller replay {taken.name}`")
-    return DONE if ended is None else ended.code
+        reason = str(error) if isinstance(error, _WriteError) else describe_error(error)
+        progress = "" if writer.header is None else f"; {_format_count(writer.syncs)}"
+        return print_error(f"{writer.name}: {reason}{progress}", EXIT_USAGE)
+    if writer.header is None:
+        return print_error(str(failure or _NO_DATA), EXIT_UNREACHABLE if failure is None else failure.code)
+    if failure is not None:
+        print_error(f"{failure}; partial: {_format_count(writer.syncs)}", failure.code)
+    if writer.name != "-":
+        summary = f"Saved {writer.syncs} {plural('sync', writer.syncs)} of {writer.header.hpa} to {writer.name}"
+        print_lines(f"{summary}; view with `hpa-controller replay {writer.name}`")
+    return EXIT_OK if failure is None else failure.code
 
 
-def _ended(parsed: argparse.Namespace, taken: "_Taken") -> Unrecordable | None:
+def _record_to_file(args: argparse.Namespace, writer: "_RecordingWriter") -> StreamError | None:
     """Record and close the file. Return any stream error; file errors are raised."""
-    with taken:
+    with writer:
         try:
-            asyncio.run(_record(parsed, taken.take))
-        except Unrecordable as error:
+            asyncio.run(_record(args, writer.write))
+        except StreamError as error:
             return error
-        except NotReached as error:
-            return Unrecordable(str(error) if taken.header is None else _UNTOLD)
+        except UnreachableError as error:
+            return StreamError(str(error) if writer.header is None else _CONNECTION_LOST)
         except ConfigurationError as error:
-            return Unrecordable(f"{error}; or use --introspection-address HOST:PORT", BAD_INPUT)
+            return StreamError(f"{error}; or use --introspection-address HOST:PORT", EXIT_USAGE)
     return None
 
 
-class _Taken:
+class _RecordingWriter:
     """Writes the stream to a file and prints each sync. Use it as a context manager.
 
     The file is opened only after a valid header arrives, so a failed start never overwrites an existing file. An
@@ -133,22 +148,22 @@ class _Taken:
         if self._file is not None and self._file is not sys.stdout.buffer:
             self._file.close()
 
-    def take(self, line: bytes) -> None:
+    def write(self, line: bytes) -> None:
         """Write and flush one line.
 
         Raises:
             StreamError: The header is invalid, or the controller sent an error.
             _WriteError: The file cannot be written.
         """
-        begun = self.header
-        header = begun or _header_of(line)
-        if line.startswith(_REFUSAL):
-            raise Unrecordable(f"{_ENDED}: {_said(line)}")
+        previous = self.header
+        header = previous or _decode_header(line)
+        if line.startswith(_ERROR_PREFIX):
+            raise StreamError(f"{_ENDED}: {_decode_error(line)}")
         try:
             if self._file is None:
                 self.name = self.name or _default_name(header.hpa)
                 self._is_new = self._show and not os.path.lexists(self.name)
-                self._file = _opened(self.name)
+                self._file = _open_output(self.name)
             self._file.write(line)
             self._file.flush()
         except OSError as error:
@@ -156,14 +171,14 @@ class _Taken:
                 with suppress(OSError):
                     Path(self.name).unlink(missing_ok=True)  # A file without a header is useless.
             # The HTTP client would mistake an OSError for a connection failure.
-            raise _UnwritableError(describe_error(error)) from error
+            raise _WriteError(describe_error(error)) from error
         self.header = header
-        if begun is not None:
+        if previous is not None:
             self.syncs += 1
             if self._show:
-                self._shown(line, header.settings)
+                self._print_sync(line, header.settings)
 
-    def _shown(self, line: bytes, settings: Settings) -> None:
+    def _print_sync(self, line: bytes, settings: Settings) -> None:
         try:
             tick = msgspec.json.decode(line, type=Tick)
             outcome, decision = replay_tick(tick, settings)
@@ -171,14 +186,14 @@ class _Taken:
         except (*UNDECODABLE, LookupError, ArithmeticError) as error:
             text = f"recorded, but this version cannot display it: {printable(str(error))}"
         try:
-            say(escape_controls(text))
+            print_lines(escape_controls(text))
             sys.stdout.flush()
         except BrokenPipeError:
-            nobody_reads()  # Keep recording without the progress output.
+            discard_stdout()  # Keep recording without the progress output.
             self._show = False
 
 
-async def _record(parsed: argparse.Namespace, take: Callable[[bytes], None]) -> None:
+async def _record(args: argparse.Namespace, write: Callable[[bytes], None]) -> None:
     """Pass each line to `write` until the duration elapses or a signal arrives.
 
     Raises:
@@ -199,17 +214,19 @@ async def _record(parsed: argparse.Namespace, take: Callable[[bytes], None]) -> 
         loop.add_signal_handler(number, stop)
     try:
         async with (
-            asyncio.timeout(parsed.duration_s) as limit,
-            reached(whereabouts_of(parsed)) as controller,
-            controller.stream(f"/record/{quote('/'.join(hpa_of(parsed, controller.namespace)))}", SILENCE_S) as (
+            asyncio.timeout(args.duration_s) as limit,
+            connect_controller(build_location(args)) as controller,
+            controller.stream(
+                f"/record/{quote('/'.join(resolve_hpa(args, controller.namespace)))}", IDLE_TIMEOUT_S
+            ) as (
                 status,
-                pieces,
+                chunks,
             ),
         ):
             if status != HTTPStatus.OK:
-                raise _refusal(controller.where, status, b"".join([piece async for piece in pieces]))
-            await _taken(pieces, take)
-        raise Unrecordable(_UNTOLD)
+                raise _build_response_error(controller.name, status, b"".join([chunk async for chunk in chunks]))
+            await _split_lines(chunks, write)
+        raise StreamError(_CONNECTION_LOST)
     except TimeoutError:
         if not limit.expired():
             raise
@@ -218,34 +235,34 @@ async def _record(parsed: argparse.Namespace, take: Callable[[bytes], None]) -> 
             raise
 
 
-async def _taken(pieces: AsyncIterator[bytes], take: Callable[[bytes], None]) -> None:
+async def _split_lines(chunks: AsyncIterator[bytes], write: Callable[[bytes], None]) -> None:
     """Split chunks into lines, skipping heartbeats and any truncated last line."""
-    begun, lines_taken = bytearray(), 0
-    async for piece in pieces:
-        begun += piece
-        if b"\n" not in piece:
-            if len(begun) > LINE_BYTES_MAX:
-                raise Unrecordable(f"a line is longer than {LINE_BYTES_MAX} bytes")
+    previous, line_count = bytearray(), 0
+    async for chunk in chunks:
+        previous += chunk
+        if b"\n" not in chunk:
+            if len(previous) > LINE_BYTES_MAX:
+                raise StreamError(f"a line is longer than {LINE_BYTES_MAX} bytes")
             continue
-        *lines, rest = begun.split(b"\n")
+        *lines, rest = previous.split(b"\n")
         for line in filter(bytes.strip, map(bytes, lines)):
-            take(line + b"\n")
-            lines_taken += 1
-        begun = rest
-    if begun.strip() and not lines_taken:
-        take(bytes(begun) + b"\n")  # Probably a different server; the header check will report it.
+            write(line + b"\n")
+            line_count += 1
+        previous = rest
+    if previous.strip() and not line_count:
+        write(bytes(previous) + b"\n")  # Probably a different server; the header check will report it.
 
 
-def _refusal(where: str, status: int, body: bytes) -> Unrecordable:
+def _build_response_error(name: str, status: int, body: bytes) -> StreamError:
     """Build the error for a non-200 response."""
-    said = _said(body)
-    if not said:
+    message = _decode_error(body)
+    if not message:
         fix = "check that this is the controller's --introspection-bind-address"
-        return Unrecordable(f"{where}: HTTP status {status}; {fix}", NO)
-    return Unrecordable(said, NO)
+        return StreamError(f"{name}: HTTP status {status}; {fix}", EXIT_FAILED)
+    return StreamError(message, EXIT_FAILED)
 
 
-def _said(body: bytes) -> str:
+def _decode_error(body: bytes) -> str:
     """Return the message of an `ErrorResponse`, or "" if the body is something else."""
     try:
         return printable(msgspec.json.decode(body, type=ErrorResponse).error)
@@ -253,18 +270,18 @@ def _said(body: bytes) -> str:
         return ""
 
 
-class _UnwritableError(Exception):
+class _WriteError(Exception):
     """The output file cannot be written."""
 
 
-def _header_of(line: bytes) -> Header:
+def _decode_header(line: bytes) -> Header:
     try:
         return msgspec.json.decode(line, type=Header)
     except UNDECODABLE as error:
-        raise Unrecordable(f"the response is not a recording: {printable(str(error))}", NO) from error
+        raise StreamError(f"the response is not a recording: {printable(str(error))}", EXIT_FAILED) from error
 
 
-def _opened(name: str) -> IO[bytes]:
+def _open_output(name: str) -> IO[bytes]:
     if name == "-":
         return sys.stdout.buffer
     return cast("IO[bytes]", gzip.open(name, "wb") if name.endswith(".gz") else Path(name).open("wb"))
@@ -275,5 +292,5 @@ def _default_name(key: str) -> str:
     return f"{key.replace('/', '-')}-{at}.jsonl.gz"
 
 
-def _are_recorded(count: int) -> str:
+def _format_count(count: int) -> str:
     return f"{count} {plural('sync', count)} recorded"

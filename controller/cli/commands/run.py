@@ -6,7 +6,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 
-from controller.cli.output import BAD_INPUT, DONE, UNREACHED, complain
+from controller.cli.output import EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error
 from controller.manager import flags as run_flags
 from controller.manager import memory as allocator
 from controller.manager import options as settings
@@ -16,14 +16,14 @@ USAGE = "[FLAGS]"
 add_flags = run_flags.add_flags
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Run until SIGTERM or SIGINT. A second signal exits immediately."""
     try:
-        chosen = settings.from_arguments(parsed)
+        config = settings.from_arguments(args)
     except settings.OptionsError as error:
-        return complain(str(error), BAD_INPUT)
+        return print_error(str(error), EXIT_USAGE)
     # PID 1 in a container ignores SIGTERM by default, so handle it until the event loop does.
-    signal.signal(signal.SIGTERM, lambda *_: os._exit(DONE))
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(EXIT_OK))
     # These imports are slow. Do them after the flags are validated and SIGTERM is handled.
     import uvloop  # noqa: PLC0415
 
@@ -33,28 +33,28 @@ def run(parsed: argparse.Namespace) -> int:
     from controller.server.observers.recorder import NotRecordableError  # noqa: PLC0415
     from controller.telemetry import log  # noqa: PLC0415
 
-    log.configure(chosen.log_level, chosen.log_format)
+    log.configure(config.log_level, config.log_format)
     allocator.pin_mmap_threshold()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(_until_signalled(lambda stop: app.run(chosen, stop, os.environ)))
+            runner.run(_run_until_signal(lambda stop: app.run(config, stop, os.environ)))
     except (settings.OptionsError, ConfigurationError, BindError, NotRecordableError) as error:
-        return complain(str(error), BAD_INPUT)
+        return print_error(str(error), EXIT_USAGE)
     except ClusterUnreachable as error:
-        return complain(str(error), UNREACHED)
-    return DONE
+        return print_error(str(error), EXIT_UNREACHABLE)
+    return EXIT_OK
 
 
-async def _until_signalled(control: Callable[[asyncio.Event], Awaitable[None]]) -> None:
+async def _run_until_signal(control: Callable[[asyncio.Event], Awaitable[None]]) -> None:
     """Run `control` with a stop event that the first signal sets."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
 
-    def signalled() -> None:
+    def handle_signal() -> None:
         if stop.is_set():
             os._exit(1)
         stop.set()
 
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, signalled)
+        loop.add_signal_handler(number, handle_signal)
     await control(stop)

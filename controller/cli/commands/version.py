@@ -2,7 +2,7 @@
 
 import argparse
 
-from controller.cli.output import DONE, say
+from controller.cli.output import EXIT_OK, print_lines
 from controller.util.version import __version__
 
 USAGE = ""
@@ -14,5 +14,5 @@ def add_flags(_: argparse.ArgumentParser) -> None:
 
 def run(_: argparse.Namespace) -> int:
     """Print the version."""
-    say(f"hpa-controller {__version__}")
-    return DONE
+    print_lines(f"hpa-controller {__version__}")
+    return EXIT_OK

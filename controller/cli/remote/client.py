@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import aiohttp
 
-from controller.cli.remote.location import DIRECT, ControllerLocation, NotReached, find
+from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, UnreachableError, find_leader_port
 from controller.kube import port_forward
 from controller.kube.config import RestConfig, load
 from controller.kube.errors import ApiError, AuthError
@@ -22,7 +22,7 @@ from controller.util.clock import SystemClock
 TIMEOUT_S: Final = 30.0
 
 
-class Controller:
+class ControllerClient:
     """A connection to a running controller.
 
     Attributes:
@@ -30,79 +30,77 @@ class Controller:
         namespace: The kubeconfig's namespace, or "" for a direct connection.
     """
 
-    def __init__(
-        self, where: str, http: aiohttp.ClientSession | None, connection: Connection | None, door: Any
-    ) -> None:
-        self.where = where
+    def __init__(self, name: str, http: aiohttp.ClientSession | None, connection: Connection | None, port: Any) -> None:
+        self.name = name
         self.namespace = connection.access.namespace if connection is not None else ""
         self._http = http
         self._connection = connection
-        self._door = door
+        self._port = port
 
     async def get(self, path: str) -> tuple[int, bytes]:
         """GET a percent-encoded path and return the status and body, or raise `UnreachableError`."""
-        with self._asking():
+        with self._map_errors():
             if self._http is None:
                 assert self._connection is not None  # noqa: S101  # Set if there is no HTTP session.
-                return await port_forward.get(self._connection, self._door, path, TIMEOUT_S)
-            async with self._http.get(path) as answer:
-                return answer.status, await answer.read()
+                return await port_forward.get(self._connection, self._port, path, TIMEOUT_S)
+            async with self._http.get(path) as response:
+                return response.status, await response.read()
 
     @asynccontextmanager
-    async def stream(self, path: str, silence_s: float) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
+    async def stream(self, path: str, idle_timeout_s: float) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
         """GET a percent-encoded path and yield the status and an iterator over the body's chunks.
 
         Raises:
             UnreachableError: The connection failed, or no data arrived for `idle_timeout_s`.
         """
-        with self._asking():
+        with self._map_errors():
             if self._http is None:
                 assert self._connection is not None  # noqa: S101  # Set if there is no HTTP session.
-                async with port_forward.stream(self._connection, self._door, path, silence_s) as found:
+                async with port_forward.stream(self._connection, self._port, path, idle_timeout_s) as found:
                     yield found
                 return
-            timeout = aiohttp.ClientTimeout(total=None, sock_connect=TIMEOUT_S, sock_read=silence_s)
-            async with self._http.get(path, timeout=timeout) as answer:
-                yield answer.status, answer.content.iter_any()
+            timeout = aiohttp.ClientTimeout(total=None, sock_connect=TIMEOUT_S, sock_read=idle_timeout_s)
+            async with self._http.get(path, timeout=timeout) as response:
+                yield response.status, response.content.iter_any()
 
     @contextmanager
-    def _asking(self) -> Iterator[None]:
+    def _map_errors(self) -> Iterator[None]:
         try:
             yield
         except AuthError as error:
-            raise NotReached(
-                f"cannot reach {self.where}: {error}; you need get and create permissions on pods/portforward"
+            raise UnreachableError(
+                f"cannot reach {self.name}: {error}; you need get and create permissions on pods/portforward"
             ) from error
         except ApiError as error:
-            raise NotReached(f"cannot reach {self.where}: {error}") from error
+            raise UnreachableError(f"cannot reach {self.name}: {error}") from error
         except (aiohttp.ClientError, TimeoutError, OSError, UnicodeError) as error:
-            raise NotReached(
-                f"cannot reach {self.where}: {describe_failure(error)}; check that the controller is running "
+            raise UnreachableError(
+                f"cannot reach {self.name}: {describe_failure(error)}; check that the controller is running "
                 "and that the port matches its --introspection-bind-address"
             ) from error
 
 
 @asynccontextmanager
-async def reached(whereabouts: ControllerLocation) -> AsyncIterator[Controller]:
+async def connect_controller(location: ControllerLocation) -> AsyncIterator[ControllerClient]:
     """Yield a client for the given address, or else for the leader in the cluster.
 
     Raises:
         UnreachableError: The controller cannot be found.
         ConfigurationError: There is no usable kubeconfig.
     """
-    if whereabouts.address:
+    if location.address:
         async with aiohttp.ClientSession(
-            f"http://{whereabouts.address}", trust_env=False, timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)
+            f"http://{location.address}", trust_env=False, timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)
         ) as http:
-            yield Controller(whereabouts.address, http, None, None)
+            yield ControllerClient(location.address, http, None, None)
         return
-    async with connected(whereabouts) as (connection, client):
-        yield await holder(connection, client, whereabouts)
+    async with connect_cluster(location) as (connection, client):
+        yield await find_leader(connection, client, location)
 
 
 @asynccontextmanager
-async def connected(
-    whereabouts: ControllerLocation, leadership: Leadership | None = None
+async def connect_cluster(
+    location: ControllerLocation, leadership: Leadership | None = None
 ) -> AsyncIterator[tuple[Connection, RestClient]]:
     """Yield an API server client, which is read-only unless `leadership` is given.
 
@@ -110,7 +108,7 @@ async def connected(
         UnreachableError: The block raised an `ApiError`.
         ConfigurationError: There is no usable kubeconfig.
     """
-    access = load(whereabouts.kubeconfig or None, environment=os.environ, context=whereabouts.context or None)
+    access = load(location.kubeconfig or None, environment=os.environ, context=location.context or None)
     connection = Connection(access, SystemClock())
     try:
         yield (
@@ -123,19 +121,21 @@ async def connected(
             ),
         )
     except ApiError as error:
-        raise _by(access, error) from error
+        raise _wrap_api_error(access, error) from error
     finally:
         await connection.close()
 
 
-async def holder(connection: Connection, client: RestClient, whereabouts: ControllerLocation) -> Controller:
+async def find_leader(connection: Connection, client: RestClient, location: ControllerLocation) -> ControllerClient:
     """Return a client that port-forwards to the leader's pod, or raise `UnreachableError`."""
     try:
-        door = await find(client, whereabouts)
+        port = await find_leader_port(client, location)
     except ApiError as error:
-        raise _by(connection.access, error, f"; or {DIRECT}" if isinstance(error, AuthError) else "") from error
-    return Controller(f"the controller in {door}", None, connection, door)
+        raise _wrap_api_error(
+            connection.access, error, f"; or {DIRECT_HINT}" if isinstance(error, AuthError) else ""
+        ) from error
+    return ControllerClient(f"the controller in {port}", None, connection, port)
 
 
-def _by(access: RestConfig, error: ApiError, remedy: str = "") -> NotReached:
-    return NotReached(f"API server {access.server} ({access.source}): {error}{remedy}")
+def _wrap_api_error(access: RestConfig, error: ApiError, remedy: str = "") -> UnreachableError:
+    return UnreachableError(f"API server {access.server} ({access.source}): {error}{remedy}")

@@ -12,87 +12,87 @@ _NAME: Final = re.compile("[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _NAMES_MAX: Final = 2
 
 
-def add_whereabouts(parser: argparse.ArgumentParser, *, directly: bool = True) -> None:
+def add_connection_flags(parser: argparse.ArgumentParser, *, allow_address: bool = True) -> None:
     """Add the flags that locate the controller. `allow_address` includes `--introspection-address`."""
-    where = parser.add_argument_group("connection")
-    if directly:
-        where.add_argument(
+    group = parser.add_argument_group("connection")
+    if allow_address:
+        group.add_argument(
             "--introspection-address",
-            type=_address,
+            type=_parse_address,
             metavar="HOST:PORT",
             help="connect directly to the controller's --introspection-bind-address instead of port-forwarding",
         )
-    where.add_argument("--kubeconfig", default="", metavar="FILE", help="kubeconfig file (default: same as kubectl)")
-    where.add_argument("--context", default="", metavar="NAME", help="kubeconfig context to use")
-    where.add_argument(
+    group.add_argument("--kubeconfig", default="", metavar="FILE", help="kubeconfig file (default: same as kubectl)")
+    group.add_argument("--context", default="", metavar="NAME", help="kubeconfig context to use")
+    group.add_argument(
         "--lease-namespace", default="", metavar="NAME", help="namespace of the controller's Lease (default: any)"
     )
-    where.add_argument(
+    group.add_argument(
         "--lease-name", default="hpa-controller", metavar="NAME", help="name of the Lease (default hpa-controller)"
     )
 
 
-def whereabouts_of(parsed: argparse.Namespace) -> ControllerLocation:
+def build_location(args: argparse.Namespace) -> ControllerLocation:
     """Build the controller's location from the connection flags."""
     return ControllerLocation(
-        address=getattr(parsed, "introspection_address", None) or "",
-        kubeconfig=parsed.kubeconfig,
-        context=parsed.context,
-        lease_namespace=parsed.lease_namespace,
-        lease_name=parsed.lease_name,
+        address=getattr(args, "introspection_address", None) or "",
+        kubeconfig=args.kubeconfig,
+        context=args.context,
+        lease_namespace=args.lease_namespace,
+        lease_name=args.lease_name,
     )
 
 
-def count_between(least: int, most: int) -> Callable[[str], int]:
+def int_between(minimum: int, maximum: int) -> Callable[[str], int]:
     """Return an argparse type for an integer in an inclusive range."""
 
     def count(text: str) -> int:
-        found = parse_int_in_range(text, least, most)
+        found = parse_int_in_range(text, minimum, maximum)
         if found is None:
-            raise argparse.ArgumentTypeError(f"{text!r} is not an integer from {least} to {most}")
+            raise argparse.ArgumentTypeError(f"{text!r} is not an integer from {minimum} to {maximum}")
         return found
 
     return count
 
 
-def add_hpa(parser: argparse.ArgumentParser, **extra: Any) -> None:
+def add_hpa_arguments(parser: argparse.ArgumentParser, **extra: Any) -> None:
     """Add `[NAMESPACE/]NAME` and `-n`. `extra` holds argparse options for the positional argument."""
-    parser.add_argument("hpa", type=_hpa, metavar="[NAMESPACE/]NAME", **{"help": "name of the HPA", **extra})
+    parser.add_argument("hpa", type=_parse_hpa, metavar="[NAMESPACE/]NAME", **{"help": "name of the HPA", **extra})
     parser.add_argument(
         "-n",
         "--namespace",
-        type=_namespace,
+        type=_parse_namespace,
         default="",
         metavar="NAME",
         help='namespace of the HPA (default: from the kubeconfig, or "default" with --introspection-address)',
     )
 
 
-def misnamed(parsed: argparse.Namespace) -> str:
+def validate_hpa_arguments(args: argparse.Namespace) -> str:
     """Return an error message if the namespace was given twice, otherwise ""."""
-    if parsed.namespace and "/" in (parsed.hpa or ""):
-        return f"{parsed.hpa} already includes a namespace; remove --namespace"
+    if args.namespace and "/" in (args.hpa or ""):
+        return f"{args.hpa} already includes a namespace; remove --namespace"
     return ""
 
 
-def hpa_of(parsed: argparse.Namespace, own_namespace: str) -> tuple[str, str]:
+def resolve_hpa(args: argparse.Namespace, context_namespace: str) -> tuple[str, str]:
     """Return the HPA's namespace and name, falling back to the kubeconfig's namespace and then to `default`."""
-    namespace, _, name = parsed.hpa.rpartition("/")
-    return namespace or parsed.namespace or own_namespace or "default", name
+    namespace, _, name = args.hpa.rpartition("/")
+    return namespace or args.namespace or context_namespace or "default", name
 
 
-def _hpa(text: str) -> str:
+def _parse_hpa(text: str) -> str:
     names = text.split("/")
     if len(names) > _NAMES_MAX or not all(map(_NAME.fullmatch, names)):
         raise argparse.ArgumentTypeError(f"{text!r} is not [NAMESPACE/]NAME")
     return text
 
 
-def _namespace(text: str) -> str:
+def _parse_namespace(text: str) -> str:
     return namespace(text) if text else text
 
 
-def _address(text: str) -> str:
+def _parse_address(text: str) -> str:
     host, separator, port = text.rpartition(":")
     bare = ":" in host and not (host.startswith("[") and host.endswith("]"))
     if not separator or bare or "/" in host or parse_int_in_range(port, 1, 2**16 - 1) is None:

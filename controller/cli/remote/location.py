@@ -15,17 +15,19 @@ from controller.kube.rest.urls import path_of
 
 PORT_DEFAULT: Final = 8082
 _LEASES: Final = "/apis/coordination.k8s.io/v1/leases"
-_OWN: Final = {"labelSelector": "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"}
+_CONTROLLER_PODS: Final = {
+    "labelSelector": "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"
+}
 """Selects the chart's pods, regardless of `nameOverride`."""
 _BIND: Final = re.compile(r"--introspection-bind-address[= ](\S+)")
 _HOST_NAME_MAX: Final = 63
 """The kubelet truncates longer pod names to form the hostname."""
 
-ANSWER: Final = "the response"
-DIRECT: Final = "use --introspection-address HOST:PORT to connect directly"
+RESPONSE: Final = "the response"
+DIRECT_HINT: Final = "use --introspection-address HOST:PORT to connect directly"
 
 
-class NotReached(Exception):
+class UnreachableError(Exception):
     """The controller or the API server cannot be found or reached."""
 
 
@@ -81,7 +83,7 @@ class _Pods(msgspec.Struct):
     items: list[_Pod] | None = None
 
 
-class Held(msgspec.Struct, frozen=True):
+class LeaseInfo(msgspec.Struct, frozen=True):
     """The controller's Lease. `identity` is empty if it has no holder, and `namespace` if it does not exist."""
 
     identity: str = ""
@@ -89,106 +91,108 @@ class Held(msgspec.Struct, frozen=True):
     annotations: Mapping[str, str] = {}
 
 
-async def find(client: RestClient, whereabouts: ControllerLocation) -> PodPort:
+async def find_leader_port(client: RestClient, location: ControllerLocation) -> PodPort:
     """Return the introspection port of the Lease holder, or of any running controller pod if there is no holder.
 
     Raises:
         UnreachableError: There is no such pod.
         ApiError: A request failed.
     """
-    held = await lease(client, whereabouts)
-    identity, namespace = held.identity, held.namespace
+    lease = await find_lease(client, location)
+    identity, namespace = lease.identity, lease.namespace
     if not identity:
-        return _door(await _running(client, whereabouts, namespace))
+        return _get_introspection_port(await _find_running_pod(client, location, namespace))
     # The identity is hostname_uuid, and a pod's hostname is its name.
     name = identity.rpartition("_")[0] or identity
     try:
         body = await client.get(path_of("api", "v1", "namespaces", namespace, "pods", name), RequestClass.DISCOVERY)
     except NotFound as error:
-        pod = await _elsewhere(client, name)
+        pod = await _find_pod_by_hostname(client, name)
         if pod is None:
-            raise NotReached(
-                f"Lease {namespace}/{whereabouts.lease_name} is held by {identity}, but no such pod exists; "
-                f"if the controller runs outside the cluster, {DIRECT}"
+            raise UnreachableError(
+                f"Lease {namespace}/{location.lease_name} is held by {identity}, but no such pod exists; "
+                f"if the controller runs outside the cluster, {DIRECT_HINT}"
             ) from error
-        return _door(pod)
-    return _door(decode_response(body, _Pod, ANSWER))
+        return _get_introspection_port(pod)
+    return _get_introspection_port(decode_response(body, _Pod, RESPONSE))
 
 
-async def lease(client: RestClient, whereabouts: ControllerLocation) -> Held:
+async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseInfo:
     """Find the controller's Lease.
 
     Raises:
         UnreachableError: Several namespaces have a matching Lease.
         ApiError: The request failed.
     """
-    name, namespace = whereabouts.lease_name, whereabouts.lease_namespace
+    name, namespace = location.lease_name, location.lease_namespace
     path = _LEASES if not namespace else _LEASES.replace("/leases", f"/namespaces/{namespace}/leases")
     try:
         body = await client.get(path, RequestClass.DISCOVERY, query={"fieldSelector": f"metadata.name={name}"})
     except AuthError as error:
-        narrower = "" if namespace else "; specify the Lease's namespace with --lease-namespace"
-        raise AuthError(f"{error}{narrower}", error.status, error.reason) from error
-    leases = [one for one in decode_response(body, _Leases, ANSWER).items or () if one.metadata.name == name]
+        hint = "" if namespace else "; specify the Lease's namespace with --lease-namespace"
+        raise AuthError(f"{error}{hint}", error.status, error.reason) from error
+    leases = [item for item in decode_response(body, _Leases, RESPONSE).items or () if item.metadata.name == name]
     # Ignore released Leases left behind by earlier installations.
-    leases = [one for one in leases if one.spec.holder_identity] or leases
+    leases = [item for item in leases if item.spec.holder_identity] or leases
     if len(leases) > 1:
-        found = ", ".join(sorted(one.metadata.namespace for one in leases))
-        raise NotReached(f"Lease {name} exists in several namespaces ({found}); choose one with --lease-namespace")
+        found = ", ".join(sorted(item.metadata.namespace for item in leases))
+        raise UnreachableError(
+            f"Lease {name} exists in several namespaces ({found}); choose one with --lease-namespace"
+        )
     if not leases:
-        return Held()
-    found_one = leases[0]
-    return Held(
-        found_one.spec.holder_identity or "", found_one.metadata.namespace, found_one.metadata.annotations or {}
-    )
+        return LeaseInfo()
+    lease = leases[0]
+    return LeaseInfo(lease.spec.holder_identity or "", lease.metadata.namespace, lease.metadata.annotations or {})
 
 
-async def _elsewhere(client: RestClient, host: str) -> _Pod | None:
+async def _find_pod_by_hostname(client: RestClient, host: str) -> _Pod | None:
     """Search all namespaces for a controller pod with this hostname, or return None.
 
     Truncated hostnames can collide. If the chosen pod is not the leader, its responses are marked as partial.
     """
     try:
-        found = [pod for pod in await _pods(client, "") if pod.metadata.name[:_HOST_NAME_MAX].rstrip("-.") == host]
+        found = [pod for pod in await _list_pods(client, "") if pod.metadata.name[:_HOST_NAME_MAX].rstrip("-.") == host]
     except ApiError:
         return None
-    return min(found, key=_place, default=None)
+    return min(found, key=_pod_key, default=None)
 
 
-async def _running(client: RestClient, whereabouts: ControllerLocation, lease_in: str) -> _Pod:
+async def _find_running_pod(client: RestClient, location: ControllerLocation, lease_namespace: str) -> _Pod:
     """Return any running controller pod. No pod holds the Lease with `--leader-elect=false` or `--shadow`."""
-    found = await _pods(client, whereabouts.lease_namespace)
+    found = await _list_pods(client, location.lease_namespace)
     running = [pod for pod in found if pod.status.phase == "Running"]
     if not running:
-        state = f"in namespace {lease_in} has no holder" if lease_in else "does not exist"
-        raise NotReached(
-            f"no running hpa-controller pod found, and Lease {whereabouts.lease_name} {state}; "
-            f"if the controller runs outside the cluster, {DIRECT}"
+        state = f"in namespace {lease_namespace} has no holder" if lease_namespace else "does not exist"
+        raise UnreachableError(
+            f"no running hpa-controller pod found, and Lease {location.lease_name} {state}; "
+            f"if the controller runs outside the cluster, {DIRECT_HINT}"
         )
-    return min(running, key=_place)
+    return min(running, key=_pod_key)
 
 
-def _place(pod: _Pod) -> tuple[str, str]:
+def _pod_key(pod: _Pod) -> tuple[str, str]:
     return pod.metadata.namespace, pod.metadata.name
 
 
-async def _pods(client: RestClient, namespace: str) -> list[_Pod]:
+async def _list_pods(client: RestClient, namespace: str) -> list[_Pod]:
     """List the chart's pods in a namespace, or in all namespaces if it is empty."""
     segments = ("namespaces", namespace, "pods") if namespace else ("pods",)
-    body = await client.get(path_of("api", "v1", *segments), RequestClass.DISCOVERY, query=_OWN)
-    return decode_response(body, _Pods, ANSWER).items or []
+    body = await client.get(path_of("api", "v1", *segments), RequestClass.DISCOVERY, query=_CONTROLLER_PODS)
+    return decode_response(body, _Pods, RESPONSE).items or []
 
 
-def _door(pod: _Pod) -> PodPort:
+def _get_introspection_port(pod: _Pod) -> PodPort:
     """Read the introspection port from the pod's command line."""
-    words = " ".join(word for one in pod.spec.containers for word in (*(one.command or ()), *(one.args or ())))
-    matched = _BIND.search(words)
+    command_line = " ".join(
+        word for item in pod.spec.containers for word in (*(item.command or ()), *(item.args or ()))
+    )
+    matched = _BIND.search(command_line)
     where = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
     if pod.status.phase not in ("", "Running"):
-        raise NotReached(f"{where} holds the Lease, but is {pod.status.phase}")
+        raise UnreachableError(f"{where} holds the Lease, but is {pod.status.phase}")
     if matched is None:
         return PodPort(pod.metadata.namespace, pod.metadata.name, PORT_DEFAULT)
     port = matched[1].rpartition(":")[2]
     if not port.isascii() or not port.isdigit() or int(port) == 0:
-        raise NotReached(f"{where} runs with --introspection-bind-address={matched[1]}; set a fixed port")
+        raise UnreachableError(f"{where} runs with --introspection-bind-address={matched[1]}; set a fixed port")
     return PodPort(pod.metadata.namespace, pod.metadata.name, int(port))

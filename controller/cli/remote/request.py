@@ -9,13 +9,13 @@ import msgspec
 
 from controller.analysis.explain.response import ErrorResponse
 from controller.api.codec.errors import UNDECODABLE
-from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, complain
-from controller.cli.remote.client import Controller, reached
-from controller.cli.remote.location import ControllerLocation, NotReached
+from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error
+from controller.cli.remote.client import ControllerClient, connect_controller
+from controller.cli.remote.location import ControllerLocation, UnreachableError
 from controller.kube.errors import ConfigurationError
 
 
-class Page(Protocol):
+class PartialResponse(Protocol):
     """A response that may be incomplete, for example because it came from a standby replica."""
 
     @property
@@ -25,28 +25,28 @@ class Page(Protocol):
 
 
 T = TypeVar("T")
-P = TypeVar("P", bound=Page)
+P = TypeVar("P", bound=PartialResponse)
 WATCH_PERIOD_S: Final = 2.0
 
 
-class Unanswered(Exception):
+class ResponseError(Exception):
     """The controller returned an error or an undecodable response."""
 
 
-def finished(asking: Coroutine[Any, Any, None]) -> int:
+def run_request(command: Coroutine[Any, Any, None]) -> int:
     """Run a command's coroutine, print any connection or response error, and return the exit code."""
     try:
-        asyncio.run(asking)
+        asyncio.run(command)
     except ConfigurationError as error:
-        return complain(f"{error}; or use --introspection-address HOST:PORT", BAD_INPUT)
-    except NotReached as error:
-        return complain(str(error), UNREACHED)
-    except Unanswered as error:
-        return complain(str(error), NO)
-    return DONE
+        return print_error(f"{error}; or use --introspection-address HOST:PORT", EXIT_USAGE)
+    except UnreachableError as error:
+        return print_error(str(error), EXIT_UNREACHABLE)
+    except ResponseError as error:
+        return print_error(str(error), EXIT_FAILED)
+    return EXIT_OK
 
 
-async def asked(controller: Controller, path: str, response_type: type[T]) -> tuple[bytes, T]:
+async def get_json(controller: ControllerClient, path: str, response_type: type[T]) -> tuple[bytes, T]:
     """GET a percent-encoded path and return the raw and decoded body.
 
     Raises:
@@ -56,26 +56,26 @@ async def asked(controller: Controller, path: str, response_type: type[T]) -> tu
     status, body = await controller.get(path)
     if status != HTTPStatus.OK:
         try:
-            said = msgspec.json.decode(body, type=ErrorResponse).error
+            message = msgspec.json.decode(body, type=ErrorResponse).error
         except UNDECODABLE:
-            said = f"HTTP status {status}"
+            message = f"HTTP status {status}"
             if status == HTTPStatus.NOT_FOUND:
-                said += "; check that this is the controller's --introspection-bind-address"
-        raise Unanswered(f"{controller.where}: {said}")
+                message += "; check that this is the controller's --introspection-bind-address"
+        raise ResponseError(f"{controller.name}: {message}")
     try:
         return body, msgspec.json.decode(body, type=response_type)
     except UNDECODABLE as error:
-        raise Unanswered(
-            f"{controller.where}: cannot decode the response: {error}; use the same version as the controller"
+        raise ResponseError(
+            f"{controller.name}: cannot decode the response: {error}; use the same version as the controller"
         ) from error
 
 
-async def answers(
-    whereabouts: ControllerLocation,
-    ask: Callable[[Controller], Awaitable[tuple[bytes, P]]],
+async def poll(
+    location: ControllerLocation,
+    fetch: Callable[[ControllerClient], Awaitable[tuple[bytes, P]]],
     *,
     watch: bool,
-    lost: Callable[[str], None],
+    on_error: Callable[[str], None],
 ) -> AsyncIterator[tuple[bytes, P]]:
     """Yield the result of `fetch` once, or every `WATCH_PERIOD_S` if `watch` is set.
 
@@ -85,37 +85,37 @@ async def answers(
     Raises:
         ConfigurationError, UnreachableError, ResponseError: The first request failed.
     """
-    answered = False
+    has_response = False
     while True:
         try:
-            async with reached(whereabouts) as controller:
+            async with connect_controller(location) as controller:
                 partial = ""
                 while not partial:  # After a partial response, the leader may have changed.
-                    found = await ask(controller)
-                    answered, partial = True, found[1].partial
+                    found = await fetch(controller)
+                    has_response, partial = True, found[1].partial
                     yield found
                     if not watch:
                         return
                     await asyncio.sleep(WATCH_PERIOD_S)
-        except (ConfigurationError, NotReached, Unanswered) as error:
-            if not answered:
+        except (ConfigurationError, UnreachableError, ResponseError) as error:
+            if not has_response:
                 raise
-            lost(str(error))
+            on_error(str(error))
             await asyncio.sleep(WATCH_PERIOD_S)
 
 
-class Losses:
+class WatchErrorReporter:
     """Prints watch errors to standard error, skipping consecutive duplicates."""
 
     def __init__(self) -> None:
-        self._told = ""
+        self._last_reason = ""
 
-    def __call__(self, why: str) -> None:
+    def __call__(self, reason: str) -> None:
         """Report a failed request."""
-        if why != self._told:
-            complain(f"{why}; retrying", UNREACHED)
-        self._told = why
+        if reason != self._last_reason:
+            print_error(f"{reason}; retrying", EXIT_UNREACHABLE)
+        self._last_reason = reason
 
-    def over(self) -> None:
+    def reset(self) -> None:
         """Forget the last error after a successful request."""
-        self._told = ""
+        self._last_reason = ""

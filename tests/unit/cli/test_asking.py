@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from controller.analysis.explain.top import PATH, TopResponse
-from controller.cli.remote.client import Controller
+from controller.cli.remote.client import ControllerClient
 from controller.cli.remote.location import ControllerLocation
-from controller.cli.remote.request import Losses, answers, asked
+from controller.cli.remote.request import WatchErrorReporter, get_json, poll
 from controller.lab.scaled_loop import scaled_loop_factory
 from tests.unit.cli.explain_cluster import WAIT_S, Follower, fake_cluster, lease, pod
 from tests.unit.cli.top_server import API, WEB, listening, topped
@@ -19,8 +19,8 @@ SPEED = 5
 """So much faster time goes for who asks every two seconds."""
 
 
-async def ask(controller: Controller) -> tuple[bytes, TopResponse]:
-    return await asked(controller, PATH, TopResponse, "to be asked")
+async def ask(controller: ControllerClient) -> tuple[bytes, TopResponse]:
+    return await get_json(controller, PATH, TopResponse, "to be asked")
 
 
 def test_where_one_decides_no_longer_the_next_question_is_for_whoever_does(tmp_path: Path) -> None:
@@ -40,7 +40,7 @@ async def asked_until_another_decides(tmp_path: Path) -> None:
     ):
         cluster.ports |= {8082: before.port, 9999: after.port}
         whereabouts = ControllerLocation(kubeconfig=str(cluster.kubeconfig(tmp_path)))
-        found = answers(whereabouts, ask, watch=True, lost=lost.append)
+        found = poll(whereabouts, ask, watch=True, on_error=lost.append)
         assert isinstance(found, AsyncGenerator)
         async with aclosing(found):
             _, rows = await anext(found)
@@ -57,10 +57,10 @@ async def asked_until_another_decides(tmp_path: Path) -> None:
 def test_why_there_is_no_answer_is_said_again_only_after_another_reason_or_an_answer(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    losses = Losses()
+    losses = WatchErrorReporter()
     for why in ("gone", "gone", "refused", "gone"):
         losses(why)
-    losses.over()
+    losses.reset()
     losses("gone")
     said = [line.removeprefix("hpa-controller: ") for line in capsys.readouterr().err.splitlines()]
     assert said == [f"{why}; still trying" for why in ("gone", "refused", "gone", "gone")]

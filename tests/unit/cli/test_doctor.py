@@ -12,11 +12,11 @@ from aiohttp import web
 from controller.analysis.doctor.findings import Finding
 from controller.analysis.doctor.snapshot import find_missing_requests
 from controller.analysis.explain.top import PATH, Row, TopResponse
-from controller.cli.commands.doctor.command import Report, lines
-from controller.cli.commands.doctor.facts import _replicas_from, _target
+from controller.cli.commands.doctor.command import Report, format_report
+from controller.cli.commands.doctor.reader import _replicas_from, _target
 from controller.cli.main import main
-from controller.cli.remote.client import reached
-from controller.cli.remote.location import ControllerLocation, NotReached
+from controller.cli.remote.client import connect_controller
+from controller.cli.remote.location import ControllerLocation, UnreachableError
 from controller.server.listener import Listener
 from tests.support.raw_server import Received, answer, serving
 from tests.unit.cli.explain_cluster import FakeCluster
@@ -68,13 +68,13 @@ def test_a_target_is_read_with_selector_labels_and_requests() -> None:
 
 def test_lines_end_with_a_count() -> None:
     finding = Finding("problem", "same-target", "shop/web", "api scales the same", "delete one")
-    assert lines(Report(2, (finding,), ("no controller was asked",))) == [
+    assert format_report(Report(2, (finding,), ("no controller was asked",))) == [
         "shop/web: problem: same-target: api scales the same; delete one",
         "partial: no controller was asked",
         "2 HPAs checked: 1 problem, 0 pieces of advice",
     ]
-    assert lines(Report(1, (), ())) == ["1 HPA checked: nothing found"]
-    assert lines(Report(1, (), ("pods cannot be read",))) == [
+    assert format_report(Report(1, (), ())) == ["1 HPA checked: nothing found"]
+    assert format_report(Report(1, (), ("pods cannot be read",))) == [
         "partial: pods cannot be read",
         "1 HPA checked: nothing found where we could look",
     ]
@@ -100,9 +100,9 @@ async def test_what_no_controller_would_answer_is_said(body: bytes) -> None:
 
     async with (
         serving(say) as server,
-        reached(ControllerLocation(address=server.url.removeprefix("http://"))) as controller,
+        connect_controller(ControllerLocation(address=server.url.removeprefix("http://"))) as controller,
     ):
-        with pytest.raises(NotReached, match="answers in a form that this version does not know"):
+        with pytest.raises(UnreachableError, match="answers in a form that this version does not know"):
             await _rows(controller)
 
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from controller.analysis.doctor.snapshot import ClusterSnapshot
-from controller.cli.commands.doctor.facts import Reader
+from controller.cli.commands.doctor.reader import SnapshotReader
 from tests.support.kube_clients import connected_to
 from tests.support.raw_server import Received, answer, serving
 
@@ -52,7 +52,7 @@ async def facts_of(served: dict[str, Any]) -> ClusterSnapshot:
             writer.write(answer(body if isinstance(body, bytes) else msgspec.json.encode(body)))
 
     async with serving(say) as server, connected_to(server.url) as client:
-        return await Reader(client, "").facts(None)
+        return await SnapshotReader(client, "").read(None)
 
 
 OF_ROLLOUT = {HPAS: listed(autoscaler("Rollout", "argoproj.io/v1beta1", ON_CPU))}
@@ -174,7 +174,7 @@ async def test_a_long_list_is_read_to_its_end_and_never_asked_for_in_one_piece()
         writer.write(answer(msgspec.json.encode({"metadata": metadata, "items": [found]})))
 
     async with serving(say) as server, connected_to(server.url) as client:
-        facts = await Reader(client, "").facts(None)
+        facts = await SnapshotReader(client, "").read(None)
     assert [one.name for one in facts.hpas] == ["web-0", "web-1", "web-2"]
 
 

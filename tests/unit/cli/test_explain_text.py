@@ -6,7 +6,7 @@ import pytest
 from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.explain.report import explain_sync
 from controller.analysis.explain.response import ExplainResponse, SyncReport
-from controller.cli.commands.explain.render import PODS_SHOWN, page
+from controller.cli.commands.explain.render import PODS_SHOWN, render_explanation
 from tests.support.builders import (
     behavior,
     by_pods,
@@ -42,7 +42,7 @@ def told(not_written: str = "", missing: int = PODS // 2) -> ExplainResponse:
 
 
 def lines(answer: ExplainResponse, width: int) -> list[str]:
-    return [line.plain for line in page(answer, width)]
+    return [line.plain for line in render_explanation(answer, width)]
 
 
 @pytest.mark.parametrize("width", [60, 80, 100, 200])

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from controller.cli.output import Outlet
+from controller.cli.output import SafeWriter
 
 
 def test_a_reader_who_leaves_is_told_of_once_and_written_to_no_more() -> None:
     left: list[str] = []
     reading, writing = os.pipe()
     with os.fdopen(writing, "w") as stream:
-        outlet = Outlet(stream, lambda: left.append("left"))
+        outlet = SafeWriter(stream, lambda: left.append("left"))
         outlet.write("one\n")
         assert os.read(reading, 100) == b"one\n"
         os.close(reading)

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from controller.cli.output import DONE
+from controller.cli.output import EXIT_OK
 
 AS_THE_FIRST_PROCESS: Final = """
 import os, signal, sys
@@ -29,4 +29,4 @@ def test_a_container_that_is_ended_while_it_starts_ends(tmp_path: Path) -> None:
     ended = subprocess.run(  # noqa: S603 - our own program
         [sys.executable, "-c", AS_THE_FIRST_PROCESS, missing], timeout=60, check=False
     )
-    assert ended.returncode == DONE
+    assert ended.returncode == EXIT_OK

@@ -16,7 +16,7 @@ from controller.api.quantity import parse
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier, Reference, Settings
 from controller.api.status import MetricStatus, Status
-from controller.cli.commands.shadow import lines
+from controller.cli.commands.shadow import format_comparison
 from controller.cli.main import main
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.modes import Modes, ModeStore
@@ -46,15 +46,19 @@ def page(**hpas: tuple[int, int, int]) -> StatusComparison:
 
 
 def test_those_that_differ_come_first() -> None:
-    shown = list(lines(page(shop_a=(5, 0, 0), shop_b=(3, 1, 0), shop_c=(1, 0, 1)), "", 5, 100))
+    shown = list(format_comparison(page(shop_a=(5, 0, 0), shop_b=(3, 1, 0), shop_c=(1, 0, 1)), "", 5, 100))
     assert shown[0] == "9 of 11 decisions agree (81.8 %)"
     assert [line.split()[0] for line in shown[2:6]] == ["NAMESPACE/NAME", "shop/c", "shop/b", "shop/a"]
     assert shown[3].split()[1:] == ["1", "0", "1"]
 
 
 def test_only_all_are_all() -> None:
-    assert next(iter(lines(page(shop_a=(2999, 0, 1)), "", 5, 100))) == "2999 of 3000 decisions agree (99.9 %)"
-    assert next(iter(lines(page(shop_a=(3000, 0, 0)), "", 5, 100))) == "3000 of 3000 decisions agree (100.0 %)"
+    assert (
+        next(iter(format_comparison(page(shop_a=(2999, 0, 1)), "", 5, 100))) == "2999 of 3000 decisions agree (99.9 %)"
+    )
+    assert (
+        next(iter(format_comparison(page(shop_a=(3000, 0, 0)), "", 5, 100))) == "3000 of 3000 decisions agree (100.0 %)"
+    )
 
 
 @pytest.mark.parametrize("arguments", [("/web",), ("a/b/c",), ("--last", "-3"), ("--last", "x")])
@@ -66,7 +70,7 @@ def test_what_cannot_be_meant_is_refused(arguments: tuple[str, ...], capsys: pyt
 
 
 def test_a_difference_has_both_sides() -> None:
-    shown = "\n".join(lines(page(shop_c=(1, 0, 1)), "", 5, 100))
+    shown = "\n".join(format_comparison(page(shop_c=(1, 0, 1)), "", 5, 100))
     for part in (
         "shop/c: kcm decided otherwise, logic: it saw what we saw",
         "desiredReplicas",
@@ -86,7 +90,7 @@ def metrics_shown(theirs: list[MetricStatus], ours: list[MetricStatus]) -> list[
 def metrics_lines(field: Field) -> list[str]:
     found = page(shop_c=(1, 0, 1))
     found = replace(found, latest=(replace(found.latest[0], fields=(field,)),))
-    shown = list(lines(found, "", 5, 400))
+    shown = list(format_comparison(found, "", 5, 400))
     at = shown.index("    currentMetrics")
     return [line.strip() for line in shown[at + 1 : at + 3]]
 
@@ -143,42 +147,44 @@ def test_what_the_other_controller_quotes_gives_the_terminal_no_orders() -> None
     found = page(shop_c=(1, 0, 1))
     loud = replace(found.latest[0], because="\x1b[2J", theirs="\x1b]0;title\x07", writer="a\x1b[1m")
     found = replace(found, latest=(loud,), left_to_others={"shop/web": "b\x1b[1m"})
-    told = "\n".join(lines(found, "", 5, 80))
+    told = "\n".join(format_comparison(found, "", 5, 80))
     assert "\x1b" not in told
     assert "\\x1b[2J" in told
 
 
 def test_those_left_to_others_are_in_the_order_of_their_names() -> None:
     found = replace(page(), left_to_others={"shop/b": "kcm", "shop/a": "kcm"})
-    assert [line.split()[0] for line in list(lines(found, "", 5, 100))[:2]] == ["shop/a", "shop/b"]
+    assert [line.split()[0] for line in list(format_comparison(found, "", 5, 100))[:2]] == ["shop/a", "shop/b"]
 
 
 def test_one_hpa_can_be_asked_for_and_few_differences() -> None:
     found = page(shop_a=(5, 0, 2), shop_b=(3, 0, 1))
-    shown = list(lines(found, "shop/b", 5, 100))
+    shown = list(format_comparison(found, "shop/b", 5, 100))
     assert shown[0] == "3 of 4 decisions agree (75.0 %)"
     assert not any("shop/a" in line for line in shown)
-    assert not any("decided otherwise" in line for line in lines(found, "", 0, 100))
+    assert not any("decided otherwise" in line for line in format_comparison(found, "", 0, 100))
 
 
 def test_a_namespace_can_be_asked_for() -> None:
     found = replace(page(shop_a=(5, 0, 2), shops_b=(3, 0, 1)), left_to_others={"shop/c": "kcm", "shops/d": "kcm"})
-    shown = "\n".join(lines(found, "shop/", 5, 100))
+    shown = "\n".join(format_comparison(found, "shop/", 5, 100))
     assert "5 of 7 decisions agree" in shown
     assert "shop/c is left to kcm" in shown
     assert "shops" not in shown
 
 
 def test_nothing_seen_is_said() -> None:
-    assert list(lines(page(), "", 5, 100)) == ["no decision of another controller has been seen"]
-    assert list(lines(page(), "shop/x", 5, 100)) == ["no decision of another controller has been seen about shop/x"]
+    assert list(format_comparison(page(), "", 5, 100)) == ["no decision of another controller has been seen"]
+    assert list(format_comparison(page(), "shop/x", 5, 100)) == [
+        "no decision of another controller has been seen about shop/x"
+    ]
 
 
 @pytest.mark.parametrize("width", [60, 80, 200])
 def test_lines_fit(width: int) -> None:
     long = page(shop_c=(1, 0, 1))
     long = replace(long, latest=(replace(long.latest[0], ours="word " * 100),))
-    assert max(map(len, lines(long, "", 5, width))) <= width
+    assert max(map(len, format_comparison(long, "", 5, width))) <= width
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from controller.analysis.explain.top import Limit, Row
 from controller.cli.commands.top.command import SORTS as CHOICES
-from controller.cli.commands.top.table import SORTS, age, order, table
+from controller.cli.commands.top.table import SORTS, format_age, render_table, sort_rows
 from controller.cli.main import main
 from controller.metrics.options import FAMILIES
 from controller.server.routes.top import Top
@@ -183,20 +183,20 @@ def a_row(number: int, limit: Limit = "", error: str = "") -> Row:
 @pytest.mark.parametrize("width", [60, 80, 120, 200])
 def test_ten_thousand_rows_fit_the_width_and_keep_their_numbers(width: int) -> None:
     rows = [a_row(number) for number in range(10_000)]
-    lines = [line.plain for line in table(rows, width, namespaced=True)]
+    lines = [line.plain for line in render_table(rows, width, namespaced=True)]
     assert len(lines) == 10_001
     assert max(map(len, lines)) <= width
     assert all("1234.567/1000" in line for line in lines[1:])
 
 
 def test_wide_tables_say_what_is_wrong() -> None:
-    [_, line] = table([a_row(1, "failed", "the metric is gone")], 200, namespaced=True)
+    [_, line] = render_table([a_row(1, "failed", "the metric is gone")], 200, namespaced=True)
     assert isinstance(line, Text)
     assert (line.plain.endswith("the metric is gone"), line.style) == (True, "red")
 
 
 def test_wide_tables_mark_what_another_hpa_controller_scales_too() -> None:
-    [_, line] = table([structs.replace(a_row(1), twin=True)], 200, namespaced=True)
+    [_, line] = render_table([structs.replace(a_row(1), twin=True)], 200, namespaced=True)
     assert isinstance(line, Text)
     assert (line.plain.endswith("another hpa-controller scales it, too"), line.style) == (True, "yellow")
 
@@ -221,7 +221,7 @@ def test_every_column_to_sort_by_can_be_chosen() -> None:
 def test_orders(by: str, changes: dict[str, dict[str, Any]], expected: str) -> None:
     plain = structs.replace(a_row(3), namespace="shop", replicas=3, desired=3)
     rows = [structs.replace(plain, name=name, **changes.get(name, {})) for name in "cab"]
-    assert "".join(row.name for row in order(rows, by)) == expected
+    assert "".join(row.name for row in sort_rows(rows, by)) == expected
 
 
 @pytest.mark.parametrize(
@@ -238,4 +238,4 @@ def test_orders(by: str, changes: dict[str, dict[str, Any]], expected: str) -> N
     ],
 )
 def test_ages_have_one_unit(seconds: float | None, text: str) -> None:
-    assert age(seconds) == text
+    assert format_age(seconds) == text

@@ -8,17 +8,18 @@ from typing import Final
 import msgspec
 
 from controller.analysis.doctor.checks import run_checks
-from controller.analysis.doctor.findings import Finding, plural
+from controller.analysis.doctor.findings import Finding
 from controller.analysis.doctor.snapshot import ClusterSnapshot
+from controller.analysis.explain.formatting import plural
 from controller.analysis.explain.top import PATH, TopResponse
 from controller.api.codec.errors import printable
-from controller.cli.commands.doctor.facts import Reader
+from controller.cli.commands.doctor.reader import SnapshotReader
 from controller.cli.flags import add_output_flag
-from controller.cli.output import BAD_INPUT, DONE, NO, UNREACHED, complain, say
-from controller.cli.remote.client import connected, holder, reached
-from controller.cli.remote.flags import add_whereabouts, whereabouts_of
-from controller.cli.remote.location import ControllerLocation, NotReached
-from controller.cli.remote.request import Unanswered, asked
+from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error, print_lines
+from controller.cli.remote.client import connect_cluster, connect_controller, find_leader
+from controller.cli.remote.flags import add_connection_flags, build_location
+from controller.cli.remote.location import ControllerLocation, UnreachableError
+from controller.cli.remote.request import ResponseError, get_json
 from controller.kube.errors import ConfigurationError
 from controller.util.clock import SystemClock
 
@@ -36,32 +37,32 @@ class Report(msgspec.Struct, frozen=True):
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `doctor`."""
-    which = parser.add_mutually_exclusive_group()
-    which.add_argument("-n", "--namespace", default="", metavar="NAME", help="check only this namespace")
-    which.add_argument("-A", "--all-namespaces", action="store_true", help="check all namespaces (the default)")
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("-n", "--namespace", default="", metavar="NAME", help="check only this namespace")
+    scope.add_argument("-A", "--all-namespaces", action="store_true", help="check all namespaces (the default)")
     add_output_flag(parser)
-    add_whereabouts(parser)
+    add_connection_flags(parser)
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there are problems; warnings alone return 0."""
     try:
-        facts = asyncio.run(_facts(parsed.namespace, whereabouts_of(parsed)))
+        snapshot = asyncio.run(_read_snapshot(args.namespace, build_location(args)))
     except ConfigurationError as error:
-        too = "; doctor needs a kubeconfig even with --introspection-address"
-        return complain(f"{error}{too if parsed.introspection_address else ''}", BAD_INPUT)
-    except NotReached as error:
-        return complain(str(error), UNREACHED)
-    findings = run_checks(facts, SystemClock().now().wall_ns)
-    report = Report(len(facts.hpas), findings, facts.missing)
-    if parsed.output == "json":
+        hint = "; doctor needs a kubeconfig even with --introspection-address"
+        return print_error(f"{error}{hint if args.introspection_address else ''}", EXIT_USAGE)
+    except UnreachableError as error:
+        return print_error(str(error), EXIT_UNREACHABLE)
+    findings = run_checks(snapshot, SystemClock().now().wall_ns)
+    report = Report(len(snapshot.hpas), findings, snapshot.missing)
+    if args.output == "json":
         sys.stdout.write(msgspec.json.format(msgspec.json.encode(report), indent=2).decode() + "\n")
     else:
-        say(*lines(report))
-    return NO if any(finding.severity == "problem" for finding in findings) else DONE
+        print_lines(*format_report(report))
+    return EXIT_FAILED if any(finding.severity == "problem" for finding in findings) else EXIT_OK
 
 
-def lines(report: Report) -> list[str]:
+def format_report(report: Report) -> list[str]:
     """Return one line per finding and per skipped check, followed by a summary."""
     output = [
         f"{item.about}: {'problem' if item.severity == 'problem' else 'warning'}: {item.code}: "
@@ -78,20 +79,20 @@ def lines(report: Report) -> list[str]:
     return [printable(line, _TEXT_MAX) for line in output]
 
 
-async def _facts(namespace: str, whereabouts: ControllerLocation) -> ClusterSnapshot:
-    in_cluster = msgspec.structs.replace(whereabouts, address="")
-    async with connected(in_cluster) as (connection, client):
+async def _read_snapshot(namespace: str, location: ControllerLocation) -> ClusterSnapshot:
+    in_cluster = msgspec.structs.replace(location, address="")
+    async with connect_cluster(in_cluster) as (connection, client):
         rows, missing = None, []
         try:
-            if whereabouts.address:
-                async with reached(whereabouts) as controller:
-                    _, rows = await asked(controller, PATH, TopResponse)
+            if location.address:
+                async with connect_controller(location) as controller:
+                    _, rows = await get_json(controller, PATH, TopResponse)
             else:
-                _, rows = await asked(await holder(connection, client, whereabouts), PATH, TopResponse)
-        except (NotReached, Unanswered) as error:
+                _, rows = await get_json(await find_leader(connection, client, location), PATH, TopResponse)
+        except (UnreachableError, ResponseError) as error:
             missing.append(f"skipped the checks for foreign writers, feature gates and stale metrics: {error}")
         if rows is not None and rows.partial:
             # A standby replica may have outdated state.
             missing.append(f"skipped the checks of the controller's state: {rows.partial}")
             rows = None
-        return await Reader(client, namespace).facts(rows, missing)
+        return await SnapshotReader(client, namespace).read(rows, missing)

@@ -11,63 +11,70 @@ import msgspec
 import yaml
 
 from controller.analysis.explain.response import DETAIL_SUMMARY, LAST_DEFAULT, LAST_MAX, ExplainResponse
-from controller.cli.commands.explain.render import page
+from controller.cli.commands.explain.render import render_explanation
 from controller.cli.flags import add_output_flag
-from controller.cli.output import BAD_INPUT, Console, complain
-from controller.cli.remote.client import Controller
-from controller.cli.remote.flags import add_hpa, add_whereabouts, count_between, hpa_of, misnamed, whereabouts_of
-from controller.cli.remote.request import Losses, Unanswered, answers, asked, finished
+from controller.cli.output import EXIT_USAGE, Console, print_error
+from controller.cli.remote.client import ControllerClient
+from controller.cli.remote.flags import (
+    add_connection_flags,
+    add_hpa_arguments,
+    build_location,
+    int_between,
+    resolve_hpa,
+    validate_hpa_arguments,
+)
+from controller.cli.remote.request import ResponseError, WatchErrorReporter, get_json, poll, run_request
 
 USAGE: Final = "[NAMESPACE/]NAME [-n NAMESPACE] [--last N] [--watch] [--output text|json|yaml] [FLAGS]"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `explain`."""
-    add_hpa(parser)
+    add_hpa_arguments(parser)
     parser.add_argument(
         "--last",
-        type=count_between(1, LAST_MAX),
+        type=int_between(1, LAST_MAX),
         default=LAST_DEFAULT,
         metavar="N",
         help=f"number of syncs to show; earlier syncs are summarized (default 1, at most {LAST_MAX})",
     )
     parser.add_argument("-w", "--watch", action="store_true", help="keep showing new syncs, following leader changes")
     add_output_flag(parser, "yaml")
-    add_whereabouts(parser)
+    add_connection_flags(parser)
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Query the controller and print its explanation."""
-    if problem := misnamed(parsed):
-        return complain(f"explain: {problem}", BAD_INPUT)
-    return finished(_explain(parsed))
+    if problem := validate_hpa_arguments(args):
+        return print_error(f"explain: {problem}", EXIT_USAGE)
+    return run_request(_explain(args))
 
 
-async def _explain(parsed: argparse.Namespace) -> None:
-    detail = f"&detail={DETAIL_SUMMARY}" if parsed.output == "text" else ""
+async def _explain(args: argparse.Namespace) -> None:
+    detail = f"&detail={DETAIL_SUMMARY}" if args.output == "text" else ""
     shown: tuple[str, str] | None = None
-    losses = Losses()
+    errors = WatchErrorReporter()
 
-    async def ask(controller: Controller) -> tuple[bytes, ExplainResponse]:
-        namespace, name = hpa_of(parsed, controller.namespace)
+    async def fetch(controller: ControllerClient) -> tuple[bytes, ExplainResponse]:
+        namespace, name = resolve_hpa(args, controller.namespace)
         path = f"/explain/{quote(namespace, safe='')}/{quote(name, safe='')}"
-        last = parsed.last if shown is None else 1
-        body, answer = await asked(controller, f"{path}?last={last}{detail}", ExplainResponse)
-        if not answer.syncs:
-            raise Unanswered(f"{controller.where}: no recent sync of {namespace}/{name}")
-        return body, answer
+        last = args.last if shown is None else 1
+        body, response = await get_json(controller, f"{path}?last={last}{detail}", ExplainResponse)
+        if not response.syncs:
+            raise ResponseError(f"{controller.name}: no recent sync of {namespace}/{name}")
+        return body, response
 
-    async for body, answer in answers(whereabouts_of(parsed), ask, watch=parsed.watch, lost=losses):
-        losses.over()
-        latest = answer.syncs[-1].time, answer.partial
+    async for body, response in poll(build_location(args), fetch, watch=args.watch, on_error=errors):
+        errors.reset()
+        latest = response.syncs[-1].time, response.partial
         if latest != shown:
-            if shown is not None and parsed.output == "text":
+            if shown is not None and args.output == "text":
                 sys.stdout.write("\n")
-            _show(body, answer, parsed.output, watch=parsed.watch)
+            _show(body, response, args.output, watch=args.watch)
             shown = latest
 
 
-def _show(body: bytes, answer: ExplainResponse, output: str, *, watch: bool) -> None:
+def _show(body: bytes, response: ExplainResponse, output: str, *, watch: bool) -> None:
     if output == "json":
         sys.stdout.write(msgspec.json.format(body, indent=2).decode() + "\n")
     elif output == "yaml":
@@ -78,6 +85,6 @@ def _show(body: bytes, answer: ExplainResponse, output: str, *, watch: bool) -> 
     else:
         width = shutil.get_terminal_size((100, 40)).columns
         console = Console(width)
-        for text in page(answer, width):
+        for text in render_explanation(response, width):
             console.print(text, soft_wrap=True)
     sys.stdout.flush()

@@ -6,7 +6,7 @@ from typing import Final
 
 from rich.text import Text
 
-from controller.analysis.doctor.findings import plural
+from controller.analysis.explain.formatting import plural
 from controller.analysis.explain.response import (
     ExplainResponse,
     Explanation,
@@ -23,38 +23,40 @@ WIDTH_MAX: Final = 200
 _TEXT_MAX: Final = 4000
 
 
-def page(answer: ExplainResponse, width: int) -> Iterator[Text]:
+def render_explanation(response: ExplainResponse, width: int) -> Iterator[Text]:
     """Yield a summary of each earlier sync and the full explanation of the latest, wrapped to `width` columns."""
     width = max(WIDTH_MIN, min(width, WIDTH_MAX))
-    if answer.partial:
-        yield from _wrapped(f"partial: {answer.partial}", width, style="yellow")
-    for sync in answer.syncs[:-1]:
-        yield from _wrapped(f"{_time(sync)}  {_summary(sync)}", width, indent=len(_time(sync)) + 2)
-    if len(answer.syncs) > 1:
+    if response.partial:
+        yield from _wrap(f"partial: {response.partial}", width, style="yellow")
+    for sync in response.syncs[:-1]:
+        yield from _wrap(f"{_time(sync)}  {_summary(sync)}", width, indent=len(_time(sync)) + 2)
+    if len(response.syncs) > 1:
         yield Text("")
-    yield from _newest(answer, answer.syncs[-1], width)
+    yield from _render_sync(response, response.syncs[-1], width)
 
 
-def _newest(answer: ExplainResponse, sync: SyncReport, width: int) -> Iterator[Text]:
-    yield Text.assemble((answer.hpa, "bold"), f"  {sync.time}")
+def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Iterator[Text]:
+    yield Text.assemble((response.hpa, "bold"), f"  {sync.time}")
     explained = sync.explained
-    yield from _wrapped(_summary(sync), width, style=_colour(sync))
+    yield from _wrap(_summary(sync), width, style=_color(sync))
     if explained is None:
         return
     if explained.not_written:
-        yield from _wrapped(f"not applied: {explained.not_written}", width, style="yellow")
-    yield from _section("What would change the result", _alternatives(explained), width)
+        yield from _wrap(f"not applied: {explained.not_written}", width, style="yellow")
+    yield from _render_section("What would change the result", _format_alternatives(explained), width)
     for number, metric in enumerate(explained.metrics, 1):
         mark = ", highest recommendation" if metric.binds and len(explained.metrics) > 1 else ""
         title = f"Metric {number} of {len(explained.metrics)}: {metric.name} ({metric.type}){mark}"
-        yield from _section(title, _metric(metric), width)
-    yield from _section("Stabilization and limits", explained.windows, width)
-    yield from _section("API requests and data age", (*_cost(explained.requests), *_ages(explained.metrics)), width)
+        yield from _render_section(title, _format_metric(metric), width)
+    yield from _render_section("Stabilization and limits", explained.windows, width)
+    yield from _render_section(
+        "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics)), width
+    )
     for note in explained.notes:
-        yield from _wrapped(f"note: {note}", width, style="yellow")
+        yield from _wrap(f"note: {note}", width, style="yellow")
 
 
-def _alternatives(explained: Explanation) -> tuple[str, ...]:
+def _format_alternatives(explained: Explanation) -> tuple[str, ...]:
     if explained.alternatives:
         return tuple(alternative.description for alternative in explained.alternatives)
     if not explained.alternatives_complete:
@@ -64,7 +66,7 @@ def _alternatives(explained: Explanation) -> tuple[str, ...]:
     return ("no single change to a metric or bound, and no amount of waiting",) if explained.metrics else ()
 
 
-def _metric(metric: MetricExplanation) -> Iterator[str]:
+def _format_metric(metric: MetricExplanation) -> Iterator[str]:
     if metric.error:
         yield f"failed: {metric.error}"
     if metric.remedy:
@@ -84,7 +86,7 @@ def _metric(metric: MetricExplanation) -> Iterator[str]:
             yield f"  … and {len(pods) - PODS_SHOWN} more {group}"
 
 
-def _cost(requests: RequestCounts) -> Iterator[str]:
+def _format_requests(requests: RequestCounts) -> Iterator[str]:
     shared = " (may be shared with other HPAs)" if requests.metrics else ""
     parts = [f"{requests.metrics} metrics {plural('request', requests.metrics)}{shared}"]
     if requests.scale_writes:
@@ -96,18 +98,18 @@ def _cost(requests: RequestCounts) -> Iterator[str]:
     yield ", ".join(parts)
 
 
-def _ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
+def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
     for metric in metrics:
         if metric.ages_s is None:
             if not metric.error:
-                yield f"{metric.name}: samples have no timestamp{_given(metric)}"
+                yield f"{metric.name}: samples have no timestamp{_format_origin(metric)}"
             continue
         youngest, oldest = metric.ages_s
         age = f"{youngest:g} s" if youngest == oldest else f"{youngest:g} to {oldest:g} s"
-        yield f"{metric.name}: samples were {age} old{_given(metric)}"
+        yield f"{metric.name}: samples were {age} old{_format_origin(metric)}"
 
 
-def _given(metric: MetricExplanation) -> str:
+def _format_origin(metric: MetricExplanation) -> str:
     match metric.origin:
         case "":
             return ""
@@ -117,7 +119,7 @@ def _given(metric: MetricExplanation) -> str:
             return f", from {origin}"
 
 
-def _section(title: str, lines: tuple[str, ...] | Iterator[str], width: int) -> Iterator[Text]:
+def _render_section(title: str, lines: tuple[str, ...] | Iterator[str], width: int) -> Iterator[Text]:
     found = tuple(lines)
     if not found:
         return
@@ -125,10 +127,10 @@ def _section(title: str, lines: tuple[str, ...] | Iterator[str], width: int) -> 
     yield Text(printable(title, _TEXT_MAX), style="bold")
     for text in found:
         lead = 4 if text.startswith("  ") else 2
-        yield from _wrapped(" " * lead + text.strip(), width, indent=lead + 2)
+        yield from _wrap(" " * lead + text.strip(), width, indent=lead + 2)
 
 
-def _wrapped(text: str, width: int, *, indent: int = 2, style: str = "") -> Iterator[Text]:
+def _wrap(text: str, width: int, *, indent: int = 2, style: str = "") -> Iterator[Text]:
     """Wrap text with a hanging indent. Long words are not split, so that they can be copied."""
     # Errors from API servers and adapters may contain terminal control sequences.
     plain = printable(" ".join(text.splitlines()), _TEXT_MAX)
@@ -151,7 +153,7 @@ def _summary(sync: SyncReport) -> str:
     return f"{change}: {sync.why}"
 
 
-def _colour(sync: SyncReport) -> str:
+def _color(sync: SyncReport) -> str:
     if sync.desired is None:
         return "red"
     return "green" if sync.scaled_to is not None else ""

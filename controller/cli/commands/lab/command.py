@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final, TextIO
 
-from controller.cli.output import BAD_INPUT, DONE, complain, not_taken
+from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
 from controller.lab.durations import parse_duration
 from controller.lab.scenario.faults import NAMED
 from controller.manager import options as settings
@@ -102,15 +102,15 @@ def run(parsed: argparse.Namespace) -> int:
                 with asyncio.Runner(loop_factory=scaled_loop_factory(parsed.speed)) as runner:
                     runner.run(_until_signalled(lambda stop: run_lab(wanted, stop, sys.stdout)))
         except (ScenarioError, settings.OptionsError, ConfigurationError, BindError) as error:
-            return complain(str(error), BAD_INPUT)
+            return print_error(str(error), EXIT_USAGE)
         except OSError as error:
-            if isinstance(error, BrokenPipeError) or not_taken(error):
+            if isinstance(error, BrokenPipeError) or is_storage_error(error):
                 raise  # standard output's, which all commands have
             where = error.filename or f"127.0.0.1:{parsed.port}"
-            return complain(f"{where}: {describe_error(error)}", BAD_INPUT)
+            return print_error(f"{where}: {describe_error(error)}", EXIT_USAGE)
         except LabEnded as error:
-            return complain(str(error), 1)
-    return DONE
+            return print_error(str(error), 1)
+    return EXIT_OK
 
 
 async def _until_signalled(work: Callable[[asyncio.Event], Awaitable[None]]) -> None:

@@ -13,7 +13,7 @@ from rich.console import Console
 from controller.cli.commands.lab.board import Board
 from controller.cli.commands.lab.options import asked_prometheus, pointed, settings_for
 from controller.cli.commands.lab.views import JsonView, LineView, LiveView, View
-from controller.cli.output import Outlet
+from controller.cli.output import SafeWriter
 from controller.kube.config import load
 from controller.lab.lab import BUILT_IN, Lab
 from controller.lab.scenario.loader import load_scenario
@@ -83,7 +83,7 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
         seed=wanted.seed,
         listener=board.happened,
     )
-    outlet = Outlet(stream, stop.set)
+    outlet = SafeWriter(stream, stop.set)
     view = _view(wanted, stream, outlet, board, lab)
     async with lab:
         access = load(str(lab.kubeconfig), environment={})
@@ -125,7 +125,7 @@ async def _refresh(view: View, speed: float) -> None:
         await asyncio.sleep(_REFRESH_S * speed)
 
 
-def _view(wanted: Wanted, stream: TextIO, outlet: Outlet, board: Board, lab: Lab) -> View:
+def _view(wanted: Wanted, stream: TextIO, outlet: SafeWriter, board: Board, lab: Lab) -> View:
     if wanted.output == "json":
         return JsonView(outlet, board, lab)
     if stream is sys.stdout and stream.isatty():

@@ -10,7 +10,7 @@ from rich.text import Text
 
 from controller.cli.commands.lab.board import Board, Seen
 from controller.cli.commands.lab.tables import NOISE, explain_command, hpa_table, summary_table, troubles
-from controller.cli.output import Outlet
+from controller.cli.output import SafeWriter
 from controller.lab.durations import format_duration
 from controller.lab.lab import Happening, Lab
 from controller.lab.snapshot import Summary
@@ -38,7 +38,7 @@ class View(Protocol):
 class JsonView:
     """A JSON object per line: `start`; `sync`, `event`, `timeline` and `fault` as they happen; `summary`."""
 
-    def __init__(self, outlet: Outlet, board: Board, lab: Lab) -> None:
+    def __init__(self, outlet: SafeWriter, board: Board, lab: Lab) -> None:
         self._outlet, self._board, self._lab = outlet, board, lab
 
     def begin(self) -> None:
@@ -102,7 +102,7 @@ class JsonView:
 class LineView:
     """A line when something changes, for files and pipes."""
 
-    def __init__(self, outlet: Outlet, board: Board, lab: Lab) -> None:
+    def __init__(self, outlet: SafeWriter, board: Board, lab: Lab) -> None:
         self._outlet, self._board, self._lab = outlet, board, lab
         self._said: dict[str, str] = {}
         self._told_how = False

@@ -6,8 +6,8 @@ from contextlib import suppress
 import msgspec
 
 from controller.api.codec.objects import ConfigMap
-from controller.cli.remote.client import connected
-from controller.cli.remote.location import ANSWER, ControllerLocation, Held, NotReached, lease
+from controller.cli.remote.client import connect_cluster
+from controller.cli.remote.location import RESPONSE, ControllerLocation, LeaseInfo, UnreachableError, find_lease
 from controller.kube.errors import ApiError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
@@ -17,11 +17,11 @@ from controller.kube.rest.urls import path_of
 from controller.reconciler.modes import MODE_KEY, MODES_ANNOTATION, Mode, Modes, parse_modes
 
 
-class NoModes(Exception):
+class ConfigMapNotFoundError(Exception):
     """The modes ConfigMap does not exist."""
 
 
-class Said(msgspec.Struct, frozen=True):
+class ModesResult(msgspec.Struct, frozen=True):
     """The modes in the ConfigMap.
 
     Attributes:
@@ -30,20 +30,20 @@ class Said(msgspec.Struct, frozen=True):
     """
 
     modes: Modes
-    doubts: tuple[str, ...] = ()
-    unheard: str = ""
+    notes: tuple[str, ...] = ()
+    error: str = ""
 
 
-async def read(whereabouts: ControllerLocation, name: str) -> Said:
+async def get_modes(location: ControllerLocation, name: str) -> ModesResult:
     """Read the ConfigMap `name`. Raises the same errors as `set_mode`."""
-    async with connected(whereabouts) as (_, client):
-        namespace = await _namespace(client, whereabouts)
-        modes = _modes(await _get(client, namespace, name))
-        held = await _held(client, whereabouts, namespace)
-        return Said(modes, unheard="" if held is None else _unheard(held, name))
+    async with connect_cluster(location) as (_, client):
+        namespace = await _find_namespace(client, location)
+        modes = _decode_modes(await _get(client, namespace, name))
+        lease = await _try_find_lease(client, location, namespace)
+        return ModesResult(modes, error="" if lease is None else _check_leader(lease, name))
 
 
-async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespaces: tuple[str, ...]) -> Said:
+async def set_mode(location: ControllerLocation, name: str, mode: Mode, namespaces: tuple[str, ...]) -> ModesResult:
     """Set the mode of some namespaces, or the global mode if `namespaces` is empty.
 
     Setting the global mode removes the per-namespace modes, except that a freeze keeps them.
@@ -53,46 +53,46 @@ async def change(whereabouts: ControllerLocation, name: str, mode: Mode, namespa
         UnreachableError: A request failed, or the controller's namespace cannot be found.
         ConfigMapNotFoundError: The ConfigMap does not exist.
     """
-    async with connected(whereabouts, AlwaysLeading()) as (_, client):
-        namespace = await _namespace(client, whereabouts)
+    async with connect_cluster(location, AlwaysLeading()) as (_, client):
+        namespace = await _find_namespace(client, location)
         before = _data(await _get(client, namespace, name))
         data: dict[str, str | None] = {f"{MODE_KEY}.{chosen}": mode for chosen in namespaces}
         if not namespaces:
             own = [key for key in before if key.startswith(f"{MODE_KEY}.")]
             data = {MODE_KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(own))
         body = msgspec.json.encode({"data": data})
-        answer = await client.write(
+        response = await client.write(
             "PATCH", _path(namespace, name), RequestClass.STATUS, body, content_type="application/merge-patch+json"
         )
-        modes, held = _modes(answer), await _held(client, whereabouts, namespace)
-        doubts = [doubt async for doubt in _mistyped(client, namespaces)]
-        if held is not None and not held.namespace:
-            doubts.append(
-                f"Lease {namespace}/{whereabouts.lease_name} not found: this change has no effect unless the "
+        modes, lease = _decode_modes(response), await _try_find_lease(client, location, namespace)
+        notes = [note async for note in _check_namespaces(client, namespaces)]
+        if lease is not None and not lease.namespace:
+            notes.append(
+                f"Lease {namespace}/{location.lease_name} not found: this change has no effect unless the "
                 "controller runs with --leader-elect=false"
             )
         if mode != "freeze" and namespaces and modes.default == "freeze":
-            doubts.append(f"{', '.join(namespaces)}: still under the global freeze; `promote --all` lifts it")
-        return Said(modes, tuple(doubts), "" if held is None else _unheard(held, name))
+            notes.append(f"{', '.join(namespaces)}: still under the global freeze; `promote --all` lifts it")
+        return ModesResult(modes, tuple(notes), "" if lease is None else _check_leader(lease, name))
 
 
-async def _held(client: RestClient, whereabouts: ControllerLocation, beside: str) -> Held | None:
+async def _try_find_lease(client: RestClient, location: ControllerLocation, namespace: str) -> LeaseInfo | None:
     """Return the Lease in the ConfigMap's namespace, or None if it cannot be read."""
-    with suppress(ApiError, NotReached):
-        return await lease(client, msgspec.structs.replace(whereabouts, lease_namespace=beside))
+    with suppress(ApiError, UnreachableError):
+        return await find_lease(client, msgspec.structs.replace(location, lease_namespace=namespace))
     return None
 
 
-def _unheard(held: Held, name: str) -> str:
+def _check_leader(lease: LeaseInfo, name: str) -> str:
     """Return an error if the leader's Lease annotation shows that it ignores this ConfigMap, otherwise ""."""
-    obeyed = held.annotations.get(MODES_ANNOTATION)
-    if not held.identity or obeyed is None or obeyed == name:
+    configured = lease.annotations.get(MODES_ANNOTATION)
+    if not lease.identity or configured is None or configured == name:
         return ""
-    started = f"with --modes-configmap={obeyed}" if obeyed else "without --modes-configmap"
-    return f"these modes have no effect: the leader {held.identity} was started {started}"
+    started = f"with --modes-configmap={configured}" if configured else "without --modes-configmap"
+    return f"these modes have no effect: the leader {lease.identity} was started {started}"
 
 
-async def _mistyped(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIterator[str]:
+async def _check_namespaces(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIterator[str]:
     """Yield a note for each missing namespace. This is not an error, because it may be created later."""
     for namespace in namespaces:
         try:
@@ -103,32 +103,32 @@ async def _mistyped(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIte
             return  # The user may lack permission to get namespaces.
 
 
-def _modes(body: bytes) -> Modes:
+def _decode_modes(body: bytes) -> Modes:
     return parse_modes(_data(body))
 
 
 def _data(body: bytes) -> Mapping[str, str]:
-    return decode_response(body, ConfigMap, ANSWER).data or {}
+    return decode_response(body, ConfigMap, RESPONSE).data or {}
 
 
 async def _get(client: RestClient, namespace: str, name: str) -> bytes:
     try:
         return await client.get(_path(namespace, name), RequestClass.DISCOVERY)
     except NotFound as error:
-        raise NoModes(
+        raise ConfigMapNotFoundError(
             f"ConfigMap {namespace}/{name} not found; run `kubectl -n {namespace} create configmap {name}` "
             "and start the controller with --modes-configmap (chart value modesConfigMap)"
         ) from error
 
 
-async def _namespace(client: RestClient, whereabouts: ControllerLocation) -> str:
+async def _find_namespace(client: RestClient, location: ControllerLocation) -> str:
     """Return the namespace of the ConfigMap, which is the namespace of the Lease."""
-    if whereabouts.lease_namespace:
-        return whereabouts.lease_namespace
-    namespace = (await lease(client, whereabouts)).namespace
+    if location.lease_namespace:
+        return location.lease_namespace
+    namespace = (await find_lease(client, location)).namespace
     if not namespace:
-        raise NotReached(
-            f"Lease {whereabouts.lease_name} not found; specify the controller's namespace with --lease-namespace"
+        raise UnreachableError(
+            f"Lease {location.lease_name} not found; specify the controller's namespace with --lease-namespace"
         )
     return namespace
 

@@ -15,10 +15,18 @@ from controller.analysis.recording.source import Frame, ReplaySource, group_reco
 from controller.analysis.recording.variants import AS_RECORDED, NAMES, Variant, VariantError, override_settings
 from controller.api.codec.errors import escape_controls
 from controller.api.spec import Settings
-from controller.cli.commands.replay.manifests import Asked, Manifest, ManifestError, check_stdin, parted
-from controller.cli.commands.replay.views import VARIANTS_MAX, comparison_lines, json_lines, listed, timeline_lines
+from controller.cli.commands.replay.views import comparison_lines, json_lines, timeline_lines
 from controller.cli.flags import add_output_flag
-from controller.cli.output import BAD_INPUT, DONE, NO, complain, say, stored
+from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_USAGE, print_error, print_lines, write_report
+from controller.cli.variants import (
+    VARIANTS_MAX,
+    Manifest,
+    ManifestError,
+    VariantRequest,
+    check_stdin,
+    format_similar_names,
+    split_variant,
+)
 from controller.util.flags import file_name, file_path, output_file
 
 USAGE = "PATH... [--check] [FLAGS]"
@@ -66,68 +74,70 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Replay every recording, continuing past any that cannot be read."""
     try:
-        asked = _asked(parsed)
-        paths = find(parsed.paths)
+        requests = _parse_variants(args)
+        paths = find(args.paths)
     except (RecordingError, VariantError, LoadError, ManifestError) as error:
-        return complain(str(error), BAD_INPUT)
-    if parsed.check:
-        if parsed.name or parsed.report is not None or parsed.output == "json":
-            return complain("--check cannot be combined with --name, --report or --output", BAD_INPUT)
-        return _check(paths, asked)
-    return _replay(parsed, group_recordings(paths), asked)
+        return print_error(str(error), EXIT_USAGE)
+    if args.check:
+        if args.name or args.report is not None or args.output == "json":
+            return print_error("--check cannot be combined with --name, --report or --output", EXIT_USAGE)
+        return _check(paths, requests)
+    return _replay(args, group_recordings(paths), requests)
 
 
 def _replay(
-    parsed: argparse.Namespace, openings: Iterator[Callable[[], ReplaySource]], asked: tuple[Asked, ...]
+    args: argparse.Namespace, openers: Iterator[Callable[[], ReplaySource]], requests: tuple[VariantRequest, ...]
 ) -> int:
     """Print every recording, then write the report if requested."""
-    report = None if parsed.report is None else Report([one.variant for one in asked])
-    shown, code = 0, DONE
+    report = None if args.report is None else Report([item.variant for item in requests])
+    shown, code = 0, EXIT_OK
     seen: set[str] = set()
-    for opening in openings:
-        course: ReplaySource | None = None
+    for open_source in openers:
+        source: ReplaySource | None = None
         try:
-            course = opening()
-            if parsed.name and course.hpa not in ("", parsed.name):
-                seen.add(course.hpa)
+            source = open_source()
+            if args.name and source.hpa not in ("", args.name):
+                seen.add(source.hpa)
                 continue
-            variants = tuple(one.of(course, parsed.name, "choose it with --name NAMESPACE/NAME") for one in asked)
-            counted = _Counted(course, parsed.name, _ways(parsed.output, variants, report), report)
-            for line in _lines(parsed.output, course, counted, variants, parsed.name or course.hpa):
-                say(line)
-            shown += counted.count
-            seen |= counted.seen
+            variants = tuple(
+                item.resolve(source, args.name, "choose it with --name NAMESPACE/NAME") for item in requests
+            )
+            frames = _FrameFilter(source, args.name, _variants_to_run(args.output, variants, report), report)
+            for line in _lines(args.output, source, frames, variants, args.name or source.hpa):
+                print_lines(line)
+            shown += frames.count
+            seen |= frames.seen
         except (RecordingError, ManifestError) as error:
             sys.stdout.flush()
-            code = complain(str(error), BAD_INPUT)
+            code = print_error(str(error), EXIT_USAGE)
         sys.stdout.flush()
-        for note in () if course is None else course.notes:
-            complain(note, DONE)
+        for note in () if source is None else source.notes:
+            print_error(note, EXIT_OK)
             if report is not None:
                 report.note(note)
-    if parsed.name and not shown and code == DONE:
-        others = f"; found {listed(seen, parsed.name)}" if seen else ""
-        return complain(f"--name: the recordings have no sync of {parsed.name}{others}", BAD_INPUT)
+    if args.name and not shown and code == EXIT_OK:
+        others = f"; found {format_similar_names(seen, args.name)}" if seen else ""
+        return print_error(f"--name: the recordings have no sync of {args.name}{others}", EXIT_USAGE)
     if report is not None:
-        code = max(code, _write(parsed.report, report, parsed.paths))
+        code = max(code, _write(args.report, report, args.paths))
     return code
 
 
-class _Counted:
+class _FrameFilter:
     """Yields the frames that match `--name` and adds them to the report. `seen` collects all HPA keys."""
 
-    def __init__(self, course: ReplaySource, name: str, ways: tuple[Variant, ...], report: Report | None) -> None:
-        self._course, self._name, self._ways, self._report = course, name, ways, report
+    def __init__(self, source: ReplaySource, name: str, selected: tuple[Variant, ...], report: Report | None) -> None:
+        self._source, self._name, self._variants_to_run, self._report = source, name, selected, report
         self.count = 0
         self.seen: set[str] = set()
         if report is not None:
-            report.begin(course.name)
+            report.begin(source.name)
 
     def __iter__(self) -> Iterator[Frame]:
-        for frame in self._course.frames(self._ways):
+        for frame in self._source.frames(self._variants_to_run):
             self.seen.add(frame.hpa)
             if self._name in ("", frame.hpa):
                 self.count += 1
@@ -136,7 +146,7 @@ class _Counted:
                 yield frame
 
 
-def _ways(output: str, variants: tuple[Variant, ...], report: Report | None) -> tuple[Variant, ...]:
+def _variants_to_run(output: str, variants: tuple[Variant, ...], report: Report | None) -> tuple[Variant, ...]:
     """Return the variants to compute. JSON output alone does not need the recorded baseline."""
     if not variants:
         return (AS_RECORDED,)
@@ -144,86 +154,88 @@ def _ways(output: str, variants: tuple[Variant, ...], report: Report | None) -> 
 
 
 def _lines(
-    output: str, course: ReplaySource, frames: _Counted, variants: tuple[Variant, ...], hpa: str
+    output: str, source: ReplaySource, frames: _FrameFilter, variants: tuple[Variant, ...], hpa: str
 ) -> Iterator[str]:
     """Format the frames. `hpa` is empty if they may belong to several HPAs."""
     if output == "json":
-        return json_lines(course, iter(frames), variants or (AS_RECORDED,), named=not hpa)
+        return json_lines(source, iter(frames), variants or (AS_RECORDED,), named=not hpa)
     wide = sys.stdout.isatty() and shutil.get_terminal_size().columns >= WIDE
-    told = (
-        comparison_lines(course, iter(frames), variants, hpa)
+    lines = (
+        comparison_lines(source, iter(frames), variants, hpa)
         if variants
-        else timeline_lines(course, iter(frames), hpa, bars=wide)
+        else timeline_lines(source, iter(frames), hpa, bars=wide)
     )
-    return map(escape_controls, told)  # Recordings contain untrusted error messages.
+    return map(escape_controls, lines)  # Recordings contain untrusted error messages.
 
 
 def _write(path: Path, report: Report, replayed: list[Path]) -> int:
-    names = [one.name for one in replayed[:NAMED_MAX]]
+    names = [item.name for item in replayed[:NAMED_MAX]]
     more = "" if len(replayed) <= NAMED_MAX else ", …"
-    code = stored(path, report.page(f"Replay of {', '.join(names)}{more}"))
-    for text in report.partial() if code == DONE else ():
-        complain(f"--report: {path}: {text}", DONE)
+    code = write_report(path, report.page(f"Replay of {', '.join(names)}{more}"))
+    for text in report.partial() if code == EXIT_OK else ():
+        print_error(f"--report: {path}: {text}", EXIT_OK)
     return code
 
 
-def _check(paths: list[Path], asked: tuple[Asked, ...]) -> int:
+def _check(paths: list[Path], requests: tuple[VariantRequest, ...]) -> int:
     """Compare every recording with its own outcomes."""
     passed = failed = 0
-    code = DONE
-    way = asked[0] if asked else Asked(AS_RECORDED)
+    code = EXIT_OK
+    request = requests[0] if requests else VariantRequest(AS_RECORDED)
     for path in paths:
         try:
-            [opened] = group_recordings([path])
-            course = opened()
-            result = check_source(course, way.of(course, "", "use --name instead of --check"))
+            [open_source] = group_recordings([path])
+            source = open_source()
+            result = check_source(source, request.resolve(source, "", "use --name instead of --check"))
         except (RecordingError, ManifestError) as error:
             failed += 1
-            code = complain(str(error), BAD_INPUT)
+            code = print_error(str(error), EXIT_USAGE)
             continue
         for note in result.notes:
-            complain(note, DONE)
+            print_error(note, EXIT_OK)
         if result.damaged and not result.compared:
             failed += 1
-            code = complain(f"{path}: none of its syncs can be compared", BAD_INPUT)
+            code = print_error(f"{path}: none of its syncs can be compared", EXIT_USAGE)
         elif result.inputs_only and not result.compared:
             failed += 1
-            code = complain(f"{path}: the recording has only inputs, and no outcomes to compare", BAD_INPUT)
+            code = print_error(f"{path}: the recording has only inputs, and no outcomes to compare", EXIT_USAGE)
         elif result.differing:
             failed += 1
-            code = max(code, NO)
-            say(f"{path}: {result.differing} of {result.compared} ticks differ", *map(escape_controls, result.lines))
+            code = max(code, EXIT_FAILED)
+            print_lines(
+                f"{path}: {result.differing} of {result.compared} ticks differ", *map(escape_controls, result.lines)
+            )
         else:
             passed += 1
-    say(f"{passed} passed, {failed} failed")
+    print_lines(f"{passed} passed, {failed} failed")
     return code
 
 
-def _asked(parsed: argparse.Namespace) -> tuple[Asked, ...]:
+def _parse_variants(args: argparse.Namespace) -> tuple[VariantRequest, ...]:
     """Parse `--set`, `--hpa` and `--variant`. An empty result means replaying as recorded.
 
     Raises:
         VariantError: A variant is malformed, or there are too many.
         LoadError, ManifestError: A manifest cannot be used.
     """
-    ways = [[part.strip() for part in text.split(",")] for text in parsed.variants]
-    if parsed.assignments or parsed.hpa is not None:
-        files = [] if parsed.hpa is None else [f"hpa={parsed.hpa}"]
-        ways.insert(0, [*parsed.assignments, *files])
-    check_stdin(chain.from_iterable(ways))
-    asked = [_variant(parts) for parts in ways]
-    if len(asked) > VARIANTS_MAX:
-        raise VariantError(f"too many variants: {len(asked)} (at most {VARIANTS_MAX})")
-    if parsed.check and len(asked) > 1:
+    selected = [[part.strip() for part in text.split(",")] for text in args.variants]
+    if args.assignments or args.hpa is not None:
+        files = [] if args.hpa is None else [f"hpa={args.hpa}"]
+        selected.insert(0, [*args.assignments, *files])
+    check_stdin(chain.from_iterable(selected))
+    requests = [_parse_variant(parts) for parts in selected]
+    if len(requests) > VARIANTS_MAX:
+        raise VariantError(f"too many variants: {len(requests)} (at most {VARIANTS_MAX})")
+    if args.check and len(requests) > 1:
         raise VariantError("--check accepts at most one variant")
-    return tuple(asked)
+    return tuple(requests)
 
 
-def _variant(parts: list[str]) -> Asked:
-    assignments, files = parted(parts)
+def _parse_variant(parts: list[str]) -> VariantRequest:
+    assignments, files = split_variant(parts)
     if len(files) > 1:
         raise VariantError(f"{', '.join(files)}: a variant takes one manifest; use a --variant for each")
     if files == [""]:
         raise VariantError("'hpa=' needs a file name")
     override_settings(Settings(), assignments)
-    return Asked(Variant(", ".join(parts), assignments), Manifest(files[0]) if files else None)
+    return VariantRequest(Variant(", ".join(parts), assignments), Manifest(files[0]) if files else None)

@@ -12,27 +12,27 @@ from controller.analysis.simulation.loop import Simulation, Step
 from controller.analysis.simulation.meter import WorkloadModel
 from controller.analysis.simulation.summary import SummaryBuilder
 from controller.api.codec.errors import escape_controls
-from controller.cli.commands.replay.manifests import ManifestError
 from controller.cli.commands.simulate.options import (
     PODS_MAX,
-    AskedError,
-    Way,
+    Configuration,
+    UsageError,
+    build_configurations,
+    build_model,
     duration_ns,
-    plan_of,
-    replicas_at_first,
-    ways_of,
+    initial_replicas,
 )
 from controller.cli.commands.simulate.report import Report
 from controller.cli.commands.simulate.views import (
-    Moments,
+    Syncs,
     comparison_lines,
-    heading,
+    format_heading,
     json_lines,
     summary_lines,
     timeline_lines,
 )
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import BAD_INPUT, DONE, complain, say, stored
+from controller.cli.output import EXIT_OK, EXIT_USAGE, print_error, print_lines, write_report
+from controller.cli.variants import ManifestError
 from controller.util.flags import (
     StoreOnce,
     add_flag,
@@ -63,11 +63,11 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add_output_flag(parser)
     parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
     add_emulated_version_flag(parser)
-    _add_load(parser)
-    _add_pods(parser)
-    ways = parser.add_argument_group("what-if", "Each configuration is simulated separately under the same load.")
-    add_flag(ways, "--horizontal-pod-autoscaler-sync-period", positive_duration, "15s", "interval between syncs")
-    ways.add_argument(
+    _add_load_flags(parser)
+    _add_pod_flags(parser)
+    configs = parser.add_argument_group("what-if", "Each configuration is simulated separately under the same load.")
+    add_flag(configs, "--horizontal-pod-autoscaler-sync-period", positive_duration, "15s", "interval between syncs")
+    configs.add_argument(
         "--set",
         action="append",
         default=[],
@@ -75,7 +75,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="NAME=VALUE",
         help=f"override a setting, such as tolerance=0.05 (repeatable); NAME is one of {', '.join(NAMES)}",
     )
-    ways.add_argument(
+    configs.add_argument(
         "--variant",
         action="append",
         default=[],
@@ -85,7 +85,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_load(parser: argparse.ArgumentParser) -> None:
+def _add_load_flags(parser: argparse.ArgumentParser) -> None:
     load = parser.add_argument_group(
         "load",
         "Load is measured in pods: a load of 4 keeps four pods exactly at the target. CURVE is a constant (4), "
@@ -110,11 +110,11 @@ def _add_load(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_pods(parser: argparse.ArgumentParser) -> None:
+def _add_pod_flags(parser: argparse.ArgumentParser) -> None:
     pods = parser.add_argument_group("pods")
     pods.add_argument(
         "--replicas",
-        type=_replicas,
+        type=_parse_replicas,
         metavar="NUMBER",
         help="initial replicas (default: enough for the initial load, and at least 1)",
     )
@@ -122,14 +122,14 @@ def _add_pods(parser: argparse.ArgumentParser) -> None:
     add_flag(
         pods,
         "--start-up-usage",
-        _times,
+        _parse_multiple,
         "0",
         "CPU and memory usage of an unready pod, as a multiple of the target",
         "NUMBER",
     )
     pods.add_argument(
         "--capacity",
-        type=_capacity,
+        type=_parse_capacity,
         metavar="NUMBER",
         help="maximum load per pod, as a multiple of the target; models a CPU limit (default: unlimited)",
     )
@@ -142,84 +142,84 @@ def _add_pods(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _times(text: str) -> float:
+def _parse_multiple(text: str) -> float:
     times = non_negative_number(text)
     if times > VALUE_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {VALUE_MAX:,}")
     return times
 
 
-def _capacity(text: str) -> float:
-    times = _times(text)
+def _parse_capacity(text: str) -> float:
+    times = _parse_multiple(text)
     if times == 0:
         raise argparse.ArgumentTypeError(f"{text!r} must be greater than 0")
     return times
 
 
-def _replicas(text: str) -> int:
+def _parse_replicas(text: str) -> int:
     replicas = count(text)
     if replicas > PODS_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {PODS_MAX:,}")
     return replicas
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Simulate every variant and print the results."""
     try:
-        ways = ways_of(parsed.filename, parsed.name, parsed.assignments, parsed.variants, parsed.emulated_version)
-        plan, loads = plan_of(parsed, ways)
-        length_ns = duration_ns(parsed, plan)
-    except (AskedError, ManifestError, LoadError, VariantError) as error:
-        return complain(str(error), BAD_INPUT)
-    period_ns = parsed.horizontal_pod_autoscaler_sync_period
-    labels = [way.label for way in ways]
-    course = _Course(parsed, ways, plan)
-    moments = course.moments(length_ns, period_ns)
-    key = ways[0].autoscaler.key
-    about = heading(key, loads, plan, length_ns, period_ns)
-    for line in _lines(parsed.output, about, labels, moments, course.tallies, key):
-        say(line)
-    if course.report is None:
-        return DONE
-    return stored(parsed.report, course.report.page(f"Simulation of {key}", about, course.tallies))
+        configs = build_configurations(args.filename, args.name, args.assignments, args.variants, args.emulated_version)
+        model, loads = build_model(args, configs)
+        length_ns = duration_ns(args, model)
+    except (UsageError, ManifestError, LoadError, VariantError) as error:
+        return print_error(str(error), EXIT_USAGE)
+    period_ns = args.horizontal_pod_autoscaler_sync_period
+    labels = [config.label for config in configs]
+    runner = _Runner(args, configs, model)
+    syncs = runner.syncs(length_ns, period_ns)
+    key = configs[0].autoscaler.key
+    description = format_heading(key, loads, model, length_ns, period_ns)
+    for line in _lines(args.output, description, labels, syncs, runner.builders, key):
+        print_lines(line)
+    if runner.report is None:
+        return EXIT_OK
+    return write_report(args.report, runner.report.render(f"Simulation of {key}", description, runner.builders))
 
 
 def _lines(
-    output: str, about: str, labels: Sequence[str], moments: Moments, tallies: Sequence[SummaryBuilder], key: str
+    output: str, description: str, labels: Sequence[str], syncs: Syncs, builders: Sequence[SummaryBuilder], key: str
 ) -> Iterator[str]:
     """Yield the output. The summary builders are complete only after `syncs` has been consumed."""
     if output == "json":
-        yield from json_lines(key, labels, moments, tallies)
+        yield from json_lines(key, labels, syncs, builders)
         return
-    shown = timeline_lines(moments) if len(labels) == 1 else comparison_lines(labels, moments)
-    yield from map(escape_controls, chain([about], shown))
-    yield from map(escape_controls, summary_lines(tallies))
+    shown = timeline_lines(syncs) if len(labels) == 1 else comparison_lines(labels, syncs)
+    yield from map(escape_controls, chain([description], shown))
+    yield from map(escape_controls, summary_lines(builders))
 
 
-class _Course:
+class _Runner:
     """Runs all variants in lockstep, feeding their summaries and the report."""
 
-    def __init__(self, parsed: argparse.Namespace, ways: Sequence[Way], plan: WorkloadModel) -> None:
+    def __init__(self, args: argparse.Namespace, configs: Sequence[Configuration], model: WorkloadModel) -> None:
         self._simulations = [
             Simulation(
-                way.autoscaler,
-                plan,
-                replicas_at_first(parsed.replicas, way.autoscaler, plan),
-                _Noise(parsed.seed).uniform,
+                config.autoscaler,
+                model,
+                initial_replicas(args.replicas, config.autoscaler, model),
+                _Noise(args.seed).uniform,
             )
-            for way in ways
+            for config in configs
         ]
-        self.tallies = [SummaryBuilder() for _ in ways]
-        self.report = None if parsed.report is None else Report([way.label for way in ways])
+        self.builders = [SummaryBuilder() for _ in configs]
+        self.report = None if args.report is None else Report([config.label for config in configs])
 
-    def moments(self, duration_ns: int, sync_period_ns: int) -> Iterator[tuple[Step, ...]]:
+    def syncs(self, duration_ns: int, sync_period_ns: int) -> Iterator[tuple[Step, ...]]:
         """Yield one tuple per sync, with a step for each variant."""
-        for moment in zip(*(one.steps(duration_ns, sync_period_ns) for one in self._simulations), strict=True):
-            for tally, step in zip(self.tallies, moment, strict=True):
-                tally.add(step)
+        for steps in zip(*(item.steps(duration_ns, sync_period_ns) for item in self._simulations), strict=True):
+            for builder, step in zip(self.builders, steps, strict=True):
+                builder.add(step)
             if self.report is not None:
-                self.report.take(moment)
-            yield moment
+                self.report.add(steps)
+            yield steps
 
 
 class _Noise:

@@ -18,36 +18,37 @@ from controller.api.codec.autoscalers import parse_spec
 from controller.api.codec.errors import DecodeError
 from controller.api.gates import resolve_gates
 from controller.api.spec import Autoscaler, Settings
-from controller.cli.commands.replay.manifests import Manifest, check_stdin, parted
-from controller.cli.commands.replay.views import VARIANTS_MAX, listed
+from controller.cli.variants import VARIANTS_MAX, Manifest, check_stdin, format_similar_names, split_variant
 from controller.util.duration import format_duration
 from controller.util.files import describe_error
 
-AS_GIVEN: Final = "baseline"
+BASELINE: Final = "baseline"
 NAMESPACE: Final = "default"
-MOMENTS_MAX: Final = 1_000_000
+STEPS_MAX: Final = 1_000_000
 """The maximum number of syncs, measurements or ticks in a simulation."""
 
 PODS_MAX: Final = 10_000
 """The largest replica count that can be simulated."""
 
 _GATES: Final = "use --set or --emulated-version to change feature gates"
-_USUAL_SHARE: Final = 0.9
+_DEFAULT_PEAK: Final = 0.9
 """The peak of the default load, as a fraction of maxReplicas."""
 
 
-class AskedError(ValueError):
+class UsageError(ValueError):
     """The flags of `simulate` are invalid or inconsistent."""
 
 
-class Way(msgspec.Struct, frozen=True):
+class Configuration(msgspec.Struct, frozen=True):
     """A labelled configuration to simulate."""
 
     label: str
     autoscaler: Autoscaler
 
 
-def ways_of(file: str, name: str, assignments: Sequence[str], variants: Sequence[str], version: str) -> list[Way]:
+def build_configurations(
+    file: str, name: str, assignments: Sequence[str], variants: Sequence[str], version: str
+) -> list[Configuration]:
     """Build the baseline, followed by one configuration per `--variant`.
 
     Args:
@@ -61,78 +62,78 @@ def ways_of(file: str, name: str, assignments: Sequence[str], variants: Sequence
         UsageError, VariantError: A flag is invalid or ambiguous.
         ManifestError, LoadError: A manifest cannot be used.
     """
-    asked = [[part.strip() for part in text.split(",")] for text in variants]
-    check_stdin([f"hpa={file}", *chain.from_iterable(asked)])
+    requested = [[part.strip() for part in text.split(",")] for text in variants]
+    check_stdin([f"hpa={file}", *chain.from_iterable(requested)])
     manifest = Manifest(file, _GATES)
     settings = override_settings(Settings(gates=resolve_gates(version)), assignments)
-    key = _key(manifest, name)
-    ways = [Way(_label(assignments) or AS_GIVEN, _autoscaler(key, manifest, settings))]
-    for text, parts in zip(variants, asked, strict=True):
-        changes, files = parted(parts)
+    key = _select_hpa(manifest, name)
+    configs = [Configuration(_label(assignments) or BASELINE, _build_autoscaler(key, manifest, settings))]
+    for text, parts in zip(variants, requested, strict=True):
+        changes, files = split_variant(parts)
         if len(files) > 1 or "" in files:
             raise VariantError(f"{text!r}: expected exactly one manifest, as in hpa=FILE")
         changed = override_settings(settings, changes)
         other = Manifest(files[0], _GATES) if files else manifest
         label = _label([*assignments, *parts])
-        if any(way.label == label for way in ways):
-            raise AskedError(f"--variant {text}: specified twice")
-        ways.append(Way(label, _autoscaler(key, other, changed)))
-    if len(ways) > VARIANTS_MAX:
-        raise AskedError(f"too many variants: {len(ways)} including the baseline (at most {VARIANTS_MAX})")
-    return ways
+        if any(config.label == label for config in configs):
+            raise UsageError(f"--variant {text}: specified twice")
+        configs.append(Configuration(label, _build_autoscaler(key, other, changed)))
+    if len(configs) > VARIANTS_MAX:
+        raise UsageError(f"too many variants: {len(configs)} including the baseline (at most {VARIANTS_MAX})")
+    return configs
 
 
-def plan_of(parsed: argparse.Namespace, ways: Sequence[Way]) -> tuple[WorkloadModel, str]:
+def build_model(args: argparse.Namespace, configs: Sequence[Configuration]) -> tuple[WorkloadModel, str]:
     """Return the workload model and a description of its load.
 
     Raises:
         UsageError: A load is malformed, repeated, or names an unknown metric.
     """
-    names = {load_key(metric) for way in ways for metric in way.autoscaler.metrics}
+    names = {load_key(metric) for config in configs for metric in config.autoscaler.metrics}
     texts: dict[str, str] = {}
-    for text in parsed.loads:
+    for text in args.loads:
         name, named, curve = text.partition("=")
         if not named or text.startswith("@"):
             name, curve = "", text
         elif not name:
-            raise AskedError(f"--load {text}: expected a metric name before =")
+            raise UsageError(f"--load {text}: expected a metric name before =")
         if name and name not in names:
-            raise AskedError(f"--load {text}: the HPA has no metric {name}; found {', '.join(sorted(names))}")
+            raise UsageError(f"--load {text}: the HPA has no metric {name}; found {', '.join(sorted(names))}")
         if name in texts:
-            raise AskedError(f"--load {text}: the load for {name or 'all metrics'} is specified twice")
+            raise UsageError(f"--load {text}: the load for {name or 'all metrics'} is specified twice")
         texts[name] = curve
     if names <= texts.keys():
         if "" in texts:
-            raise AskedError(f"--load {texts['']}: unused because every metric has its own load; remove it")
+            raise UsageError(f"--load {texts['']}: unused because every metric has its own load; remove it")
     elif "" not in texts:
-        texts[""] = _usual(ways[0].autoscaler)
-    plan = WorkloadModel(
-        loads={name: _curve(name, text) for name, text in texts.items()},
-        start_up_ns=parsed.start_up,
-        start_up_usage=parsed.start_up_usage,
-        capacity=parsed.capacity,
-        resolution_ns=parsed.metric_resolution,
-        noise=parsed.noise,
+        texts[""] = _default_load(configs[0].autoscaler)
+    model = WorkloadModel(
+        loads={name: _load_curve(name, text) for name, text in texts.items()},
+        start_up_ns=args.start_up,
+        start_up_usage=args.start_up_usage,
+        capacity=args.capacity,
+        resolution_ns=args.metric_resolution,
+        noise=args.noise,
     )
-    return plan, " and ".join(f"{name}={text}" if name else text for name, text in texts.items())
+    return model, " and ".join(f"{name}={text}" if name else text for name, text in texts.items())
 
 
-def duration_ns(parsed: argparse.Namespace, plan: WorkloadModel) -> int:
+def duration_ns(args: argparse.Namespace, model: WorkloadModel) -> int:
     """Return the time to simulate, or raise `UsageError` if it needs too many steps."""
-    length_ns: int = plan.end_ns if parsed.duration is None else parsed.duration
-    often_ns = min(parsed.horizontal_pod_autoscaler_sync_period, plan.resolution_ns, TICK_NS)
-    if length_ns > often_ns * MOMENTS_MAX:
-        most = format_duration(often_ns * MOMENTS_MAX)
-        raise AskedError(f"{format_duration(length_ns)} is too long to simulate; use a --duration of at most {most}")
+    length_ns: int = model.end_ns if args.duration is None else args.duration
+    step_ns = min(args.horizontal_pod_autoscaler_sync_period, model.resolution_ns, TICK_NS)
+    if length_ns > step_ns * STEPS_MAX:
+        most = format_duration(step_ns * STEPS_MAX)
+        raise UsageError(f"{format_duration(length_ns)} is too long to simulate; use a --duration of at most {most}")
     return length_ns
 
 
-def replicas_at_first(asked: int | None, autoscaler: Autoscaler, plan: WorkloadModel) -> int:
+def initial_replicas(requested: int | None, autoscaler: Autoscaler, model: WorkloadModel) -> int:
     """Return `requested`, or else the count that the initial load needs within the HPA's bounds."""
-    if asked is not None:
-        return asked
+    if requested is not None:
+        return requested
     # Starting at zero without a ScaledToZero condition would pause autoscaling.
-    return min(max(math.ceil(plan.demand(0)), autoscaler.replicas_min, 1), autoscaler.spec.replicas_max)
+    return min(max(math.ceil(model.demand(0)), autoscaler.replicas_min, 1), autoscaler.spec.replicas_max)
 
 
 def _label(parts: Sequence[str]) -> str:
@@ -142,41 +143,43 @@ def _label(parts: Sequence[str]) -> str:
     return ", ".join(held.values()).encode("utf-8", "backslashreplace").decode()
 
 
-def _key(manifest: Manifest, name: str) -> str:
+def _select_hpa(manifest: Manifest, name: str) -> str:
     """Return the `namespace/name` of the HPA to simulate."""
     names = manifest.names
     if not name and len(names) > 1:
-        raise AskedError(
-            f"there are several HorizontalPodAutoscalers; choose one with --name: {listed(set(names), '')}"
+        raise UsageError(
+            f"there are several HorizontalPodAutoscalers; choose one with --name: {format_similar_names(set(names), '')}"
         )
     if name and names and not {name, name.partition("/")[2]} & {*names}:
-        raise AskedError(f"--name: no HorizontalPodAutoscaler named {name}; found {listed(set(names), name)}")
-    meant = name or "".join(names)
-    return meant if "/" in meant else f"{NAMESPACE}/{meant}"
+        raise UsageError(
+            f"--name: no HorizontalPodAutoscaler named {name}; found {format_similar_names(set(names), name)}"
+        )
+    selected = name or "".join(names)
+    return selected if "/" in selected else f"{NAMESPACE}/{selected}"
 
 
-def _autoscaler(key: str, manifest: Manifest, settings: Settings) -> Autoscaler:
+def _build_autoscaler(key: str, manifest: Manifest, settings: Settings) -> Autoscaler:
     namespace, _, name = key.partition("/")
     try:
         spec = parse_spec(manifest.spec(key, settings.gates))
     except DecodeError as error:
-        raise AskedError(f"{key}: {error}") from error
+        raise UsageError(f"{key}: {error}") from error
     if spec.replicas_max > PODS_MAX:
-        raise AskedError(f"{key}: spec.maxReplicas: {spec.replicas_max} exceeds the simulation limit of {PODS_MAX:,}")
+        raise UsageError(f"{key}: spec.maxReplicas: {spec.replicas_max} exceeds the simulation limit of {PODS_MAX:,}")
     return Autoscaler(namespace, name, spec, settings, generation=int(settings.gates.generation))
 
 
-def _usual(autoscaler: Autoscaler) -> str:
+def _default_load(autoscaler: Autoscaler) -> str:
     """Return a wave that covers most of the HPA's replica range."""
     least = max(autoscaler.replicas_min, 1)
-    return f"{least}~{max(float(least), _USUAL_SHARE * autoscaler.spec.replicas_max):g}/30m"
+    return f"{least}~{max(float(least), _DEFAULT_PEAK * autoscaler.spec.replicas_max):g}/30m"
 
 
-def _curve(name: str, text: str) -> Curve:
+def _load_curve(name: str, text: str) -> Curve:
     try:
         return parse_history(_read(Path(text[1:]))) if text.startswith("@") else parse_curve(text)
     except ValueError as error:
-        raise AskedError(f"--load {f'{name}={text}' if name else text}: {error}") from error
+        raise UsageError(f"--load {f'{name}={text}' if name else text}: {error}") from error
 
 
 def _read(path: Path) -> str:

@@ -6,33 +6,33 @@ from typing import Final
 import msgspec
 
 from controller.algorithm.result import Decision
-from controller.analysis.doctor.findings import plural
+from controller.analysis.explain.formatting import plural
 from controller.analysis.recording import timeline
 from controller.analysis.recording.format_v2 import build_outcome
 from controller.analysis.simulation.loop import Step
 from controller.analysis.simulation.meter import WorkloadModel
 from controller.analysis.simulation.summary import Summary, SummaryBuilder
-from controller.cli.commands.replay.views import LETTERS
+from controller.cli.variants import LETTERS
 from controller.util.duration import format_duration
 from controller.util.timestamps import NANOSECONDS
 
-Moments = Iterable[tuple[Step, ...]]
+Syncs = Iterable[tuple[Step, ...]]
 
 
-def heading(key: str, loads: str, plan: WorkloadModel, duration_ns: int, sync_period_ns: int) -> str:
+def format_heading(key: str, loads: str, model: WorkloadModel, duration_ns: int, sync_period_ns: int) -> str:
     """Describe the simulation's parameters in one line."""
     length, period = format_duration(duration_ns), format_duration(sync_period_ns)
-    start_up, resolution = format_duration(plan.start_up_ns), format_duration(plan.resolution_ns)
+    start_up, resolution = format_duration(model.start_up_ns), format_duration(model.resolution_ns)
     return (
         f"{key}: simulating {length} of load {loads} (in pods); "
         f"sync period {period}, pod start-up {start_up}, metric resolution {resolution}"
     )
 
 
-def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
+def json_lines(key: str, labels: Sequence[str], syncs: Syncs, builders: Sequence[SummaryBuilder]) -> Iterator[str]:
     """Yield one object per sync and variant, then one summary per variant."""
-    for moment in moments:
-        for label, step in zip(labels, moment, strict=True):
+    for steps in syncs:
+        for label, step in zip(labels, steps, strict=True):
             body: dict[str, object] = {
                 "simulation": key,
                 "t": step.t_ns / NANOSECONDS,
@@ -44,64 +44,64 @@ def json_lines(key: str, labels: Sequence[str], moments: Moments, tallies: Seque
                 "outcome": build_outcome(step.conclusion),
             }
             yield _json(body, label, labels)
-    for label, tally in zip(labels, tallies, strict=True):
-        yield _json({"simulation": key, "summary": tally.summary()}, label, labels)
+    for label, builder in zip(labels, builders, strict=True):
+        yield _json({"simulation": key, "summary": builder.summary()}, label, labels)
 
 
-def timeline_lines(moments: Moments) -> Iterator[str]:
+def timeline_lines(syncs: Syncs) -> Iterator[str]:
     """Yield a line for each sync that rescales or is limited differently from the previous sync."""
     yield f"{'TIME':>9}  {'LOAD':>6}  {'READY':>5}  {'OF TARGET':>9}  {'REPLICAS':<12}  REASON"
     known: tuple[object, ...] | None = None
-    alike = 0
-    for [step] in moments:
+    skipped = 0
+    for [step] in syncs:
         found = _kind(step.decision)
         if step.conclusion.scaled_to is None and found == known:
-            alike += 1
+            skipped += 1
             continue
-        if alike:
-            yield _alike(alike)
-        alike, known = 0, found
+        if skipped:
+            yield _format_skipped(skipped)
+        skipped, known = 0, found
         yield (
-            f"{_start(step)}  {step.ready:>5}  {_of_target(step.decision):>9}  "
+            f"{_start(step)}  {step.ready:>5}  {_format_ratio(step.decision):>9}  "
             f"{timeline.format_change(step.conclusion.scaled_to, step.decision):<12}  "
             f"{timeline.format_reasons(step.decision)}"
         )
-    if alike:
-        yield _alike(alike)
+    if skipped:
+        yield _format_skipped(skipped)
 
 
-def comparison_lines(labels: Sequence[str], moments: Moments) -> Iterator[str]:
+def comparison_lines(labels: Sequence[str], syncs: Syncs) -> Iterator[str]:
     """Yield a line for each sync in which any variant rescales, with one column per variant."""
     lettered = list(zip(LETTERS, labels, strict=False))
     yield from (f"  {letter}: {label}" for letter, label in lettered)
     yield f"{'TIME':>9}  {'LOAD':>6}" + "".join(f"  {letter:<9}" for letter, _ in lettered).rstrip()
-    alike = 0
-    for moment in moments:
-        if all(step.conclusion.scaled_to is None for step in moment):
-            alike += 1
+    skipped = 0
+    for steps in syncs:
+        if all(step.conclusion.scaled_to is None for step in steps):
+            skipped += 1
             continue
-        if alike:
-            yield _alike(alike)
-        alike = 0
-        cells = (f"  {timeline.format_change(step.conclusion.scaled_to, step.decision):<9}" for step in moment)
-        yield f"{_start(moment[0])}{''.join(cells)}".rstrip()
-    if alike:
-        yield _alike(alike)
+        if skipped:
+            yield _format_skipped(skipped)
+        skipped = 0
+        cells = (f"  {timeline.format_change(step.conclusion.scaled_to, step.decision):<9}" for step in steps)
+        yield f"{_start(steps[0])}{''.join(cells)}".rstrip()
+    if skipped:
+        yield _format_skipped(skipped)
 
 
-def summary_lines(tallies: Sequence[SummaryBuilder]) -> Iterator[str]:
+def summary_lines(builders: Sequence[SummaryBuilder]) -> Iterator[str]:
     """Summarize a single variant in sentences, or several variants in a table."""
-    summaries = [tally.summary() for tally in tallies]
+    summaries = [builder.summary() for builder in builders]
     if len(summaries) == 1:
         yield from _sentences(summaries[0])
         return
-    rows = [("", *HEADS), *((f"{letter}:", *cells(one)) for letter, one in zip(LETTERS, summaries, strict=False))]
+    rows = [("", *HEADERS), *((f"{letter}:", *cells(item)) for letter, item in zip(LETTERS, summaries, strict=False))]
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     for row in rows:
         yield "  ".join(f"{cell:>{width}}" for cell, width in zip(row, widths, strict=True))
 
 
-HEADS: Final = ("REPLICAS", "MEAN", "POD-HOURS", "UP", "DOWN", "REVERSALS", "OVERLOADED", "PEAK", "UNSERVED")
+HEADERS: Final = ("REPLICAS", "MEAN", "POD-HOURS", "UP", "DOWN", "REVERSALS", "OVERLOADED", "PEAK", "UNSERVED")
 
 
 def cells(summary: Summary) -> tuple[str, ...]:
@@ -143,12 +143,12 @@ def _start(step: Step) -> str:
     return f"{format_duration(step.t_ns):>9}  {step.load:>6.1f}"
 
 
-def _of_target(decision: Decision) -> str:
+def _format_ratio(decision: Decision) -> str:
     highest = timeline.highest_ratio(decision)
     return "?" if highest is None else f"{highest:.0%}"
 
 
-def _alike(count: int) -> str:
+def _format_skipped(count: int) -> str:
     return f"{'':>9}  … {count} {plural('sync', count)} without a change"
 
 

@@ -10,29 +10,29 @@ from rich.text import Text
 
 from controller.analysis.explain.top import PATH, TopResponse
 from controller.api import selectors
-from controller.cli.commands.top.table import SORTS, order, table
+from controller.cli.commands.top.table import SORTS, render_table, sort_rows
 from controller.cli.flags import add_output_flag
 from controller.cli.output import Console
-from controller.cli.remote.client import Controller
-from controller.cli.remote.flags import add_whereabouts, whereabouts_of
-from controller.cli.remote.request import Losses, answers, asked, finished
+from controller.cli.remote.client import ControllerClient
+from controller.cli.remote.flags import add_connection_flags, build_location
+from controller.cli.remote.request import WatchErrorReporter, get_json, poll, run_request
 
 USAGE: Final = "[-n NAMESPACE | -A] [-l SELECTOR] [--sort COLUMN] [--watch] [FLAGS]"
 _PIPED_COLUMNS: Final = 1000
-_CLEARED: Final = "\x1b[H\x1b[2J"
+_CLEAR_SCREEN: Final = "\x1b[H\x1b[2J"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `top`."""
-    which = parser.add_mutually_exclusive_group()
-    which.add_argument(
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument(
         "-n",
         "--namespace",
         default="",
         metavar="NAME",
         help="namespace to list (default: from the kubeconfig, or all with --introspection-address)",
     )
-    which.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
+    scope.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
     parser.add_argument(
         "-l", "--selector", type=_selector, default="", metavar="SELECTOR", help="label selector, such as app=web"
     )
@@ -45,7 +45,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-w", "--watch", action="store_true", help="refresh the list continuously")
     add_output_flag(parser)
-    add_whereabouts(parser)
+    add_connection_flags(parser)
 
 
 def _selector(text: str) -> str:
@@ -56,55 +56,59 @@ def _selector(text: str) -> str:
     return text
 
 
-def run(parsed: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Query the controller and print the table."""
-    return finished(_top(parsed))
+    return run_request(_top(args))
 
 
-async def _top(parsed: argparse.Namespace) -> None:
-    namespace, latest, losses = "", TopResponse(()), Losses()
-    screen = parsed.watch and parsed.output == "text" and sys.stdout.isatty()
+async def _top(args: argparse.Namespace) -> None:
+    namespace, latest, errors = "", TopResponse(()), WatchErrorReporter()
+    screen = args.watch and args.output == "text" and sys.stdout.isatty()
 
-    async def ask(controller: Controller) -> tuple[bytes, TopResponse]:
+    async def fetch(controller: ControllerClient) -> tuple[bytes, TopResponse]:
         nonlocal namespace
-        namespace = "" if parsed.all_namespaces else parsed.namespace or controller.namespace
-        query = {"namespace": namespace, "labelSelector": parsed.selector}
-        given = urlencode({name: value for name, value in query.items() if value})
-        return await asked(controller, f"{PATH}?{given}" if given else PATH, TopResponse)
+        namespace = "" if args.all_namespaces else args.namespace or controller.namespace
+        query = {"namespace": namespace, "labelSelector": args.selector}
+        encoded = urlencode({name: value for name, value in query.items() if value})
+        return await get_json(controller, f"{PATH}?{encoded}" if encoded else PATH, TopResponse)
 
-    def lost(why: str) -> None:
+    def on_error(reason: str) -> None:
         if screen:
-            _show(parsed, latest, namespace, warning=f"stale data; retrying: {why}")
+            _show(args, latest, namespace, warning=f"stale data; retrying: {reason}")
         else:
-            losses(why)
+            errors(reason)
 
-    async for body, answer in answers(whereabouts_of(parsed), ask, watch=parsed.watch, lost=lost):
-        latest = answer
-        losses.over()
-        if parsed.output == "json":
+    async for body, response in poll(build_location(args), fetch, watch=args.watch, on_error=on_error):
+        latest = response
+        errors.reset()
+        if args.output == "json":
             sys.stdout.write(body.decode() + "\n")
             sys.stdout.flush()
         else:
-            _show(parsed, answer, namespace)
+            _show(args, response, namespace)
 
 
-def _show(parsed: argparse.Namespace, answer: TopResponse, namespace: str, *, warning: str = "") -> None:
+def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, warning: str = "") -> None:
     size = shutil.get_terminal_size((120, 40))
-    screen = parsed.watch and sys.stdout.isatty()
-    warnings = [warning] * bool(warning) + [f"partial: {answer.partial}"] * bool(answer.partial)
-    rows, hidden = order(answer.rows, parsed.sort), 0
+    screen = args.watch and sys.stdout.isatty()
+    warnings = [warning] * bool(warning) + [f"partial: {response.partial}"] * bool(response.partial)
+    rows, hidden = sort_rows(response.rows, args.sort), 0
     if screen:
-        warnings = [_in_a_line(text, size.columns) for text in warnings]
+        warnings = [_truncate(text, size.columns) for text in warnings]
         room = max(1, size.lines - 3 - len(warnings))
         rows, hidden = rows[:room], max(0, len(rows) - room)
     # Like kubectl, do not truncate piped output.
     width = size.columns if sys.stdout.isatty() else _PIPED_COLUMNS
-    lines = list(table(rows, width, namespaced=not namespace)) if rows else [Text(_none(namespace, parsed.selector))]
+    lines = (
+        list(render_table(rows, width, namespaced=not namespace))
+        if rows
+        else [Text(_describe_empty(namespace, args.selector))]
+    )
     lines[:0] = [Text(text, style="yellow") for text in warnings]
     if hidden:
         lines.append(Text(f"… and {hidden} more", style="bold"))
     if screen:
-        sys.stdout.write(_CLEARED)
+        sys.stdout.write(_CLEAR_SCREEN)
     if not sys.stdout.isatty():
         sys.stdout.write("".join(f"{line.plain}\n" for line in lines))
     else:
@@ -114,11 +118,11 @@ def _show(parsed: argparse.Namespace, answer: TopResponse, namespace: str, *, wa
     sys.stdout.flush()
 
 
-def _none(namespace: str, selector: str) -> str:
+def _describe_empty(namespace: str, selector: str) -> str:
     where = f"in namespace {namespace}" if namespace else "in any namespace"
     return f"no HPAs found {where}" + (f" with labels {selector}" if selector else "")
 
 
-def _in_a_line(text: str, width: int) -> str:
+def _truncate(text: str, width: int) -> str:
     line = " ".join(text.splitlines())
     return line if len(line) <= width else f"{line[: width - 1]}…"

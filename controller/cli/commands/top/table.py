@@ -9,10 +9,10 @@ from controller.analysis.explain.top import Row
 from controller.api.codec.errors import printable
 
 WIDE: Final = 120
-_COLUMNS_LEAST: Final = 5
+_COLUMNS_MIN: Final = 5
 """The columns up to LIMIT are always shown."""
 
-_WORRYING: Final = frozenset(("max", "failed", "error"))
+_WARNING_LIMITS: Final = frozenset(("max", "failed", "error"))
 _MINUTE: Final = 60
 _HOUR: Final = 60 * _MINUTE
 _DAY: Final = 24 * _HOUR
@@ -30,7 +30,7 @@ SORTS: Final[dict[str, Callable[[Row], tuple[float | str, ...]]]] = {
 """The sort key for each `--sort` value."""
 
 
-def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text]:
+def render_table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text]:
     """Yield the header and one line per row. Narrow terminals lose the notes first, then the last columns."""
     cells = [_cells(row, namespaced=namespaced) for row in rows]
     titles = (
@@ -43,7 +43,7 @@ def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text
         "DATA",
         "LAG",
     )
-    widths = [max(len(title), *(len(one[column]) for one in cells), 0) for column, title in enumerate(titles)]
+    widths = [max(len(title), *(len(values[column]) for values in cells), 0) for column, title in enumerate(titles)]
     room = width - sum(widths) - 2 * (len(titles) - 1)
     if room < 0:
         # Shorten metric names before HPA names.
@@ -52,13 +52,13 @@ def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text
             widths[column] -= cut
             room += cut
     shown = list(range(len(titles)))
-    while room < 0 and len(shown) > _COLUMNS_LEAST:
+    while room < 0 and len(shown) > _COLUMNS_MIN:
         room += widths[shown.pop()] + 2
     notes = width >= WIDE and any(map(_note, rows))
-    head = "  ".join(_fitted(titles[column], widths[column]) for column in shown)
+    head = "  ".join(_fit(titles[column], widths[column]) for column in shown)
     yield Text(f"{head}  NOTE" if notes else head.rstrip(), style="bold")
-    for row, one in zip(rows, cells, strict=True):
-        line = "  ".join(_fitted(one[column], widths[column]) for column in shown)
+    for row, values in zip(rows, cells, strict=True):
+        line = "  ".join(_fit(values[column], widths[column]) for column in shown)
         note = _note(row) if notes else ""
         left = width - len(line) - 2
         if note and left >= 20:  # noqa: PLR2004  # A shorter note would be unreadable.
@@ -66,7 +66,7 @@ def table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text
         yield Text(line.rstrip(), style=_style(row))
 
 
-def order(rows: Sequence[Row], by: str) -> list[Row]:
+def sort_rows(rows: Sequence[Row], by: str) -> list[Row]:
     """Sort rows by a key of `SORTS`."""
     return sorted(rows, key=SORTS[by])
 
@@ -84,13 +84,13 @@ def _cells(row: Row, *, namespaced: bool) -> tuple[str, ...]:
         f"{row.current}/{row.target}" if row.metric else "",
         printable(row.metric) or ("error" if row.error else "–"),
         row.limited_by + ("*" if row.not_written else ""),
-        age(row.last_scale_s),
-        age(row.data_age_s),
-        age(row.lag_s),
+        format_age(row.last_scale_s),
+        format_age(row.data_age_s),
+        format_age(row.lag_s),
     )
 
 
-def age(seconds: float | None) -> str:
+def format_age(seconds: float | None) -> str:
     """Format an age such as `0.4s`, `12m` or `8d`. None gives "", and a negative age from clock skew gives `0s`."""
     if seconds is None:
         return ""
@@ -115,7 +115,7 @@ def _note(row: Row) -> str:
 def _style(row: Row) -> str:
     if row.limited_by in ("failed", "error"):
         return "red"
-    if row.limited_by in _WORRYING or row.not_written or row.twin:
+    if row.limited_by in _WARNING_LIMITS or row.not_written or row.twin:
         return "yellow"
     return "green" if row.desired is not None and row.desired != row.replicas else ""
 
@@ -128,5 +128,5 @@ def _last(seconds: float | None) -> float:
     return float("inf") if seconds is None else seconds
 
 
-def _fitted(text: str, width: int) -> str:
+def _fit(text: str, width: int) -> str:
     return text.ljust(width) if len(text) <= width else text[: max(width - 1, 0)] + "…"

@@ -18,7 +18,7 @@ import structlog
 
 from controller.api.objects import ScaleReading
 from controller.cli.main import Parser
-from controller.cli.output import BAD_INPUT, DONE, UNREACHED
+from controller.cli.output import EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE
 from controller.informer.freshness import Freshness
 from controller.informer.scales import CachedScaleClient
 from controller.kube.config import load
@@ -168,8 +168,8 @@ def main() -> int:
         asyncio.run(_run(chosen, OffClock(Path(path) if path else None)))
     except (ConfigurationError, BindError, NotRecordableError, ClusterUnreachable) as error:
         structlog.get_logger(__name__).error(NOT_STARTED, error=str(error))
-        return UNREACHED if isinstance(error, ClusterUnreachable) else BAD_INPUT
-    return DONE
+        return EXIT_UNREACHABLE if isinstance(error, ClusterUnreachable) else EXIT_USAGE
+    return EXIT_OK
 
 
 if __name__ == "__main__":

@@ -32,9 +32,9 @@ from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
 
-PAGE: Final = 500
+PAGE_SIZE: Final = 500
 _APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
-_ANSWERS_WITHIN_S: Final = 10.0
+_PROBE_TIMEOUT_S: Final = 10.0
 
 
 class _Condition(msgspec.Struct, frozen=True):
@@ -54,7 +54,7 @@ class _Service(msgspec.Struct):
     status: _ServiceStatus = _ServiceStatus()
 
 
-class Reader:
+class SnapshotReader:
     """Reads one namespace, or all if `namespace` is empty. `missing` collects the read failures."""
 
     def __init__(self, client: RestClient, namespace: str) -> None:
@@ -62,7 +62,7 @@ class Reader:
         self._namespace = namespace
         self.missing: list[str] = []
 
-    async def facts(self, rows: TopResponse | None, missing: Iterable[str] = ()) -> ClusterSnapshot:
+    async def read(self, rows: TopResponse | None, missing: Iterable[str] = ()) -> ClusterSnapshot:
         """Build the snapshot, including the controller's `/top` response if there is one.
 
         Raises:
@@ -70,25 +70,25 @@ class Reader:
         """
         self.missing = list(missing)
         try:
-            patients = [patient async for patient in self._patients()]
+            hpas = [hpa async for hpa in self._list_hpas()]
         except DecodeError as error:
             raise ServerFailure(f"cannot decode the HPA list: {error}", HTTPStatus.OK) from error
-        served, unavailable = await self._served(), {}
-        for version in required_api_versions(patients) if served is not None else ():
-            reason = await self._unavailable(version)
+        served, unavailable = await self._get_served_versions(), {}
+        for version in required_api_versions(hpas) if served is not None else ():
+            reason = await self._check_api_service(version)
             if not reason and version in (served or ()):
-                reason = await self._failing(version)
+                reason = await self._probe_api(version)
             if reason:
                 unavailable[version] = reason
-        understood = [one for one in patients if one.problem is None]
-        targets = {key: target async for key, target in self._core(understood)}
-        for one in understood:
-            if one.target not in targets:
-                targets[one.target] = await self._other(one, served or frozenset())
-        for one in understood:
-            targets[one.target] = await self._as_admitted(one, targets[one.target])
+        valid = [hpa for hpa in hpas if hpa.problem is None]
+        targets = {key: target async for key, target in self._list_builtin_targets(valid)}
+        for hpa in valid:
+            if hpa.target not in targets:
+                targets[hpa.target] = await self._get_custom_target(hpa, served or frozenset())
+        for hpa in valid:
+            targets[hpa.target] = await self._apply_pod_requests(hpa, targets[hpa.target])
         return ClusterSnapshot(
-            tuple(patients),
+            tuple(hpas),
             targets,
             served,
             unavailable,
@@ -98,78 +98,78 @@ class Reader:
             tuple(self.missing),
         )
 
-    async def _patients(self) -> AsyncIterator[CheckedHPA]:
-        async for body in self._listed("/apis/autoscaling/v2", "horizontalpodautoscalers"):
+    async def _list_hpas(self) -> AsyncIterator[CheckedHPA]:
+        async for body in self._list("/apis/autoscaling/v2", "horizontalpodautoscalers"):
             watched, _ = decode_watched_autoscaler(body)
             yield CheckedHPA(watched.namespace, watched.name, watched.spec, watched.status, watched.problem)
 
-    async def _core(self, patients: list[CheckedHPA]) -> AsyncIterator[tuple[TargetKey, Target]]:
+    async def _list_builtin_targets(self, hpas: list[CheckedHPA]) -> AsyncIterator[tuple[TargetKey, Target]]:
         """Yield the targets of built-in kinds, with one list request per kind."""
-        wanted = {one.target for one in patients}
+        wanted = {hpa.target for hpa in hpas}
         for (group, kind), resource in CORE_SCALABLE.items():
             keys = {key for key in wanted if key[:2] == (group, kind)}
             if not keys:
                 continue
             try:
-                async for body in self._listed(f"/apis/{group}/v1" if group else "/api/v1", resource):
+                async for body in self._list(f"/apis/{group}/v1" if group else "/api/v1", resource):
                     raw = msgspec.json.decode(body)
                     metadata = raw.get("metadata", {})
                     key = (group, kind, metadata.get("namespace", ""), metadata.get("name", ""))
                     if key in keys:
                         keys.discard(key)
-                        yield key, _target(body, raw, kind)
+                        yield key, _decode_target(body, raw, kind)
             except (ApiError, DecodeError) as error:
-                self._not_seen(f"cannot list {resource}: {error}")
+                self._record_failure(f"cannot list {resource}: {error}")
                 for key in keys:
                     yield key, Target(scalable=True)
                 continue
             for key in keys:
                 yield key, Target(exists=False, scalable=True)
 
-    async def _other(self, one: CheckedHPA, served: frozenset[str]) -> Target:
+    async def _get_custom_target(self, hpa: CheckedHPA, served: frozenset[str]) -> Target:
         """Look up a target of any other kind. Like `scaleForResourceMappings`, try every served version."""
-        reference = one.spec.target
+        reference = hpa.spec.target
         version = reference.api_version or "v1"
         group = version.rpartition("/")[0]
         others = sorted(other for other in served if group and other.rpartition("/")[0] == group)
-        for tried in dict.fromkeys((version, *others)):
-            prefix = f"/apis/{tried}" if group else f"/api/{tried}"
-            entries = await self._resources(tried, prefix)
+        for candidate in dict.fromkeys((version, *others)):
+            prefix = f"/apis/{candidate}" if group else f"/api/{candidate}"
+            entries = await self._get_resources(candidate, prefix)
             if entries is None:
                 return Target()
-            named = (every.name for every in entries if names.matches_kind(reference.kind, every.kind))
+            named = (item.name for item in entries if names.matches_kind(reference.kind, item.kind))
             plural = next((name for name in named if "/" not in name), None)
-            if plural is None or not any(every.name == f"{plural}/scale" for every in entries):
+            if plural is None or not any(item.name == f"{plural}/scale" for item in entries):
                 continue
             try:
-                path = prefix + path_of("namespaces", one.namespace, plural, reference.name)
+                path = prefix + path_of("namespaces", hpa.namespace, plural, reference.name)
                 await self._client.get(path, RequestClass.DISCOVERY)
             except NotFound:
                 return Target(exists=False, scalable=True)
             except ApiError as error:
-                self._not_seen(f"cannot get {plural} in {tried}: {error}")
+                self._record_failure(f"cannot get {plural} in {candidate}: {error}")
                 return Target(scalable=True)
             return Target(exists=True, scalable=True)
         return Target(scalable=False)
 
-    async def _resources(self, version: str, prefix: str) -> list[ResourceEntry] | None:
+    async def _get_resources(self, version: str, prefix: str) -> list[ResourceEntry] | None:
         """Return the resources of a group/version: empty if it is not served, or None if discovery failed."""
         try:
             return await get_resources(self._client, prefix)
         except NotFound:
             return []
         except ApiError as error:
-            self._not_seen(f"API discovery failed for {version}: {error}")
+            self._record_failure(f"API discovery failed for {version}: {error}")
             return None
 
-    async def _as_admitted(self, one: CheckedHPA, target: Target) -> Target:
+    async def _apply_pod_requests(self, hpa: CheckedHPA, target: Target) -> Target:
         """Use a real pod's requests if the template lacks a request or container, which admission may have added."""
         if target.requests is None or target.selector is None:
             return target
         requests = target.requests
-        known = {every.name for every in (*requests.containers, *requests.init_containers)}
+        known = {item.name for item in (*requests.containers, *requests.init_containers)}
         measured = [
-            metric for metric in one.spec.metrics if isinstance(metric, ResourceMetric | ContainerResourceMetric)
+            metric for metric in hpa.spec.metrics if isinstance(metric, ResourceMetric | ContainerResourceMetric)
         ]
         if not any(
             find_missing_requests(requests, metric.name, "")
@@ -180,23 +180,23 @@ class Reader:
         query = {"labelSelector": target.selector.text, "limit": "1"}
         try:
             body = await self._client.get(
-                path_of("api", "v1", "namespaces", one.namespace, "pods"), RequestClass.DISCOVERY, query=query
+                path_of("api", "v1", "namespaces", hpa.namespace, "pods"), RequestClass.DISCOVERY, query=query
             )
             for item in decode_list(body).items or ():
                 _, pod, _ = decode_pod(bytes(item))
                 return msgspec.structs.replace(target, requests=pod.requests)
         except (ApiError, DecodeError) as error:
-            self._not_seen(f"cannot list pods, so requests were checked only in pod templates: {error}")
+            self._record_failure(f"cannot list pods, so requests were checked only in pod templates: {error}")
         return target
 
-    async def _served(self) -> frozenset[str] | None:
+    async def _get_served_versions(self) -> frozenset[str] | None:
         try:
             return await get_group_versions(self._client)
         except ApiError as error:
-            self._not_seen(f"API discovery failed: {error}")
+            self._record_failure(f"API discovery failed: {error}")
             return None
 
-    async def _unavailable(self, version: str) -> str:
+    async def _check_api_service(self, version: str) -> str:
         """Return the reason an APIService is not Available, or ""."""
         group, _, number = version.partition("/")
         path = path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}")
@@ -205,31 +205,31 @@ class Reader:
         except NotFound:
             return ""
         except ApiError as error:
-            self._not_seen(f"cannot get the APIServices of the metrics APIs: {error}")
+            self._record_failure(f"cannot get the APIServices of the metrics APIs: {error}")
             return ""
         for condition in service.status.conditions or ():
             if condition.type == "Available" and condition.status != "True":
                 return f"{condition.reason}: {condition.message}"
         return ""
 
-    async def _failing(self, version: str) -> str:
+    async def _probe_api(self, version: str) -> str:
         """Send a request to an API and return its server or network error, or ""."""
         try:
-            await self._client.get(f"/apis/{version}", RequestClass.DISCOVERY, timeout_s=_ANSWERS_WITHIN_S)
+            await self._client.get(f"/apis/{version}", RequestClass.DISCOVERY, timeout_s=_PROBE_TIMEOUT_S)
         except (ServerFailure, TransportError) as error:
             return str(error)
         except ApiError:
             pass  # A client error, such as Forbidden, does not mean that the backend is down.
         return ""
 
-    def _not_seen(self, text: str) -> None:
+    def _record_failure(self, text: str) -> None:
         if text not in self.missing:
             self.missing.append(text)
 
-    async def _listed(self, prefix: str, resource: str) -> AsyncIterator[bytes]:
+    async def _list(self, prefix: str, resource: str) -> AsyncIterator[bytes]:
         """Yield the JSON of each object in a paginated list."""
         path = prefix + (path_of("namespaces", self._namespace, resource) if self._namespace else f"/{resource}")
-        query = {"limit": str(PAGE)}
+        query = {"limit": str(PAGE_SIZE)}
         while True:
             found = decode_list(await self._client.get(path, RequestClass.LIST, query=query))
             for item in found.items or ():
@@ -237,10 +237,10 @@ class Reader:
             token = found.metadata.continue_
             if not token:
                 return
-            query = {"limit": str(PAGE), "continue": token}
+            query = {"limit": str(PAGE_SIZE), "continue": token}
 
 
-def _target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
+def _decode_target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
     spec = raw.get("spec") or {}
     template = spec.get("template") or {}
     labels = (template.get("metadata") or {}).get("labels") or {}
@@ -257,12 +257,12 @@ def _target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
         scalable=True,
         selector=selector,
         labels=labels,
-        requests=_requests(template),
-        replicas_from=_replicas_from(raw),
+        requests=_decode_requests(template),
+        replicas_from=_find_replicas_owner(raw),
     )
 
 
-def _requests(template: dict[str, Any]) -> PodRequests | None:
+def _decode_requests(template: dict[str, Any]) -> PodRequests | None:
     """Decode the resource requests of a pod template, or return None if it is malformed."""
     pod = {"metadata": {"name": "template", "namespace": "template"}, "spec": template.get("spec") or {}, "status": {}}
     try:
@@ -271,7 +271,7 @@ def _requests(template: dict[str, Any]) -> PodRequests | None:
         return None
 
 
-def _replicas_from(raw: dict[str, Any]) -> str:
+def _find_replicas_owner(raw: dict[str, Any]) -> str:
     """Describe the applied manifest that sets `spec.replicas`, or return "" if there is none."""
     metadata = raw.get("metadata") or {}
     for entry in metadata.get("managedFields") or ():
@@ -284,5 +284,5 @@ def _replicas_from(raw: dict[str, Any]) -> str:
     except UNDECODABLE:
         return ""
     # Annotations are user input, so the value can have any shape.
-    said = content.get("spec") if isinstance(content, dict) else None
-    return "the manifest applied by kubectl" if isinstance(said, dict) and "replicas" in said else ""
+    spec = content.get("spec") if isinstance(content, dict) else None
+    return "the manifest applied by kubectl" if isinstance(spec, dict) and "replicas" in spec else ""

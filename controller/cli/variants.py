@@ -1,7 +1,8 @@
 """HPA manifests and what-if variants, shared by `replay` and `simulate`."""
 
+import difflib
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -12,9 +13,9 @@ from controller.analysis.lint.load import STDIN, load
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import ReplaySource
 from controller.analysis.recording.variants import Variant, override_settings
+from controller.api.codec.errors import printable
 from controller.api.gates import parse_gates
 from controller.api.spec import Gates
-from controller.cli.commands.replay.views import listed
 
 _HPA: Final = "hpa="
 _ALL_GATES: Final = parse_gates("AllAlpha=true,AllBeta=true")
@@ -43,7 +44,7 @@ class Manifest:
         if not self._results:
             raise ManifestError(f"{file}: no HorizontalPodAutoscaler found")
         if len(self._results) == 1:
-            _usable(self._results[0])
+            _require_spec(self._results[0])
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -56,13 +57,13 @@ class Manifest:
         Raises:
             ManifestError: The HPA is missing, duplicated, or invalid with these gates.
         """
-        meant = self._meant(hpa)
-        _usable(meant)
+        selected = self._select(hpa)
+        _require_spec(selected)
         if gates not in self._by_gates:
             self._by_gates[gates] = lint.lint(self._loaded, gates)
-        return _usable(self._by_gates[gates][self._results.index(meant)], f"; {self._gates_hint}")
+        return _require_spec(self._by_gates[gates][self._results.index(selected)], f"; {self._gates_hint}")
 
-    def _meant(self, hpa: str) -> lint.LintResult:
+    def _select(self, hpa: str) -> lint.LintResult:
         if len(self._results) == 1:
             return self._results[0]
         # Manifests often omit the namespace.
@@ -75,18 +76,18 @@ class Manifest:
                 raise ManifestError(f"{self._file}: {name} is defined {len(found)} times, at {lines}; keep one")
         for result in self._results:
             if not result.name:
-                _usable(result)  # The undecodable document may be the requested HPA.
-        names = listed(set(self.names), hpa)
+                _require_spec(result)  # The undecodable document may be the requested HPA.
+        names = format_similar_names(set(self.names), hpa)
         raise ManifestError(f"{self._file}: no HorizontalPodAutoscaler named {hpa}; found {names}")
 
 
-class Asked(msgspec.Struct, frozen=True):
+class VariantRequest(msgspec.Struct, frozen=True):
     """A variant from the command line. Its manifest is resolved separately for each recording."""
 
     variant: Variant
     manifest: Manifest | None = None
 
-    def of(self, course: ReplaySource, name: str, instead: str) -> Variant:
+    def resolve(self, source: ReplaySource, name: str, hint: str) -> Variant:
         """Return the variant for a recording, or for the HPA `name` in it.
 
         Raises:
@@ -96,14 +97,14 @@ class Asked(msgspec.Struct, frozen=True):
         """
         if self.manifest is None:
             return self.variant
-        hpa = name or course.hpa
+        hpa = name or source.hpa
         if not hpa:
-            raise RecordingError(f"{course.name} may have several HPAs, but {self.variant.label} needs one; {instead}")
-        gates = override_settings(course.settings, self.variant.assignments).gates
+            raise RecordingError(f"{source.name} may have several HPAs, but {self.variant.label} needs one; {hint}")
+        gates = override_settings(source.settings, self.variant.assignments).gates
         return replace(self.variant, spec=self.manifest.spec(hpa, gates))
 
 
-def parted(parts: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
+def split_variant(parts: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
     """Split a variant into its setting assignments and its `hpa=FILE` file names."""
     files = [part.removeprefix(_HPA) for part in parts if part.startswith(_HPA)]
     return tuple(part for part in parts if not part.startswith(_HPA)), files
@@ -115,10 +116,22 @@ def check_stdin(parts: Iterable[str]) -> None:
         raise ManifestError("standard input can be read only once; use files for the other manifests")
 
 
-def _usable(result: lint.LintResult, hint: str = "") -> dict[str, Any]:
+def _require_spec(result: lint.LintResult, hint: str = "") -> dict[str, Any]:
     if result.errors or result.defaulted is None:
         error = result.errors[0]
         field = f"{error.field}: " if error.field else ""
         raise ManifestError(f"{error.file}:{error.line}: {field}{error.message}{hint}")
     spec: dict[str, Any] = result.defaulted["spec"]
     return spec
+
+
+LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+VARIANTS_MAX: Final = len(LETTERS)
+LISTED_MAX: Final = 10
+
+
+def format_similar_names(names: Collection[str], wanted: str) -> str:
+    """List the names most similar to `wanted`, and count the rest."""
+    likely = sorted(difflib.get_close_matches(wanted, names, n=LISTED_MAX, cutoff=0.0))
+    more = f" and {len(names) - LISTED_MAX} more" if len(names) > LISTED_MAX else ""
+    return printable(f"{', '.join(likely)}{more}", 4_000)
