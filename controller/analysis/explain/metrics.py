@@ -124,7 +124,8 @@ def _describe_per_pod(
     if details.refilled is not None:
         ratio = details.refilled.ratio
         lines.append(
-            f"adjusted for missing or unready pods: {_format_usage(details.refilled, resource)}: ratio {_format_ratio(ratio)}"
+            f"adjusted for missing or unready pods, "
+            f"{_format_usage(details.refilled, resource)}: ratio {_format_ratio(ratio)}"
         )
     match details.rule:
         case Rule.WITHIN_TOLERANCE | Rule.FILLED_WITHIN_TOLERANCE:
@@ -185,7 +186,10 @@ def _format_product(ratio: float, count: int, which: str, replicas: int) -> str:
     shown = f"{product:.5g}"
     if math.isfinite(product) and ("e" in shown or math.ceil(float(shown)) != replicas):
         shown = f"{product:.17g}"  # Show the tiny excess that made the count round up.
-    return f"ratio {_format_ratio(ratio)} × {count} {which} {noun} = {shown}, rounded up → {_format_count(product, replicas)}"
+    return (
+        f"ratio {_format_ratio(ratio)} × {count} {which} {noun} = {shown}, "
+        f"rounded up → {_format_count(product, replicas)}"
+    )
 
 
 def _format_count(count: float, replicas: int) -> str:

@@ -63,7 +63,7 @@ class Workload:
         return frozenset(pod.name for pod in self._pods)
 
     def pods(self, t_ns: int, start_ns: int) -> tuple[Pod, ...]:
-        """Return the pods as the algorithm observes them. `start_ns` is the wall time at which the simulation starts."""
+        """Return the pods as the algorithm observes them. `start_ns` is the wall time at the start."""
         return tuple(self._observe(pod, t_ns, start_ns) for pod in self._pods)
 
     def _observe(self, pod: SimulatedPod, t_ns: int, start_ns: int) -> Pod:

@@ -106,7 +106,7 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
     names = max(len("NAMESPACE/NAME"), *(len(item.hpa) for item in hpas))
     yield f"{'NAMESPACE/NAME':<{names}}  {'AGREE':>7}  INPUT-DIFF  LOGIC-DIFF"
     for item in sorted(hpas, key=lambda item: (-item.differences.logic, -item.differences.input, item.hpa)):
-        yield f"{one.hpa:<{names}}  {item.agreeing:>7}  {item.differences.input:>10}  {item.differences.logic:>10}"
+        yield f"{item.hpa:<{names}}  {item.agreeing:>7}  {item.differences.input:>10}  {item.differences.logic:>10}"
     for difference in response.latest:
         yield ""
         yield from _format_difference(difference, width)

@@ -13,7 +13,7 @@ from controller.analysis.doctor.findings import Finding
 from controller.analysis.doctor.snapshot import find_missing_requests
 from controller.analysis.explain.top import PATH, Row, TopResponse
 from controller.cli.commands.doctor.command import Report, format_report
-from controller.cli.commands.doctor.reader import _replicas_from, _target
+from controller.cli.commands.doctor.reader import _decode_target, _find_replicas_owner
 from controller.cli.main import main
 from controller.cli.remote.client import connect_controller
 from controller.cli.remote.location import ControllerLocation, UnreachableError
@@ -52,13 +52,13 @@ def workload(**metadata: Any) -> dict[str, Any]:
     ],
 )
 def test_who_sets_the_replicas_is_read_from_the_object(metadata: dict[str, Any], said: str) -> None:
-    found = _replicas_from(workload(**metadata))
+    found = _find_replicas_owner(workload(**metadata))
     assert (said in found) if said else not found
 
 
 def test_a_target_is_read_with_selector_labels_and_requests() -> None:
     raw = workload()
-    target = _target(json.dumps(raw).encode(), raw, "Deployment")
+    target = _decode_target(json.dumps(raw).encode(), raw, "Deployment")
     assert target.selector is not None
     assert target.selector.matches(target.labels)
     assert target.requests is not None

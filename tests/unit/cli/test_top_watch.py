@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from controller.analysis.explain.top import TopResponse
-from controller.cli.commands.top.command import _CLEARED
+from controller.cli.commands.top.command import _CLEAR_SCREEN
 from controller.server.listener import Listener
 from tests.unit.cli.explain_cluster import WAIT_S
 from tests.unit.cli.going_on import going_on
@@ -113,7 +113,7 @@ async def _screen(port: int, *, lines: int, columns: int) -> AsyncIterator[Async
 
 
 async def _screens(reader: asyncio.StreamReader) -> AsyncIterator[str]:
-    cleared = _CLEARED.encode()
+    cleared = _CLEAR_SCREEN.encode()
     await reader.readuntil(cleared)
     while True:
         yield (await reader.readuntil(cleared)).removesuffix(cleared).decode()

@@ -148,7 +148,7 @@ def _select_hpa(manifest: Manifest, name: str) -> str:
     names = manifest.names
     if not name and len(names) > 1:
         raise UsageError(
-            f"there are several HorizontalPodAutoscalers; choose one with --name: {format_similar_names(set(names), '')}"
+            f"the manifest has several HPAs; choose one with --name: {format_similar_names(set(names), '')}"
         )
     if name and names and not {name, name.partition("/")[2]} & {*names}:
         raise UsageError(
