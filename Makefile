@@ -52,9 +52,13 @@ check: $(VENV)/.development ## Check formatting, lint, types and the import cont
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
+# Each worker has its own control plane and takes whole files, slowest first.
+E2E_WORKERS ?= 3
+E2E_PARALLEL = --numprocesses=$(E2E_WORKERS) --dist=loadfile --no-loadscope-reorder
+
 .PHONY: e2e
 e2e: $(VENV)/.development e2e-tools ## Run the tests against the real control plane (builds it first; needs Go)
-	$(BIN)/python -m pytest $(or $(TESTS),tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda)
+	$(BIN)/python -m pytest $(or $(TESTS),$(E2E_PARALLEL) tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda)
 
 .PHONY: image-check
 image-check: $(VENV)/.development e2e-tools ## Do the Dockerfile's steps without a container engine (two minutes; needs root or subordinate ids)

@@ -19,7 +19,7 @@ CLIENTS = 400
 _SLOW_S = 2.0
 
 
-async def _ask(session: aiohttp.ClientSession, url: str) -> None:
+async def _list_forever(session: aiohttp.ClientSession, url: str) -> None:
     while True:
         with suppress(aiohttp.ClientError, TimeoutError):
             async with session.get(f"{url}/api/v1/configmaps") as response:
@@ -36,7 +36,7 @@ async def _main(url: str, authority: str, certificate: str, key: str) -> None:
     # A small read buffer keeps the server blocked on writing.
     connector = aiohttp.TCPConnector(ssl=context, limit=0)
     async with aiohttp.ClientSession(connector=connector, read_bufsize=1024) as session:
-        await asyncio.gather(*(_ask(session, url) for _ in range(CLIENTS)))
+        await asyncio.gather(*(_list_forever(session, url) for _ in range(CLIENTS)))
 
 
 if __name__ == "__main__":

@@ -25,8 +25,8 @@ __all__ = ["pytest_collection_modifyitems", "session_loop"]
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
 async def control_plane(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[ControlPlane]:
     """Start etcd and kube-apiserver, without kube-controller-manager, and install the Fleet and Swarm CRDs."""
-    folder = tmp_path_factory.mktemp("control-plane")
-    async with ControlPlane.start(folder) as plane:
+    directory = tmp_path_factory.mktemp("control-plane")
+    async with ControlPlane.start(directory) as plane:
         for kind in (FLEET, SWARM):
             await create_custom_kind(plane.admin, kind)
         yield plane

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 EXEC_VERSION = "client.authentication.k8s.io/v1"
 # The lifetime of the plugin's first certificate.
-_LIFE = dt.timedelta(seconds=15)
+_LIFETIME = dt.timedelta(seconds=15)
 
 _PLUGIN = """\
 #!/bin/sh
@@ -38,16 +38,16 @@ cat "$1"
 
 
 @dataclasses.dataclass(frozen=True)
-class Renewal:
+class Rotation:
     """A kubeconfig user entry and the means to rotate its credentials."""
 
     name: str
     entry: Mapping[str, Any]
     user: str
     """The initial username."""
-    renew: Callable[[], Awaitable[None]]
+    rotate: Callable[[], Awaitable[None]]
     """Installs new credentials and, where possible, revokes the old ones."""
-    renewed: Callable[[int], bool]
+    is_rotated: Callable[[int], bool]
     """Returns whether the new credentials have been used since an audit log offset."""
     calls: Path | None = None
     """A file with the plugin's KUBERNETES_EXEC_INFO, one line per call."""
@@ -74,40 +74,40 @@ async def _tokens(plane: ControlPlane, name: str) -> AsyncIterator[tuple[str, st
 
 
 @asynccontextmanager
-async def token_file(plane: ControlPlane, folder: Path) -> AsyncIterator[Renewal]:
+async def token_file(plane: ControlPlane, directory: Path) -> AsyncIterator[Rotation]:
     """Provide a token file like the one that the kubelet projects."""
-    name, path = "token-file", folder / "token"
+    name, path = "token-file", directory / "token"
     async with _tokens(plane, name) as (first, second, revoke):
         _replace(path, first)
 
-        async def renew() -> None:
+        async def rotate() -> None:
             _replace(path, second)
             await revoke()
 
         user = f"system:serviceaccount:{LEASE_NAMESPACE}:{name}"
-        yield Renewal(name, {"tokenFile": str(path)}, user, renew, _came_with_token(plane, user, second))
+        yield Rotation(name, {"tokenFile": str(path)}, user, rotate, _token_usage_check(plane, user, second))
 
 
 @asynccontextmanager
-async def token_plugin(plane: ControlPlane, folder: Path) -> AsyncIterator[Renewal]:
+async def token_plugin(plane: ControlPlane, directory: Path) -> AsyncIterator[Rotation]:
     """Provide an exec plugin that returns a token without an expiry time."""
-    name, path = "token-plugin", folder / "token.json"
+    name, path = "token-plugin", directory / "token.json"
     async with _tokens(plane, name) as (first, second, revoke):
-        _replace(path, _printed({"token": first}))
+        _replace(path, _exec_credential({"token": first}))
 
-        async def renew() -> None:
-            _replace(path, _printed({"token": second}))
+        async def rotate() -> None:
+            _replace(path, _exec_credential({"token": second}))
             await revoke()
 
         user = f"system:serviceaccount:{LEASE_NAMESPACE}:{name}"
-        renewed = _came_with_token(plane, user, second)
-        yield Renewal(name, _exec_entry(folder, path), user, renew, renewed, path.with_name("token.json.calls"))
+        is_rotated = _token_usage_check(plane, user, second)
+        yield Rotation(name, _exec_entry(directory, path), user, rotate, is_rotated, path.with_name("token.json.calls"))
 
 
-def certificate_files(plane: ControlPlane, folder: Path) -> Renewal:
+def certificate_files(plane: ControlPlane, directory: Path) -> Rotation:
     """Provide client certificate and key files."""
     name = "certificate-files"
-    certificate, key = folder / "client.crt", folder / "client.key"
+    certificate, key = directory / "client.crt", directory / "client.key"
     credentials = [plane.credential_for(f"{name}-{number}", [CONTROLLERS]) for number in (1, 2)]
 
     def put(number: int) -> None:
@@ -116,40 +116,40 @@ def certificate_files(plane: ControlPlane, folder: Path) -> Renewal:
 
     put(0)
 
-    async def renew() -> None:
+    async def rotate() -> None:
         put(1)
 
-    def renewed(start: int) -> bool:
+    def is_rotated(start: int) -> bool:
         return bool(requests_of(plane, f"{name}-2", start))
 
     entry = {"client-certificate": str(certificate), "client-key": str(key)}
-    return Renewal(name, entry, f"{name}-1", renew, renewed)
+    return Rotation(name, entry, f"{name}-1", rotate, is_rotated)
 
 
-def certificate_plugin(plane: ControlPlane, folder: Path) -> Renewal:
+def certificate_plugin(plane: ControlPlane, directory: Path) -> Rotation:
     """Provide an exec plugin whose first client certificate expires soon."""
-    name, path = "certificate-plugin", folder / "certificate.json"
+    name, path = "certificate-plugin", directory / "certificate.json"
 
     def put(number: int, **status: str) -> None:
         credential = plane.credential_for(f"{name}-{number}", [CONTROLLERS])
         texts = credential.certificate.read_text(), credential.key.read_text()
-        _replace(path, _printed({"clientCertificateData": texts[0], "clientKeyData": texts[1], **status}))
+        _replace(path, _exec_credential({"clientCertificateData": texts[0], "clientKeyData": texts[1], **status}))
 
-    expiry = dt.datetime.now(dt.UTC) + _LIFE  # noqa: TID251  # expirationTimestamp is wall-clock time
+    expiry = dt.datetime.now(dt.UTC) + _LIFETIME  # noqa: TID251  # expirationTimestamp is wall-clock time
     put(1, expirationTimestamp=expiry.strftime("%Y-%m-%dT%H:%M:%SZ"))
 
-    async def renew() -> None:
+    async def rotate() -> None:
         put(2)
 
-    def renewed(start: int) -> bool:
+    def is_rotated(start: int) -> bool:
         return bool(requests_of(plane, f"{name}-2", start))
 
     calls = path.with_name("certificate.json.calls")
-    return Renewal(name, _exec_entry(folder, path), f"{name}-1", renew, renewed, calls)
+    return Rotation(name, _exec_entry(directory, path), f"{name}-1", rotate, is_rotated, calls)
 
 
-def _exec_entry(folder: Path, output: Path) -> Mapping[str, Any]:
-    plugin = folder / "plugin"
+def _exec_entry(directory: Path, output: Path) -> Mapping[str, Any]:
+    plugin = directory / "plugin"
     plugin.write_text(_PLUGIN)
     plugin.chmod(0o700)
     return {
@@ -163,18 +163,18 @@ def _exec_entry(folder: Path, output: Path) -> Mapping[str, Any]:
     }
 
 
-def _printed(status: Mapping[str, str]) -> str:
+def _exec_credential(status: Mapping[str, str]) -> str:
     return json.dumps({"apiVersion": EXEC_VERSION, "kind": "ExecCredential", "status": status})
 
 
-def _came_with_token(plane: ControlPlane, user: str, token: str) -> Callable[[int], bool]:
+def _token_usage_check(plane: ControlPlane, user: str, token: str) -> Callable[[int], bool]:
     payload = token.split(".")[1]
     claims = json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))
 
-    def came(start: int) -> bool:
-        return any(each.credential == f"JTI={claims['jti']}" for each in requests_of(plane, user, start))
+    def was_used(start: int) -> bool:
+        return any(item.credential == f"JTI={claims['jti']}" for item in requests_of(plane, user, start))
 
-    return came
+    return was_used
 
 
 def _replace(path: Path, text: str) -> None:

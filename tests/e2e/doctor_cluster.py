@@ -41,12 +41,12 @@ _FLAGS = ("--foreign-writer-silence-periods=600", "--feature-gates=HPAScaleToZer
 _LONG_AGO = dt.timedelta(minutes=20)
 
 
-class DoctorScene:
+class DoctorCluster:
     """A cluster with broken HPAs in `namespace` and a working HPA in `healthy_namespace`."""
 
-    def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, sound: str) -> None:
+    def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, healthy_namespace: str) -> None:
         self.namespace = namespace
-        self.sound = sound
+        self.healthy_namespace = healthy_namespace
         self._plane = plane
         self._admin = plane.admin
         self._server = server
@@ -54,20 +54,20 @@ class DoctorScene:
 
     @classmethod
     @asynccontextmanager
-    async def set_up(cls, folder: Path) -> AsyncIterator[DoctorScene]:
+    async def set_up(cls, directory: Path) -> AsyncIterator[DoctorCluster]:
         """Create the HPAs and wait until a controller has synced them."""
-        started = ControlPlane.start(folder, api_server_flags=[_AS_JSON])
+        started = ControlPlane.start(directory, api_server_flags=[_AS_JSON])
         async with started as plane, MetricsServer.start(plane.files) as server, AsyncExitStack() as stack:
             await register_metrics_apis(plane.admin, server.port, plane.files.authority, _SERVED)
             await install_controller_rbac(plane.admin)
-            broken, sound = [await create_namespace(plane.admin, name) for name in ("broken", "sound")]
-            scene = cls(plane, server, broken, sound)
-            await scene._fill(stack)
+            broken, healthy_namespace = [await create_namespace(plane.admin, name) for name in ("broken", "sound")]
+            cluster = cls(plane, server, broken, healthy_namespace)
+            await cluster._populate(stack)
             controller = await stack.enter_async_context(ControllerProcess.start(plane, "diagnosed", *_FLAGS))
-            scene._address = controller.address("/top")
+            cluster._address = controller.address("/top")
             await controller.wait_for_syncs(30)
-            await scene._interfere()
-            yield scene
+            await cluster._write_foreign_status()
+            yield cluster
 
     async def doctor(self, *flags: str, namespace: str) -> ProcessResult:
         """Run `hpa-controller doctor` for a namespace."""
@@ -80,41 +80,41 @@ class DoctorScene:
             *flags,
         )
 
-    async def _fill(self, stack: AsyncExitStack) -> None:
+    async def _populate(self, stack: AsyncExitStack) -> None:
         long_ago = dt.datetime.now(dt.UTC) - _LONG_AGO  # noqa: TID251 - samples are dated by the wall clock
         self._server.values.set_external(self.namespace, QUEUE, Series("10"))
         self._server.values.set_external(self.namespace, "old", Series("10", timestamp=long_ago))
         self._server.values.set_external(self.namespace, "long", Series("100"))
-        self._server.values.set_external(self.sound, QUEUE, Series("10"))
-        for namespace in (self.namespace, self.sound):
-            await self._target(stack, "healthy", namespace=namespace)
-            await self._scaled("healthy", BY_QUEUE, namespace=namespace)
-        await self._target(stack, "no-requests", requests={})
-        await self._scaled("no-requests", _CPU)
-        await self._target(stack, "containers")
-        await self._scaled("containers", autoscalers.container_resource("sidecar", "cpu", averageUtilization=50))
-        await self._target(stack, "broad", labels={"team": "front"})
-        await self._scaled("broad", BY_QUEUE)
-        await self._target(stack, "narrow", labels={"team": "front", "part": "search"})
-        await self._scaled("narrow", BY_QUEUE)
-        await self._target(stack, "shared")
+        self._server.values.set_external(self.healthy_namespace, QUEUE, Series("10"))
+        for namespace in (self.namespace, self.healthy_namespace):
+            await self._create_target(stack, "healthy", namespace=namespace)
+            await self._create_hpa("healthy", BY_QUEUE, namespace=namespace)
+        await self._create_target(stack, "no-requests", requests={})
+        await self._create_hpa("no-requests", _CPU)
+        await self._create_target(stack, "containers")
+        await self._create_hpa("containers", autoscalers.container_resource("sidecar", "cpu", averageUtilization=50))
+        await self._create_target(stack, "broad", labels={"team": "front"})
+        await self._create_hpa("broad", BY_QUEUE)
+        await self._create_target(stack, "narrow", labels={"team": "front", "part": "search"})
+        await self._create_hpa("narrow", BY_QUEUE)
+        await self._create_target(stack, "shared")
         for name in ("duplicate-a", "duplicate-b"):
-            await self._scaled(name, BY_QUEUE, target="shared")
-        await self._scaled("orphan", BY_QUEUE)
-        await self._scaled("agent", BY_QUEUE, kind="DaemonSet")
+            await self._create_hpa(name, BY_QUEUE, target="shared")
+        await self._create_hpa("orphan", BY_QUEUE)
+        await self._create_hpa("agent", BY_QUEUE, kind="DaemonSet")
         for name, metric in {"contested": BY_QUEUE, "stale": autoscalers.external("old", averageValue="10")}.items():
-            await self._target(stack, name)
-            await self._scaled(name, metric)
-        await self._target(stack, "no-adapter")
-        await self._scaled("no-adapter", autoscalers.pods("requests", averageValue="1"))
-        await self._target(stack, "applied", applied=True)
-        await self._scaled("applied", BY_QUEUE)
+            await self._create_target(stack, name)
+            await self._create_hpa(name, metric)
+        await self._create_target(stack, "no-adapter")
+        await self._create_hpa("no-adapter", autoscalers.pods("requests", averageValue="1"))
+        await self._create_target(stack, "applied", applied=True)
+        await self._create_hpa("applied", BY_QUEUE)
         await self._pin(stack)
-        await self._target(stack, "cpu-only")
-        await self._scaled("cpu-only", BY_QUEUE, minimum=0)
-        await self._without_signal("cpu-only")
+        await self._create_target(stack, "cpu-only")
+        await self._create_hpa("cpu-only", BY_QUEUE, minimum=0)
+        await self._store_cpu_only_spec("cpu-only")
 
-    async def _target(
+    async def _create_target(
         self,
         stack: AsyncExitStack,
         name: str,
@@ -133,10 +133,10 @@ class DoctorScene:
             await self._plane.kubectl("apply", "--namespace", at, "--filename=-", stdin=json.dumps(manifest))
         else:
             await self._admin.create(DEPLOYMENT.path(at), manifest)
-        player = await stack.enter_async_context(WorkloadSimulator(self._admin, DEPLOYMENT, at, name))
-        await player.wait_for_replicas(1)
+        workload = await stack.enter_async_context(WorkloadSimulator(self._admin, DEPLOYMENT, at, name))
+        await workload.wait_for_replicas(1)
 
-    async def _scaled(
+    async def _create_hpa(
         self,
         name: str,
         metric: Mapping[str, Any],
@@ -153,8 +153,8 @@ class DoctorScene:
 
     async def _pin(self, stack: AsyncExitStack) -> None:
         """Create an HPA whose ScalingLimited condition has been True for 20 minutes."""
-        await self._target(stack, "pinned")
-        await self._scaled("pinned", autoscalers.external("long", averageValue="10"), maximum=1)
+        await self._create_target(stack, "pinned")
+        await self._create_hpa("pinned", autoscalers.external("long", averageValue="10"), maximum=1)
         since = dt.datetime.now(dt.UTC) - _LONG_AGO  # noqa: TID251 - conditions are dated by the wall clock
         condition = {
             "type": "ScalingLimited",
@@ -165,13 +165,13 @@ class DoctorScene:
         status = {"currentReplicas": 1, "desiredReplicas": 1, "conditions": [condition]}
         await self._admin.patch(autoscalers.path(self.namespace, "pinned", "status"), {"status": status})
 
-    async def _without_signal(self, name: str) -> None:
+    async def _store_cpu_only_spec(self, name: str) -> None:
         """Give an HPA with minReplicas 0 only a CPU metric. The API server rejects this, so edit etcd directly."""
         key = f"/registry/horizontalpodautoscalers/{self.namespace}/{name}"
         encoded = base64.b64encode(key.encode()).decode()
         async with aiohttp.ClientSession(f"{self._plane.etcd_url}/v3/kv/", raise_for_status=True) as etcd:
-            async with etcd.post("range", json={"key": encoded}) as answer:
-                [found] = (await answer.json())["kvs"]
+            async with etcd.post("range", json={"key": encoded}) as response:
+                [found] = (await response.json())["kvs"]
             stored = json.loads(base64.b64decode(found["value"]))
             assert stored["apiVersion"] == autoscalers.GROUP_VERSION
             stored["spec"]["metrics"] = [_CPU]
@@ -179,13 +179,13 @@ class DoctorScene:
             async with etcd.post("put", json={"key": encoded, "value": value}):
                 pass
 
-    async def _interfere(self) -> None:
+    async def _write_foreign_status(self) -> None:
         """Write a status as another controller, and wait until all problems are visible."""
         path = f"{autoscalers.path(self.namespace, 'contested', 'status')}?fieldManager=another-controller"
         await self._admin.patch(path, {"status": {"desiredReplicas": 3}})
 
         async def noticed() -> bool:
-            events = await autoscalers.events_of(self._admin, self.namespace, "contested")
+            events = await autoscalers.list_events(self._admin, self.namespace, "contested")
             return "ForeignWriter" in {event["reason"] for event in events}
 
         await wait_until(noticed, "the foreign writer to be noticed")

@@ -125,7 +125,7 @@ def custom_cases(values: MetricsValues, namespace: str) -> list[Case]:
         Case(
             "object-value",
             DEPLOYMENT,
-            [autoscalers.of_object(ingress, "hits", value="10")],
+            [autoscalers.object_metric(ingress, "hits", value="10")],
             load.object_share(values, described["ingress"], "hits"),
             40_000,
             "Ingress metric hits",
@@ -133,7 +133,7 @@ def custom_cases(values: MetricsValues, namespace: str) -> list[Case]:
         Case(
             "object-average",
             STATEFUL_SET,
-            [autoscalers.of_object(fleet, "parcels", averageValue="2500m")],
+            [autoscalers.object_metric(fleet, "parcels", averageValue="2500m")],
             load.object_total(values, described["fleet"], "parcels"),
             10_000,
             "external metric parcels(nil)",
@@ -141,7 +141,7 @@ def custom_cases(values: MetricsValues, namespace: str) -> list[Case]:
         Case(
             "core-object-value",
             DEPLOYMENT,
-            [autoscalers.of_object(service, "sessions", value="10")],
+            [autoscalers.object_metric(service, "sessions", value="10")],
             load.object_share(values, described["service"], "sessions"),
             40_000,
             "Service metric sessions",
@@ -149,7 +149,7 @@ def custom_cases(values: MetricsValues, namespace: str) -> list[Case]:
         Case(
             "namespace-value",
             REPLICA_SET,
-            [autoscalers.of_object(anything, "quota", value="100")],
+            [autoscalers.object_metric(anything, "quota", value="100")],
             load.object_share(values, namespace_object(namespace), "quota"),
             400_000,
             "Namespace metric quota",

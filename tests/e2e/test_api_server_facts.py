@@ -61,18 +61,18 @@ AVERAGE_VALUES = {
 TOLERANCES = {"0": "0", "00": "0", "-0": "0", "0.0": "0", "0e3": "0", "0Ki": "0", "0.10": "100m", "1e-1": "100e-3"}
 
 
-def generated(dice: random.Random) -> str:
+def generate_quantity(rng: random.Random) -> str:
     """Generate a positive quantity in a random notation."""
     while True:
-        whole = "".join(dice.choices("00001234567890", k=dice.choice((0, 1, 2, 3, 4, 16, 21))))
-        fraction = dice.choice(("", "", ".", "." + "".join(dice.choices("0000123456789", k=dice.randint(1, 13)))))
-        exponent = f"{dice.choice('eE')}{dice.choice(('', '+', '-'))}{dice.randint(0, 25)}"
-        text = dice.choice(("", "", "+")) + whole + fraction + (dice.choice((*SUFFIXES, exponent)))
+        whole = "".join(rng.choices("00001234567890", k=rng.choice((0, 1, 2, 3, 4, 16, 21))))
+        fraction = rng.choice(("", "", ".", "." + "".join(rng.choices("0000123456789", k=rng.randint(1, 13)))))
+        exponent = f"{rng.choice('eE')}{rng.choice(('', '+', '-'))}{rng.randint(0, 25)}"
+        text = rng.choice(("", "", "+")) + whole + fraction + (rng.choice((*SUFFIXES, exponent)))
         if (whole or fraction.strip(".")) and parse(text).sign() > 0:
             return text
 
 
-async def stored(admin: ApiClient, namespace: str, texts: Sequence[str | float]) -> list[str]:
+async def store_quantities(admin: ApiClient, namespace: str, texts: Sequence[str | float]) -> list[str]:
     """Return the values as the API server stores them in averageValue."""
     metrics = [autoscalers.external("metric", averageValue=text) for text in texts]
     created = await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", TARGET, metrics))
@@ -82,11 +82,11 @@ async def stored(admin: ApiClient, namespace: str, texts: Sequence[str | float])
 
 async def test_stored_quantities_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
     admin = control_plane.admin
-    found = dict(zip(AVERAGE_VALUES, await stored(admin, namespace, list(AVERAGE_VALUES)), strict=True))
+    found = dict(zip(AVERAGE_VALUES, await store_quantities(admin, namespace, list(AVERAGE_VALUES)), strict=True))
     assert found == AVERAGE_VALUES
     assert {text: stored_form(text) for text in AVERAGE_VALUES} == AVERAGE_VALUES
     # JSON numbers are accepted too.
-    assert await stored(admin, namespace, [5, 1.5, 1000, 0.001]) == ["5", "1500m", "1k", "1m"]
+    assert await store_quantities(admin, namespace, [5, 1.5, 1000, 0.001]) == ["5", "1500m", "1k", "1m"]
 
 
 async def test_terminating_namespace_rejects_events_with_distinct_cause(
@@ -95,9 +95,9 @@ async def test_terminating_namespace_rejects_events_with_distinct_cause(
     admin = control_plane.admin
     await admin.delete(f"/api/v1/namespaces/{namespace}")
     event = {"metadata": {"name": "web.1"}, "involvedObject": {"namespace": namespace}}
-    with pytest.raises(ApiError) as refusal:
+    with pytest.raises(ApiError) as rejection:
         await admin.create(f"/api/v1/namespaces/{namespace}/events", event)
-    assert isinstance(error_from_response(refusal.value.status, {}, refusal.value.body), Terminating)
+    assert isinstance(error_from_response(rejection.value.status, {}, rejection.value.body), Terminating)
 
 
 async def test_stored_tolerances_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
@@ -108,14 +108,14 @@ async def test_stored_tolerances_match_api_server(control_plane: ControlPlane, n
 
 
 async def test_random_quantities_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
-    dice = random.Random(36)  # noqa: S311  # reproducible test data
+    rng = random.Random(36)  # noqa: S311  # reproducible test data
     for _ in range(6):
-        texts = [generated(dice) for _ in range(60)]
-        found = await stored(control_plane.admin, namespace, texts)
+        texts = [generate_quantity(rng) for _ in range(60)]
+        found = await store_quantities(control_plane.admin, namespace, texts)
         assert dict(zip(texts, found, strict=True)) == {text: stored_form(text) for text in texts}
 
 
-async def created_autoscaler(admin: ApiClient, namespace: str) -> dict[str, Any]:
+async def create_autoscaler(admin: ApiClient, namespace: str) -> dict[str, Any]:
     manifest = autoscalers.manifest(
         "web",
         TARGET,
@@ -129,7 +129,7 @@ async def created_autoscaler(admin: ApiClient, namespace: str) -> dict[str, Any]
 
 async def test_status_update_needs_no_spec_or_managed_fields(control_plane: ControlPlane, namespace: str) -> None:
     admin = control_plane.admin
-    before = await created_autoscaler(admin, namespace)
+    before = await create_autoscaler(admin, namespace)
     metadata = {name: value for name, value in before["metadata"].items() if name != "managedFields"}
     body = {"metadata": metadata, "status": STATUS}
     after = await admin.replace(autoscalers.path(namespace, "web", "status"), body)
@@ -145,7 +145,7 @@ async def test_status_update_needs_no_spec_or_managed_fields(control_plane: Cont
 async def test_status_update_replaces_metadata(control_plane: ControlPlane, namespace: str) -> None:
     """This is why the controller sends the complete metadata back."""
     admin = control_plane.admin
-    before = await created_autoscaler(admin, namespace)
+    before = await create_autoscaler(admin, namespace)
     metadata = {"name": "web", "resourceVersion": before["metadata"]["resourceVersion"], "annotations": {"new": "one"}}
     after = await admin.replace(autoscalers.path(namespace, "web", "status"), {"metadata": metadata, "status": STATUS})
     assert "labels" not in after["metadata"]
@@ -156,13 +156,13 @@ async def test_status_update_replaces_metadata(control_plane: ControlPlane, name
 async def test_unchanged_status_keeps_resource_version(control_plane: ControlPlane, namespace: str) -> None:
     admin = control_plane.admin
     path = autoscalers.path(namespace, "web", "status")
-    first = await admin.replace(path, {**await created_autoscaler(admin, namespace), "status": STATUS})
+    first = await admin.replace(path, {**await create_autoscaler(admin, namespace), "status": STATUS})
     again = await admin.replace(path, {"metadata": first["metadata"], "status": STATUS})
     assert again["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
 
 
 @pytest.mark.parametrize(
-    ("changed", "said"),
+    ("changed", "message"),
     [
         ({"resourceVersion": "1"}, "the object has been modified"),
         ({"uid": "another"}, "UID in precondition: another"),
@@ -170,16 +170,16 @@ async def test_unchanged_status_keeps_resource_version(control_plane: ControlPla
     ids=["version", "uid"],
 )
 async def test_scale_update_with_wrong_precondition_conflicts(
-    control_plane: ControlPlane, namespace: str, changed: dict[str, str], said: str
+    control_plane: ControlPlane, namespace: str, changed: dict[str, str], message: str
 ) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 1))
     path = DEPLOYMENT.path(namespace, "web", "scale")
     scale = await admin.get(path)
     body = {**scale, "metadata": {**scale["metadata"], **changed}, "spec": {"replicas": 2}}
-    with pytest.raises(ApiError, match=said) as refused:
+    with pytest.raises(ApiError, match=message) as rejected:
         await admin.replace(path, body)
-    assert (refused.value.status, refused.value.reason) == (409, "Conflict")
+    assert (rejected.value.status, rejected.value.reason) == (409, "Conflict")
     assert (await admin.get(path))["spec"]["replicas"] == 1
 
 
@@ -191,8 +191,8 @@ async def test_scale_update_without_resource_version_is_unconditional(
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 1))
     path = DEPLOYMENT.path(namespace, "web", "scale")
     body = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "web", "namespace": namespace}}
-    answer = await admin.replace(path, {**body, "spec": {"replicas": 4}})
-    assert answer["spec"]["replicas"] == 4
+    response = await admin.replace(path, {**body, "spec": {"replicas": 4}})
+    assert response["spec"]["replicas"] == 4
 
 
 async def test_missing_subresource_and_missing_object_have_different_messages(

@@ -39,52 +39,52 @@ VALUES = ["", "web", "Web", "1", "01", "v1.2.3", "x_y", "l" * 63]
 REPLICAS = [None, 0, 1, 7, 2**31 - 1]
 
 
-def labels(dice: random.Random) -> dict[str, str]:
+def labels(rng: random.Random) -> dict[str, str]:
     """Generate one to six labels in random order."""
-    return {key: dice.choice(VALUES) for key in dice.sample(KEYS[:6], dice.randint(1, 6))}
+    return {key: rng.choice(VALUES) for key in rng.sample(KEYS[:6], rng.randint(1, 6))}
 
 
-def label_selector(dice: random.Random, own: dict[str, str]) -> dict[str, Any]:
+def label_selector(rng: random.Random, pod_labels: dict[str, str]) -> dict[str, Any]:
     """Generate a selector that matches the labels."""
-    chosen = dice.sample(sorted(own), dice.randint(0, len(own)))
-    expressions = [expression(dice, own) for _ in range(dice.randint(0 if chosen else 1, 5))]
-    selector: dict[str, Any] = {"matchLabels": {key: own[key] for key in chosen}} if chosen else {}
+    selected = rng.sample(sorted(pod_labels), rng.randint(0, len(pod_labels)))
+    expressions = [expression(rng, pod_labels) for _ in range(rng.randint(0 if selected else 1, 5))]
+    selector: dict[str, Any] = {"matchLabels": {key: pod_labels[key] for key in selected}} if selected else {}
     return selector | ({"matchExpressions": expressions} if expressions else {})
 
 
-def expression(dice: random.Random, own: dict[str, str]) -> dict[str, Any]:
+def expression(rng: random.Random, pod_labels: dict[str, str]) -> dict[str, Any]:
     """Generate a matching requirement. Its values may be unsorted and repeated."""
-    absent = dice.choice([key for key in KEYS if key not in own])
-    present = dice.choice(sorted(own))
-    others = dice.choices([value for value in VALUES if value != own[present]], k=dice.randint(1, 4))
-    match dice.choice(("In", "NotIn", "Exists", "DoesNotExist")):
+    absent = rng.choice([key for key in KEYS if key not in pod_labels])
+    present = rng.choice(sorted(pod_labels))
+    others = rng.choices([value for value in VALUES if value != pod_labels[present]], k=rng.randint(1, 4))
+    match rng.choice(("In", "NotIn", "Exists", "DoesNotExist")):
         case "In":
-            values = [own[present], *others] if dice.random() < 0.7 else [own[present]]
-            return {"key": present, "operator": "In", "values": dice.sample(values, len(values))}
+            values = [pod_labels[present], *others] if rng.random() < 0.7 else [pod_labels[present]]
+            return {"key": present, "operator": "In", "values": rng.sample(values, len(values))}
         case "NotIn":
-            return {"key": dice.choice((present, absent)), "operator": "NotIn", "values": others}
+            return {"key": rng.choice((present, absent)), "operator": "NotIn", "values": others}
         case "Exists":
             return {"key": present, "operator": "Exists"}
         case _:
             return {"key": absent, "operator": "DoesNotExist"}
 
 
-def generated(dice: random.Random, kind: WorkloadKind, name: str) -> dict[str, Any]:
+def generate_workload(rng: random.Random, kind: WorkloadKind, name: str) -> dict[str, Any]:
     """Generate a valid workload with unusual labels, selector and replica count."""
-    own = labels(dice)
-    manifest = kind.manifest(name, 1, labels=own)
-    replicas = dice.choice(REPLICAS)
+    pod_labels = labels(rng)
+    manifest = kind.manifest(name, 1, labels=pod_labels)
+    replicas = rng.choice(REPLICAS)
     if replicas is None:
         del manifest["spec"]["replicas"]
     else:
         manifest["spec"]["replicas"] = replicas
     if kind == REPLICATION_CONTROLLER:
-        chosen = dice.sample(sorted(own), dice.randint(0, len(own)))
-        manifest["spec"]["selector"] = {key: own[key] for key in chosen}
-        if not chosen and dice.random() < 0.5:
+        selected = rng.sample(sorted(pod_labels), rng.randint(0, len(pod_labels)))
+        manifest["spec"]["selector"] = {key: pod_labels[key] for key in selected}
+        if not selected and rng.random() < 0.5:
             del manifest["spec"]["selector"]
     else:
-        manifest["spec"]["selector"] = label_selector(dice, own)
+        manifest["spec"]["selector"] = label_selector(rng, pod_labels)
     return manifest
 
 
@@ -114,19 +114,19 @@ async def test_derived_scale_equals_subresource(
     control_plane: ControlPlane, namespace: str, kind: WorkloadKind
 ) -> None:
     admin = control_plane.admin
-    dice = random.Random(f"{kind.kind} 36")  # noqa: S311  # reproducible test data
+    rng = random.Random(f"{kind.kind} 36")  # noqa: S311  # reproducible test data
 
-    async def one(index: int) -> str:
+    async def check_workload(index: int) -> str:
         name = f"case-{index}"
-        manifest = generated(dice, kind, name)
-        pods = dice.choice((0, 3, 7))
+        manifest = generate_workload(rng, kind, name)
+        pods = rng.choice((0, 3, 7))
         await admin.create(kind.path(namespace), manifest)
         first = await compare(admin, kind, namespace, name)
         await admin.patch(kind.path(namespace, name, "status"), {"status": {"replicas": pods}})
         assert await compare(admin, kind, namespace, name) == first
         return first
 
-    selectors = await asyncio.gather(*(one(index) for index in range(PER_KIND)))
+    selectors = await asyncio.gather(*(check_workload(index) for index in range(PER_KIND)))
     assert len(set(selectors)) > PER_KIND / 2
     if kind != REPLICATION_CONTROLLER:
         text = "\n".join(selectors)
@@ -146,6 +146,6 @@ async def test_empty_selector_is_defaulted_or_rejected(
         await create
         assert await compare(control_plane.admin, kind, namespace, "empty") == "a=1,b=2"
         return
-    with pytest.raises(ApiError, match="empty selector is invalid") as refused:
+    with pytest.raises(ApiError, match="empty selector is invalid") as rejected:
         await create
-    assert refused.value.status == 422
+    assert rejected.value.status == 422

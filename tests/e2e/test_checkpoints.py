@@ -29,19 +29,19 @@ FLAGS = (
     "--keep-history-interval=1s",
 )
 # Allows only two additional replicas during the whole test.
-TWO_IN_LONG = {
+TWO_PODS_POLICY = {
     "scaleUp": {
         "stabilizationWindowSeconds": 0,
         "policies": [{"type": "Pods", "value": 2, "periodSeconds": 1800}],
     }
 }
 WINDOW_S = 25
-LIVES_MAX = 20
-HELD = {"scaleDown": {"stabilizationWindowSeconds": WINDOW_S}}
+RUNS_MAX = 20
+STABILIZED = {"scaleDown": {"stabilizationWindowSeconds": WINDOW_S}}
 HISTORIES = f"/api/v1/namespaces/{LEASE_NAMESPACE}/configmaps"
 
 
-async def allow_keeping(admin: ApiClient) -> None:
+async def grant_checkpoint_permissions(admin: ApiClient) -> None:
     """Grant the permissions that the chart adds for keepHistory."""
     role = "e2e:histories"
     await roles.define_cluster_role(admin, role, rules("own", "keepsHistory"))
@@ -55,7 +55,7 @@ async def create(admin: ApiClient, server: MetricsServer, namespace: str) -> Non
     """Create the HPAs `rising`, with 2 replicas and load for 10, and `falling`, with 6 replicas and load for 6."""
     server.values.set_external(namespace, "rising", Series("100"))
     server.values.set_external(namespace, "falling", Series("60"))
-    for name, replicas, behavior in (("rising", 2, TWO_IN_LONG), ("falling", 6, HELD)):
+    for name, replicas, behavior in (("rising", 2, TWO_PODS_POLICY), ("falling", 6, STABILIZED)):
         await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest(name, replicas))
         metric = autoscalers.external(name, averageValue="10")
         target = autoscalers.reference(DEPLOYMENT, name)
@@ -69,11 +69,11 @@ async def replicas(admin: ApiClient, namespace: str, name: str) -> int:
     return int((await admin.get(DEPLOYMENT.path(namespace, name)))["spec"]["replicas"])
 
 
-async def reached(admin: ApiClient, namespace: str, name: str, count: int, timeout_s: float = 20.0) -> None:
-    async def there() -> bool:
+async def wait_for_replicas(admin: ApiClient, namespace: str, name: str, count: int, timeout_s: float = 20.0) -> None:
+    async def check() -> bool:
         return await replicas(admin, namespace, name) == count
 
-    await wait_until(there, f"{name} to have {count} replicas", timeout_s=timeout_s)
+    await wait_until(check, f"{name} to have {count} replicas", timeout_s=timeout_s)
 
 
 async def test_policies_and_windows_survive_restarts(
@@ -83,43 +83,43 @@ async def test_policies_and_windows_survive_restarts(
     namespace: str,
 ) -> None:
     admin = control_plane.admin
-    await allow_keeping(admin)
+    await grant_checkpoint_permissions(admin)
     await create(admin, metrics_server, namespace)
     # A kill restarts the window, so drop the load after the last kill. Then restart gracefully until the window ends.
-    killed, fallen = (1, 2), 3
+    killed, drop_run = (1, 2), 3
     start = control_plane.audit_log.position()
-    lives: list[ControllerProcess] = []
-    for number in range(LIVES_MAX):
+    runs: list[ControllerProcess] = []
+    for number in range(RUNS_MAX):
         name = f"keeps-{number}"
         async with ControllerProcess.start(control_plane, name, *FLAGS) as controller:
             await controller.wait_leading()
             if number == 0:
-                await reached(admin, namespace, "rising", 4)
-            if number == fallen:
+                await wait_for_replicas(admin, namespace, "rising", 4)
+            if number == drop_run:
                 await controller.wait_for_syncs(4)
                 metrics_server.values.set_external(namespace, "falling", Series("10"))
-                fell = dt.datetime.now(dt.UTC)  # noqa: TID251  # compared with audit timestamps
+                dropped_at = dt.datetime.now(dt.UTC)  # noqa: TID251  # compared with audit timestamps
             await controller.wait_for_syncs(8)
             if number in killed:
                 controller.process.kill()
             else:
                 await controller.stop()
-            lives.append(controller)
+            runs.append(controller)
         check_unchanged(recordings_of(control_plane, name))
         assert await replicas(admin, namespace, "rising") == 4, f"run {number + 1} exceeded the policy"
         if await replicas(admin, namespace, "falling") == 1:
             break
     [down] = [
         request
-        for controller in lives
+        for controller in runs
         for request in controller.requests(start)
         if request.resource == "deployments/scale"
         and request.is_write
         and request.accepted
         and request.name == "falling"
     ]
-    waited_s = (down.received - fell).total_seconds()
+    waited_s = (down.received - dropped_at).total_seconds()
     assert waited_s >= WINDOW_S - 2, "scaled down within the stabilization window"
-    assert len(lives) > fallen + 1, "the window must span a restart"
-    kept = await admin.get(f"{HISTORIES}/{LEASE}-history-0")
-    assert set(kept["binaryData"]) == {"history"}
+    assert len(runs) > drop_run + 1, "the window must span a restart"
+    checkpoint = await admin.get(f"{HISTORIES}/{LEASE}-history-0")
+    assert set(checkpoint["binaryData"]) == {"history"}

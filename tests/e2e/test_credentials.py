@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.e2e.credential_rotation import Renewal
+    from tests.e2e.credential_rotation import Rotation
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
 
@@ -35,7 +35,7 @@ FLAGS = (
 
 
 @asynccontextmanager
-async def work(plane: ControlPlane, server: MetricsServer, namespace: str) -> AsyncIterator[None]:
+async def active_hpa(plane: ControlPlane, server: MetricsServer, namespace: str) -> AsyncIterator[None]:
     """Create an HPA whose status changes in every sync."""
     await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     metrics = [autoscalers.external("queue", averageValue="10")]
@@ -47,8 +47,8 @@ async def work(plane: ControlPlane, server: MetricsServer, namespace: str) -> As
             server.values.set_external(namespace, "queue", Series(str(value)))
             await asyncio.sleep(0.2)
 
-    async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "web") as player:
-        await player.wait_for_replicas(2)
+    async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "web") as workload:
+        await workload.wait_for_replicas(2)
         async with in_background(change()):
             yield
 
@@ -61,58 +61,58 @@ async def test_rotated_credentials_are_used_without_restart(
     tmp_path: Path,
 ) -> None:
     async with AsyncExitStack() as stack:
-        await stack.enter_async_context(work(control_plane, metrics_server, namespace))
-        folders = {name: tmp_path / name for name in ("files", "plugins")}
-        for folder in folders.values():
-            folder.mkdir()
-        renewals = [
-            await stack.enter_async_context(token_file(control_plane, folders["files"])),
-            certificate_files(control_plane, folders["files"]),
-            await stack.enter_async_context(token_plugin(control_plane, folders["plugins"])),
-            certificate_plugin(control_plane, folders["plugins"]),
+        await stack.enter_async_context(active_hpa(control_plane, metrics_server, namespace))
+        directories = {name: tmp_path / name for name in ("files", "plugins")}
+        for directory in directories.values():
+            directory.mkdir()
+        rotations = [
+            await stack.enter_async_context(token_file(control_plane, directories["files"])),
+            certificate_files(control_plane, directories["files"]),
+            await stack.enter_async_context(token_plugin(control_plane, directories["plugins"])),
+            certificate_plugin(control_plane, directories["plugins"]),
         ]
         running: dict[str, ControllerProcess] = {}
-        for renewal in renewals:
+        for rotation in rotations:
             start = ControllerProcess.start(
                 control_plane,
-                renewal.name,
+                rotation.name,
                 *FLAGS,
-                kubeconfig=control_plane.kubeconfig(renewal.entry),
-                user=renewal.user,
+                kubeconfig=control_plane.kubeconfig(rotation.entry),
+                user=rotation.user,
             )
-            running[renewal.name] = await stack.enter_async_context(start)
+            running[rotation.name] = await stack.enter_async_context(start)
         position = control_plane.audit_log.position()
-        for renewal in renewals:
-            await renewal.renew()
+        for rotation in rotations:
+            await rotation.rotate()
 
-        async def all_renewed() -> set[str]:
-            late = {renewal.name for renewal in renewals if not renewal.renewed(position)}
+        async def all_rotated() -> set[str]:
+            late = {rotation.name for rotation in rotations if not rotation.is_rotated(position)}
             if late:
                 raise StillOldError(late)
             return set(running)
 
         # The API server caches a revoked token for 10 s.
         await wait_until(
-            all_renewed, "the new credentials to be used", timeout_s=90.0, poll_s=0.5, ignoring=(StillOldError,)
+            all_rotated, "the new credentials to be used", timeout_s=90.0, poll_s=0.5, ignoring=(StillOldError,)
         )
-        for renewal in renewals:
-            check_plugin(renewal, control_plane.url)
+        for rotation in rotations:
+            check_plugin(rotation, control_plane.url)
         await let_each_lead(running)
         for name, controller in running.items():
-            complaints = [line for line in controller.logs() if line["level"] != "info"]
-            assert complaints == [], f"{name} logged warnings"
+            warnings = [line for line in controller.logs() if line["level"] != "info"]
+            assert warnings == [], f"{name} logged warnings"
 
 
 class StillOldError(Exception):
     """The named controllers have not used their new credentials yet."""
 
 
-def check_plugin(renewal: Renewal, server: str) -> None:
+def check_plugin(rotation: Rotation, server: str) -> None:
     """Assert that the exec plugin ran exactly twice and received the cluster information."""
-    if renewal.calls is None:
+    if rotation.calls is None:
         return
-    calls = [json.loads(line) for line in renewal.calls.read_text().splitlines()]
-    assert len(calls) == 2, renewal.name
+    calls = [json.loads(line) for line in rotation.calls.read_text().splitlines()]
+    assert len(calls) == 2, rotation.name
     for call in calls:
         assert call["spec"]["interactive"] is False
         assert call["spec"]["cluster"]["server"] == server

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from tests.e2e.doctor_cluster import DoctorScene
+from tests.e2e.doctor_cluster import DoctorCluster
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -35,18 +35,18 @@ FINDINGS = [
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def scene(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[DoctorScene]:
+async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[DoctorCluster]:
     """Share one cluster between the tests, which only read from it."""
-    async with DoctorScene.set_up(tmp_path_factory.mktemp("doctor")) as scene:
-        yield scene
+    async with DoctorCluster.set_up(tmp_path_factory.mktemp("doctor")) as cluster:
+        yield cluster
 
 
-async def test_reports_exactly_the_expected_findings(scene: DoctorScene) -> None:
-    result = await scene.doctor("--output=json", namespace=scene.namespace)
+async def test_reports_exactly_the_expected_findings(cluster: DoctorCluster) -> None:
+    result = await cluster.doctor("--output=json", namespace=cluster.namespace)
     assert (result.status, result.errors) == (1, "")
     report = json.loads(result.output)
     findings = report["findings"]
-    actual = [(finding["code"], finding["about"].removeprefix(f"{scene.namespace}/")) for finding in findings]
+    actual = [(finding["code"], finding["about"].removeprefix(f"{cluster.namespace}/")) for finding in findings]
     assert sorted(actual) == sorted(FINDINGS)
     assert all(finding["text"] and finding["remedy"] for finding in findings)
     warnings = {finding["code"] for finding in findings if finding["severity"] != "problem"}
@@ -54,6 +54,6 @@ async def test_reports_exactly_the_expected_findings(scene: DoctorScene) -> None
     assert (report["hpas"], report["missing"]) == (15, [])
 
 
-async def test_healthy_namespace_has_no_findings(scene: DoctorScene) -> None:
-    report = json.loads((await scene.doctor("--output=json", namespace=scene.sound)).checked_output())
+async def test_healthy_namespace_has_no_findings(cluster: DoctorCluster) -> None:
+    report = json.loads((await cluster.doctor("--output=json", namespace=cluster.healthy_namespace)).checked_output())
     assert (report["hpas"], report["findings"]) == (1, [])

@@ -34,25 +34,25 @@ ROUNDS_MAX = 30
 
 
 @dataclasses.dataclass
-class Scene:
+class Environment:
     """A StatefulSet whose HPA wants one replica per ten queued items."""
 
     plane: ControlPlane
     server: MetricsServer
     namespace: str
-    player: WorkloadSimulator
+    workload: WorkloadSimulator
 
     def queue(self, length: int) -> None:
         """Set the queue length."""
         self.server.values.set_external(self.namespace, QUEUE, Series(str(length)))
 
-    async def follows(self, length: int) -> None:
+    async def scale_for(self, length: int) -> None:
         """Set the queue length and wait until the target and the HPA status reflect it."""
         self.queue(length)
-        await self.player.wait_for_replicas(length // 10)
-        await wait_until(partial(self._stored, length // 10), f"the status to show {length // 10} replicas")
+        await self.workload.wait_for_replicas(length // 10)
+        await wait_until(partial(self._status_shows, length // 10), f"the status to show {length // 10} replicas")
 
-    async def _stored(self, replicas: int) -> bool:
+    async def _status_shows(self, replicas: int) -> bool:
         status = (await self.autoscaler()).get("status", {})
         return {status.get("currentReplicas"), status.get("desiredReplicas")} == {replicas}
 
@@ -61,7 +61,7 @@ class Scene:
         found: dict[str, Any] = await self.plane.admin.get(autoscalers.path(self.namespace, WORKER))
         return found
 
-    def scaled(self) -> list[tuple[str, int]]:
+    def scale_updates(self) -> list[tuple[str, int]]:
         """Return (program, replicas) for each accepted scale update."""
         requests = [AuditedRequest.from_entry(entry) for entry in self.plane.audit_entries()]
         return [
@@ -75,20 +75,20 @@ class Scene:
 
     async def reasons(self) -> set[str]:
         """Return the reasons of the HPA's events."""
-        events = await autoscalers.events_of(self.plane.admin, self.namespace, WORKER)
+        events = await autoscalers.list_events(self.plane.admin, self.namespace, WORKER)
         return {event["reason"] for event in events}
 
 
 @asynccontextmanager
-async def scene(folder_of: pytest.TempPathFactory) -> AsyncIterator[Scene]:
+async def start_environment(directories: pytest.TempPathFactory) -> AsyncIterator[Environment]:
     """Start a cluster in which the built-in controller manages a target with three replicas."""
-    async with builtin_plane(folder_of.mktemp("foreign-writers")) as (plane, server):
+    async with builtin_plane(directories.mktemp("foreign-writers")) as (plane, server):
         namespace = await create_namespace(plane.admin, "foreign-writers")
         await plane.admin.create(STATEFUL_SET.path(namespace), STATEFUL_SET.manifest(WORKER, 3))
-        async with WorkloadSimulator(plane.admin, STATEFUL_SET, namespace, WORKER) as player:
-            await player.wait_for_replicas(3)
-            world = Scene(plane, server, namespace, player)
-            world.queue(30)
+        async with WorkloadSimulator(plane.admin, STATEFUL_SET, namespace, WORKER) as workload:
+            await workload.wait_for_replicas(3)
+            env = Environment(plane, server, namespace, workload)
+            env.queue(30)
             manifest = autoscalers.manifest(
                 WORKER,
                 autoscalers.reference(STATEFUL_SET, WORKER),
@@ -96,24 +96,24 @@ async def scene(folder_of: pytest.TempPathFactory) -> AsyncIterator[Scene]:
                 behavior={"scaleDown": {"stabilizationWindowSeconds": WINDOW_S}},
             )
             await plane.admin.create(autoscalers.path(namespace), manifest)
-            yield world
+            yield env
 
 
 async def test_handover_and_rollback_cause_no_extra_scaling(tmp_path_factory: pytest.TempPathFactory) -> None:
-    async with scene(tmp_path_factory) as world:
-        plane = world.plane
+    async with start_environment(tmp_path_factory) as env:
+        plane = env.plane
         assert plane.controller_manager is not None
-        await world.follows(40)
-        await world.follows(50)
+        await env.scale_for(40)
+        await env.scale_for(50)
         await plane.controller_manager.stop()
         async with ControllerProcess.start(plane, "takes-over") as ours:
             await ours.wait_for_syncs(WINDOW_S)
-            await world.follows(70)
-            await world.follows(60)
-            assert "ForeignWriter" not in await world.reasons()
+            await env.scale_for(70)
+            await env.scale_for(60)
+            assert "ForeignWriter" not in await env.reasons()
         await plane.start_controller_manager()
-        await world.follows(40)
-        assert world.scaled() == [
+        await env.scale_for(40)
+        assert env.scale_updates() == [
             (BUILTIN, 4),
             (BUILTIN, 5),
             ("hpa-controller", 7),
@@ -125,27 +125,27 @@ async def test_handover_and_rollback_cause_no_extra_scaling(tmp_path_factory: py
 async def test_yields_to_foreign_writer_until_it_stops(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    async with scene(tmp_path_factory) as world:
-        plane = world.plane
+    async with start_environment(tmp_path_factory) as env:
+        plane = env.plane
         assert plane.controller_manager is not None
-        await world.follows(40)
+        await env.scale_for(40)
         await plane.controller_manager.stop()
         flag = f"--foreign-writer-silence-periods={SILENCE_PERIODS}"
         async with ControllerProcess.start(plane, "yields", flag) as ours:
-            await world.follows(50)
+            await env.scale_for(50)
             await plane.start_controller_manager()
 
-            await ours.wait_for_log(hpa=f"{world.namespace}/{WORKER}", writer=BUILTIN)
-            await wait_until(partial(_told, world, "ForeignWriter"), "the event")
+            await ours.wait_for_log(hpa=f"{env.namespace}/{WORKER}", writer=BUILTIN)
+            await wait_until(partial(_has_event, env, "ForeignWriter"), "the event")
             assert (await ours.metrics()).total("hpa_controller_foreign_writers") == 1
-            assert (await ours.shadow_report())["leftToOthers"] == {f"{world.namespace}/{WORKER}": BUILTIN}
-            explained = await ours.explain(f"{world.namespace}/{WORKER}")
+            assert (await ours.shadow_report())["leftToOthers"] == {f"{env.namespace}/{WORKER}": BUILTIN}
+            explained = await ours.explain(f"{env.namespace}/{WORKER}")
             assert explained["syncs"][-1]["withheld"]["reason"] == "foreign-writer"
 
             # hpa-controller must not write while the built-in controller is active.
             mark = plane.audit_log.position()
             for length in (70, 60, 80):
-                await world.follows(length)
+                await env.scale_for(length)
             ours_then = [
                 request for request in ours.requests(mark) if request.is_write and not request.targets("leases")
             ]
@@ -153,14 +153,14 @@ async def test_yields_to_foreign_writer_until_it_stops(
 
             await plane.controller_manager.stop()
             await ours.wait_for_metric("hpa_controller_foreign_writers", 0)
-            await world.follows(90)
-            await wait_until(partial(_told, world, "ForeignWriterSilent"), "the event")
-            assert world.scaled()[-1] == ("hpa-controller", 9)
+            await env.scale_for(90)
+            await wait_until(partial(_has_event, env, "ForeignWriterSilent"), "the event")
+            assert env.scale_updates()[-1] == ("hpa-controller", 9)
 
 
 async def test_installations_with_different_leases_detect_each_other(tmp_path_factory: pytest.TempPathFactory) -> None:
-    async with scene(tmp_path_factory) as world:
-        plane = world.plane
+    async with start_environment(tmp_path_factory) as env:
+        plane = env.plane
         assert plane.controller_manager is not None
         await plane.controller_manager.stop()
         async with (
@@ -168,14 +168,14 @@ async def test_installations_with_different_leases_detect_each_other(tmp_path_fa
             ControllerProcess.start(plane, "two", "--leader-elect-resource-name=two") as two,
         ):
             for number in range(ROUNDS_MAX):
-                await world.follows(40 + 10 * (number % 3))
+                await env.scale_for(40 + 10 * (number % 3))
                 if all([(await process.metrics()).total("hpa_controller_twin_writers") for process in (one, two)]):
                     break
             for process in (one, two):
                 assert (await process.metrics()).total("hpa_controller_twin_writers") == 1
                 assert (await process.metrics()).total("hpa_controller_foreign_writers") == 0
-            await wait_until(partial(_told, world, "ForeignWriter"), "the event")
+            await wait_until(partial(_has_event, env, "ForeignWriter"), "the event")
 
 
-async def _told(world: Scene, reason: str) -> bool:
-    return reason in await world.reasons()
+async def _has_event(env: Environment, reason: str) -> bool:
+    return reason in await env.reasons()

@@ -29,7 +29,7 @@ _MEASURED_TIMEOUT_S = 3 * RESOLUTION_S + 20.0
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def measured(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tuple[ControlPlane, Kwok]]:
     """Start a cluster with Deployments, KWOK, metrics-server and hpa-controller."""
-    folder = tmp_path_factory.mktemp("measured")
+    directory = tmp_path_factory.mktemp("measured")
     controllers = [
         "deployment-controller",
         "replicaset-controller",
@@ -37,7 +37,7 @@ async def measured(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tu
         "namespace-controller",
     ]
     async with (
-        ControlPlane.start(folder, controllers=controllers) as plane,
+        ControlPlane.start(directory, controllers=controllers) as plane,
         Kwok.start(plane, nodes=2) as kwok,
         real_metrics_server(plane),
     ):
@@ -62,7 +62,7 @@ async def _share(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: in
     """Spread the load over the ready pods. Return the desired and ready replica counts."""
     target = await plane.admin.get(DEPLOYMENT.path(namespace, "web"))
     ready = target["status"].get("readyReplicas", 0)
-    await kwok.use_cpu(f"{load_milli // max(ready, 1)}m")
+    await kwok.set_cpu_usage(f"{load_milli // max(ready, 1)}m")
     return target["spec"]["replicas"], ready
 
 
@@ -95,9 +95,9 @@ async def test_cpu_load_scales_deployment_up_and_down(measured: tuple[ControlPla
     # The target is 100m per pod.
     await _settled(plane, kwok, namespace, 400, 4)
     await _settled(plane, kwok, namespace, 100, 1)
-    told = [event["message"] for event in await autoscalers.events_of(plane.admin, namespace, "web")]
-    assert any(text.startswith("New size: 4; reason: cpu resource utilization") for text in told)
-    assert any(text.startswith("New size: 1; reason: All metrics below target") for text in told)
+    reported = [event["message"] for event in await autoscalers.list_events(plane.admin, namespace, "web")]
+    assert any(text.startswith("New size: 4; reason: cpu resource utilization") for text in reported)
+    assert any(text.startswith("New size: 1; reason: All metrics below target") for text in reported)
 
 
 async def test_status_reports_container_cpu_and_memory(
@@ -114,7 +114,9 @@ async def test_status_reports_container_cpu_and_memory(
         hpa = await plane.admin.get(autoscalers.path(namespace, "web"))
         status = hpa.get("status", {})
         return (
-            hpa if len([one for one in status.get("currentMetrics") or () if one.get("type")]) == len(metrics) else None
+            hpa
+            if len([item for item in status.get("currentMetrics") or () if item.get("type")]) == len(metrics)
+            else None
         )
 
     hpa = await wait_until(measured_both, "both metrics to be known", timeout_s=_MEASURED_TIMEOUT_S, poll_s=0.5)

@@ -35,7 +35,7 @@ async def proxy(control_plane: ControlPlane) -> AsyncIterator[HoldingProxy]:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def held(
+async def proxied_controller(
     control_plane: ControlPlane,
     controller_rbac: None,  # noqa: ARG001  # fixture dependency
     proxy: HoldingProxy,
@@ -48,53 +48,55 @@ async def held(
         yield controller
 
 
-@pytest.mark.parametrize("by_hand", [0, 6])
+@pytest.mark.parametrize("manual_replicas", [0, 6])
 async def test_conflict_with_manual_scale_causes_new_decision(
     control_plane: ControlPlane,
     metrics_server: MetricsServer,
     namespace: str,
     proxy: HoldingProxy,
-    held: ControllerProcess,
-    by_hand: int,
+    proxied_controller: ControllerProcess,
+    manual_replicas: int,
 ) -> None:
     admin = control_plane.admin
     metrics_server.values.set_external(namespace, "queue", Series("20"))
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
-    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.wait_for_replicas(2)
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload:
+        await workload.wait_for_replicas(2)
         metrics = [autoscalers.external("queue", averageValue="10")]
         manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics)
         await admin.create(autoscalers.path(namespace), manifest)
         # After the first sync the scale comes from the informer, so the next scale request is the update.
-        await held.wait_for_syncs(2)
+        await proxied_controller.wait_for_syncs(2)
         start = control_plane.audit_log.position()
         with proxy.holding("PUT", f"/namespaces/{namespace}{SCALE_END}") as hold:
             metrics_server.values.set_external(namespace, "queue", Series("40"))
-            await hold.caught()
-            await control_plane.kubectl("scale", "deployment/web", f"--replicas={by_hand}", "-n", namespace)
+            await hold.wait_for_request()
+            await control_plane.kubectl("scale", "deployment/web", f"--replicas={manual_replicas}", "-n", namespace)
         # Scaling to zero pauses the HPA. Any other count is corrected by a new decision.
-        replicas, desired = (0, 0) if by_hand == 0 else (4, 4)
-        await player.wait_for_replicas(replicas)
+        replicas, desired = (0, 0) if manual_replicas == 0 else (4, 4)
+        await workload.wait_for_replicas(replicas)
 
         async def concluded() -> bool:
             status = (await admin.get(autoscalers.path(namespace, "web")))["status"]
             return (status.get("currentReplicas", 0), status["desiredReplicas"]) == (replicas, desired)
 
         await wait_until(concluded, "the HPA status to settle")
-        await held.wait_for_syncs(2)
-        await player.wait_for_replicas(replicas)
+        await proxied_controller.wait_for_syncs(2)
+        await workload.wait_for_replicas(replicas)
         found = await admin.get(autoscalers.path(namespace, "web"))
-    expected = ("False", "ScalingDisabled") if by_hand == 0 else ("True", "ValidMetricFound")
+    expected = ("False", "ScalingDisabled") if manual_replicas == 0 else ("True", "ValidMetricFound")
     assert autoscalers.conditions(found)["ScalingActive"] == expected
-    requests = [request for request in held.requests(start) if request.targets("deployments/scale", name="web")]
+    requests = [
+        request for request in proxied_controller.requests(start) if request.targets("deployments/scale", name="web")
+    ]
     requests = [request for request in requests if request.namespace == namespace]
     accepted = [request for request in requests if request.is_write and request.accepted]
-    assert len(accepted) == (0 if by_hand == 0 else 1)
-    assert all(saw(requests, write, by_hand) for write in accepted)
+    assert len(accepted) == (0 if manual_replicas == 0 else 1)
+    assert all(follows_read(requests, write, manual_replicas) for write in accepted)
     assert next(request.code for request in requests) == 409, "the delayed update must conflict"
 
 
-def saw(requests: list[AuditedRequest], write: AuditedRequest, replicas: int) -> bool:
+def follows_read(requests: list[AuditedRequest], write: AuditedRequest, replicas: int) -> bool:
     """Return whether the update is based on an earlier GET that returned `replicas`."""
     version = write.request_object["metadata"]["resourceVersion"]
     return any(

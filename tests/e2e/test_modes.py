@@ -43,13 +43,13 @@ async def test_mode_changes_apply_without_restart(
     metric = autoscalers.external(QUEUE, averageValue="10")
     manifest = autoscalers.manifest(WORKER, autoscalers.reference(DEPLOYMENT, WORKER), [metric])
     await admin.create(autoscalers.path(namespace), manifest)
-    own = (f"--lease-namespace={LEASE_NAMESPACE}", f"--lease-name={USER}")
+    lease_flags = (f"--lease-namespace={LEASE_NAMESPACE}", f"--lease-name={USER}")
     async with (
-        WorkloadSimulator(admin, DEPLOYMENT, namespace, WORKER) as player,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, WORKER) as workload,
         ControllerProcess.start(control_plane, USER, "--modes-configmap=modes") as controller,
     ):
 
-        async def holds_still(length: int) -> None:
+        async def assert_no_writes(length: int) -> None:
             """Change the load and assert that the controller writes only its Lease."""
             mark = control_plane.audit_log.position()
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
@@ -57,33 +57,33 @@ async def test_mode_changes_apply_without_restart(
             writes = [request for request in controller.requests(mark) if request.is_write]
             assert {request.resource for request in writes} <= {"leases"}
 
-        async def follows(length: int) -> None:
+        async def scale_for(length: int) -> None:
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
-            await player.wait_for_replicas(length // 10)
+            await workload.wait_for_replicas(length // 10)
 
-        await follows(30)
-        frozen = await command(control_plane, "freeze", *own)
+        await scale_for(30)
+        frozen = await command(control_plane, "freeze", *lease_flags)
         assert (frozen.status, frozen.errors) == (0, "")
         await controller.wait_for_metric("hpa_controller_hpas", 1, mode="freeze")
-        await holds_still(50)
+        await assert_no_writes(50)
         assert any("hpa-controller promote" in line for line in await controller.findings())
         explained = await controller.explain(f"{namespace}/{WORKER}")
         assert explained["syncs"][-1]["withheld"]["reason"] == "frozen"
 
-        assert "promote --all" in (await command(control_plane, "promote", namespace, *own)).errors
-        assert (await command(control_plane, "promote", "--all", *own)).status == 0
-        await player.wait_for_replicas(5)
+        assert "promote --all" in (await command(control_plane, "promote", namespace, *lease_flags)).errors
+        assert (await command(control_plane, "promote", "--all", *lease_flags)).status == 0
+        await workload.wait_for_replicas(5)
 
-        demoted = await command(control_plane, "demote", namespace, *own)
+        demoted = await command(control_plane, "demote", namespace, *lease_flags)
         assert demoted.status == 0
         await controller.wait_for_metric("hpa_controller_hpas", 1, mode="shadow")
-        await holds_still(70)
-        shown = await command(control_plane, "modes", namespace, "elsewhere", *own)
+        await assert_no_writes(70)
+        shown = await command(control_plane, "modes", namespace, "elsewhere", *lease_flags)
         assert shown.output.split()[-4:] == [namespace, "shadow", "elsewhere", "write"]
-        promoted = await command(control_plane, "promote", namespace, "elsewhere", *own)
+        promoted = await command(control_plane, "promote", namespace, "elsewhere", *lease_flags)
         assert promoted.status == 0
         assert "elsewhere" in promoted.errors, "a missing namespace must cause a warning"
-        await player.wait_for_replicas(7)
+        await workload.wait_for_replicas(7)
     await admin.delete(f"{CONFIG_MAPS}/modes")
 
 
@@ -96,10 +96,10 @@ async def test_freeze_warns_if_no_controller_is_running(control_plane: ControlPl
 
 async def test_freeze_fails_if_leader_ignores_modes(control_plane: ControlPlane) -> None:
     await control_plane.admin.create(CONFIG_MAPS, {"metadata": {"name": "modes"}})
-    own = (f"--lease-namespace={LEASE_NAMESPACE}", "--lease-name=no-modes")
+    lease_flags = (f"--lease-namespace={LEASE_NAMESPACE}", "--lease-name=no-modes")
     async with ControllerProcess.start(control_plane, "no-modes") as controller:
         await controller.wait_leading()
-        result = await command(control_plane, "freeze", *own)
+        result = await command(control_plane, "freeze", *lease_flags)
         assert result.status == 1, result
         assert "--modes-configmap" in result.errors
     await control_plane.admin.delete(f"{CONFIG_MAPS}/modes")

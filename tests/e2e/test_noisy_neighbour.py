@@ -65,14 +65,14 @@ async def test_leadership_is_not_lost_by_throttling(tmp_path: Path) -> None:
         start = ControllerProcess.start(
             plane, "beside-noise", *SHORT_LEASE, kubeconfig=account.kubeconfig, user=account.user
         )
-        async with WorkloadSimulator(admin, DEPLOYMENT, namespace, WORKER) as player, start as controller:
+        async with WorkloadSimulator(admin, DEPLOYMENT, namespace, WORKER) as workload, start as controller:
             await controller.wait_for_syncs()
             noise.start()
             try:
                 await wait_until(lambda: asyncio.to_thread(log.read_text), "the first 429 response")
                 for replicas in (5, 9, 14):
                     server.values.set_external(namespace, QUEUE, Series(str(10 * replicas)))
-                    await player.wait_for_replicas(replicas, 60.0)
+                    await workload.wait_for_replicas(replicas, 60.0)
                 await controller.wait_for_syncs(10, timeout_s=60.0)
             finally:
                 noise.kill()

@@ -33,7 +33,7 @@ QUEUE = autoscalers.external("queue", averageValue="10")
 METRICS = [
     autoscalers.resource("cpu", averageUtilization=50),
     autoscalers.pods("requests", averageValue="1"),
-    autoscalers.of_object(WEB, "hits", value="1"),
+    autoscalers.object_metric(WEB, "hits", value="1"),
     QUEUE,
 ]
 FAULT_MESSAGES = {
@@ -91,7 +91,9 @@ async def assert_warning(admin: ApiClient, namespace: str, reason: str, pattern:
     """Wait for a Warning event on the HPA `web` whose message matches the pattern."""
 
     async def check() -> bool:
-        events = [event for event in await autoscalers.events_of(admin, namespace, "web") if event["reason"] == reason]
+        events = [
+            event for event in await autoscalers.list_events(admin, namespace, "web") if event["reason"] == reason
+        ]
         messages = [event["message"] for event in events]
         assert any(re.search(pattern, message) for message in messages), messages
         assert (events[0]["type"], events[0]["source"]["component"]) == ("Warning", "horizontal-pod-autoscaler")

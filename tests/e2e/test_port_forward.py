@@ -62,7 +62,7 @@ async def plane(tmp_path_factory: pytest.TempPathFactory, listener: Listener) ->
         "spec": {"forwards": [{"ports": [8082], "target": target}]},
     }
     started = ControlPlane.start(tmp_path_factory.mktemp("port-forward"), controllers=_CONTROLLERS)
-    async with started as plane, Kwok.start(plane, further=[forward]):
+    async with started as plane, Kwok.start(plane, extra_config=[forward]):
         await define_cluster_role(plane.admin, _ROLE, _RULES)
         await bind_cluster_role(plane.admin, _ROLE, user("asker"))
         yield plane
@@ -90,7 +90,7 @@ async def holder(plane: ControlPlane) -> str:
     return f"{namespace}/{name}"
 
 
-def _told(kubeconfig: Path, *arguments: str) -> tuple[int, str, str]:
+def _run_explain(kubeconfig: Path, *arguments: str) -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         code = main(["explain", "shop/web", "--kubeconfig", str(kubeconfig), *arguments])
@@ -99,31 +99,31 @@ def _told(kubeconfig: Path, *arguments: str) -> tuple[int, str, str]:
 
 async def test_documented_permissions_are_sufficient(plane: ControlPlane, holder: str) -> None:
     assert holder
-    code, out, err = await asyncio.to_thread(_told, plane.kubeconfig_for("asker"), "--output", "json")
+    code, out, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("asker"), "--output", "json")
     assert (code, err) == (0, "")
     assert "from 3 to 6" in json.loads(out)["syncs"][0]["explained"]["summary"]
 
 
 async def test_missing_permission_is_reported(plane: ControlPlane, holder: str) -> None:
     assert holder
-    code, _, err = await asyncio.to_thread(_told, plane.kubeconfig_for("unknown"))
+    code, _, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("unknown"))
     assert (code, err.count("\n")) == (3, 1)
     assert 'cannot list resource "leases"' in err
     await define_cluster_role(plane.admin, "e2e:looks-only", _RULES[:2])
     await bind_cluster_role(plane.admin, "e2e:looks-only", user("looker"))
-    code, _, err = await asyncio.to_thread(_told, plane.kubeconfig_for("looker"))
+    code, _, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("looker"))
     assert (code, err.count("\n")) == (3, 1)
     assert "pods/portforward" in err
 
 
 async def test_closed_port_is_reported(plane: ControlPlane, holder: str) -> None:
     namespace, _, name = holder.partition("/")
-    door = PodPort(namespace, name, 8083)
+    pod_port = PodPort(namespace, name, 8083)
     access = load(str(plane.kubeconfig_for("asker")), environment={})
     connection = Connection(access, SystemClock())
     try:
-        with pytest.raises(ApiError) as refused:
-            await get(connection, door, "/explain/shop/web", 30)
+        with pytest.raises(ApiError) as rejected:
+            await get(connection, pod_port, "/explain/shop/web", 30)
     finally:
         await connection.close()
-    assert "8083" in str(refused.value)
+    assert "8083" in str(rejected.value)

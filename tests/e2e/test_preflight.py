@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 QUEUE = "queue"
 
 
-async def found(controller: ControllerProcess, *words: str) -> bool:
+async def has_finding(controller: ControllerProcess, *words: str) -> bool:
     """Return whether a single finding contains all the fragments."""
     return any(all(word in line for word in words) for line in await controller.findings())
 
@@ -45,7 +45,7 @@ async def test_missing_autoscaling_v2_is_reported(tmp_path: Path) -> None:
         await install_controller_rbac(plane.admin)
         async with ControllerProcess.start(plane, "without-v2", ready=False) as controller:
             words = ("[!]server: ", "autoscaling/v2", "--runtime-config")
-            await wait_until(partial(found, controller, *words), "the finding")
+            await wait_until(partial(has_finding, controller, *words), "the finding")
             assert (await controller.health("/livez"))[0] == 200
             await controller.wait_for_log(server_version="v1.37.3")
 
@@ -65,10 +65,10 @@ async def test_missing_metrics_api_and_gate_mismatch_are_reported(tmp_path: Path
                 ("[!]HPAScaleToZero: ", hpa, "--feature-gates=HPAScaleToZero=true"),
                 ("[!]paused-at-zero: ", hpa, "kubectl scale"),
             ):
-                await wait_until(partial(found, controller, *words), f"a finding with {words}")
-            assert not await found(controller, "custom.metrics.k8s.io"), "no HPA uses this API"
-            told = [line["finding"] for line in controller.logs() if line.get("finding")]
-            assert sorted(told) == sorted(set(told)), "each finding must be logged once"
+                await wait_until(partial(has_finding, controller, *words), f"a finding with {words}")
+            assert not await has_finding(controller, "custom.metrics.k8s.io"), "no HPA uses this API"
+            logged = [line["finding"] for line in controller.logs() if line.get("finding")]
+            assert sorted(logged) == sorted(set(logged)), "each finding must be logged once"
 
 
 @pytest.mark.usefixtures("controller_rbac")

@@ -41,21 +41,21 @@ async def test_builtin_cluster_role_is_sufficient(
     start = ControllerProcess.start(control_plane, user, kubeconfig=control_plane.kubeconfig_for(user))
     async with start as controller:
         for kind in (DEPLOYMENT, REPLICATION_CONTROLLER, FLEET):
-            async with WorkloadSimulator(admin, kind, namespace, kind.plural) as player:
+            async with WorkloadSimulator(admin, kind, namespace, kind.plural) as workload:
                 await create_autoscaler(admin, namespace, kind)
-                await player.wait_for_replicas(4)
+                await workload.wait_for_replicas(4)
         watched = {DEPLOYMENT.plural, REPLICATION_CONTROLLER.plural}
 
         async def tried_again() -> bool:
-            tries = [each.resource for each in controller.requests() if each.verb == "list" and each.code == 403]
+            tries = [item.resource for item in controller.requests() if item.verb == "list" and item.code == 403]
             return all(tries.count(resource) >= 2 for resource in watched)
 
         await wait_until(tried_again, "the scale informers to retry")
         logged = [line["resource"] for line in controller.logs() if "cannot list" in str(line.get("error"))]
         assert sorted(logged) == sorted(watched), "each resource must be logged once"
         assert (await controller.health())[0] == 200
-        refused = [each for each in controller.requests() if each.code == 403]
-        assert {each.resource for each in refused} == watched
+        rejected = [item for item in controller.requests() if item.code == 403]
+        assert {item.resource for item in rejected} == watched
 
 
 async def test_missing_permissions_are_reported_and_can_be_granted_later(

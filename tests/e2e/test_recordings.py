@@ -32,7 +32,7 @@ pytestmark = pytest.mark.usefixtures("controller_rbac")
 RECORD = "/record/{namespace}/{name}"
 
 
-def planted(manifest: dict[str, Any], secret: str) -> dict[str, Any]:
+def with_secret(manifest: dict[str, Any], secret: str) -> dict[str, Any]:
     """Add a secret to the manifest's annotations, environment variables and arguments."""
     annotations = {"note": secret}
     manifest["metadata"].setdefault("annotations", {}).update(annotations)
@@ -45,9 +45,9 @@ def planted(manifest: dict[str, Any], secret: str) -> dict[str, Any]:
     return manifest
 
 
-def read(folder: Path) -> bytes:
+def read(directory: Path) -> bytes:
     """Return the decompressed contents of all recordings in a directory."""
-    return b"".join(gzip.decompress(path.read_bytes()) for path in find([folder]))
+    return b"".join(gzip.decompress(path.read_bytes()) for path in find([directory]))
 
 
 async def test_recordings_replay_and_contain_no_secrets(
@@ -60,13 +60,13 @@ async def test_recordings_replay_and_contain_no_secrets(
     credential = control_plane.credential_for(name, [CONTROLLERS])
     kubeconfig = control_plane.kubeconfig(credential)
     key = credential.key.read_bytes()
-    await admin.create(case.kind.path(namespace), planted(case.target(), secret))
+    await admin.create(case.kind.path(namespace), with_secret(case.target(), secret))
     async with (
-        WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=load.seen) as player,
+        WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=load.set_pods) as workload,
         ControllerProcess.start(control_plane, name, kubeconfig=kubeconfig) as controller,
     ):
-        await player.wait_for_replicas(2)
-        await admin.create(autoscalers.path(namespace), planted(case.autoscaler(), secret))
+        await workload.wait_for_replicas(2)
+        await admin.create(autoscalers.path(namespace), with_secret(case.autoscaler(), secret))
         await controller.wait_for_syncs(1)
         recording = asyncio.create_task(
             run_process(
@@ -78,19 +78,19 @@ async def test_recordings_replay_and_contain_no_secrets(
                 f"--introspection-address={controller.address(RECORD)}",
             )
         )
-        await player.wait_for_replicas(4)
-        load.change(case.low_milli)
-        await player.wait_for_replicas(1)
+        await workload.wait_for_replicas(4)
+        load.set_total(case.low_milli)
+        await workload.wait_for_replicas(1)
         ended = await recording
         numbers = await controller.metrics()
         assert numbers.total("hpa_controller_recording_dropped_total") == 0
     assert (ended.status, ended.errors) == (0, "")
-    for folder in (recordings_of(control_plane, name), tmp_path):
-        told = read(folder)
-        assert check_recordings(folder) >= 2
+    for directory in (recordings_of(control_plane, name), tmp_path):
+        content = read(directory)
+        assert check_recordings(directory) >= 2
         for sensitive in (secret.encode(), key.splitlines()[1], base64.b64encode(key)):
-            assert sensitive not in told
-        assert f"{namespace}/{case.name}".encode() in told
+            assert sensitive not in content
+        assert f"{namespace}/{case.name}".encode() in content
     scaled = [
         json.loads(line)["outcome"]["scaledTo"] for line in read(recordings_of(control_plane, name)).splitlines()[1:]
     ]

@@ -16,35 +16,35 @@ from tests.support.cluster.server_process import run_process
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
-PAGE = (Path(__file__).parents[2] / "docs" / "replace-the-built-in-controller.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs" / "replace-the-built-in-controller.md").read_text()
 OFF = "-horizontal-pod-autoscaler-controller"
-LISTS = sorted(set(re.findall(rf"(?:controllers=|controllers: \"|value: \")(\*[\w,*-]*{OFF})", PAGE)))
+LISTS = sorted(set(re.findall(rf"(?:controllers=|controllers: \"|value: \")(\*[\w,*-]*{OFF})", GUIDE)))
 _DISABLED = '"Warning: controller is disabled" controller="{}"'
 
 
 def commands(heading: str) -> list[str]:
     """Return the commands in the first code block under a heading, without comments."""
-    block = PAGE.partition(f"## {heading}\n")[2].partition("```\n")[2].partition("```")[0]
+    block = GUIDE.partition(f"## {heading}\n")[2].partition("```\n")[2].partition("```")[0]
     return [line.partition(" #")[0].strip() for line in block.splitlines() if line.strip()]
 
 
 def test_guide_covers_each_distribution() -> None:
     assert len(LISTS) == 3, "expected values for kubeadm-based clusters, k3s and the default"
-    assert any("bootstrapsigner,tokencleaner" in one for one in LISTS)
+    assert any("bootstrapsigner,tokencleaner" in item for item in LISTS)
 
 
 @pytest.mark.parametrize("controllers", LISTS)
 async def test_controllers_flag_disables_hpa_controller(tmp_path: Path, controllers: str) -> None:
     async with ControlPlane.start(tmp_path, controllers=controllers.split(",")) as plane:
         assert plane.controller_manager is not None
-        said = partial(_said, plane.controller_manager.log)
-        await wait_until(partial(said, '"Starting controller" controller="deployment"'), "the others to start")
-        assert await said(_DISABLED.format("horizontal-pod-autoscaler-controller"))
+        log_contains = partial(_log_contains, plane.controller_manager.log)
+        await wait_until(partial(log_contains, '"Starting controller" controller="deployment"'), "the others to start")
+        assert await log_contains(_DISABLED.format("horizontal-pod-autoscaler-controller"))
         for word, controller in (("bootstrapsigner", "bootstrap-signer"), ("tokencleaner", "token-cleaner")):
             # These controllers are disabled by default and run only if listed.
-            assert await said(_DISABLED.format(f"{controller}-controller")) != (f",{word}" in controllers)
+            assert await log_contains(_DISABLED.format(f"{controller}-controller")) != (f",{word}" in controllers)
         # Run the guide's ps command, restricted to this test's process.
-        [line] = [one for one in PAGE.splitlines() if one.strip().startswith("`ps -ww ")]
+        [line] = [item for item in GUIDE.splitlines() if item.strip().startswith("`ps -ww ")]
         command = line.strip().strip("`;").replace("-C kube-controller-manager", f"-p {plane.controller_manager.pid}")
         assert (await run_process("/bin/sh", "-c", command)).checked_output().strip() == f"--controllers={controllers}"
 
@@ -64,5 +64,5 @@ async def test_verification_commands_succeed(control_plane: ControlPlane) -> Non
     await control_plane.admin.delete(autoscalers.path(namespace, "web"))
 
 
-async def _said(log: Path, text: str) -> bool:
+async def _log_contains(log: Path, text: str) -> bool:
     return text in await asyncio.to_thread(log.read_text)

@@ -42,15 +42,15 @@ async def test_each_resource_is_listed_once_then_watched(
         for kind in CACHED:
             name = kind.kind.lower()
             await admin.create(kind.path(namespace), kind.manifest(name, 2))
-            player = await stack.enter_async_context(WorkloadSimulator(admin, kind, namespace, name))
-            await player.wait_for_replicas(2)
+            workload = await stack.enter_async_context(WorkloadSimulator(admin, kind, namespace, name))
+            await workload.wait_for_replicas(2)
             metrics = [autoscalers.external("queue", averageValue="10")]
             manifest = autoscalers.manifest(name, autoscalers.reference(kind, name), metrics)
             await admin.create(autoscalers.path(namespace), manifest)
         controller = await stack.enter_async_context(ControllerProcess.start(control_plane, "lists-once", QUICK))
         for replicas, load in ((4, "40"), (2, "20"), (3, "30")):
             metrics_server.values.set_external(namespace, "queue", Series(load))
-            await scaled(control_plane, namespace, replicas)
+            await wait_for_replicas(control_plane, namespace, replicas)
         await controller.wait_for_syncs(5 * len(CACHED))
         resources = {"pods", "horizontalpodautoscalers", *(kind.plural for kind in CACHED)}
 
@@ -67,15 +67,15 @@ async def test_each_resource_is_listed_once_then_watched(
         assert len(scaled_by) == 3 * len(CACHED)
 
 
-async def scaled(plane: ControlPlane, namespace: str, replicas: int) -> None:
+async def wait_for_replicas(plane: ControlPlane, namespace: str, replicas: int) -> None:
     """Wait until every HPA in the namespace reports `replicas` as current and desired."""
 
-    async def everywhere() -> bool:
+    async def check() -> bool:
         statuses = [item["status"] for item in (await plane.admin.get(autoscalers.path(namespace)))["items"]]
         counts = {(status.get("currentReplicas"), status.get("desiredReplicas")) for status in statuses}
         return counts == {(replicas, replicas)}
 
-    await wait_until(everywhere, f"{replicas} replicas everywhere")
+    await wait_until(check, f"{replicas} replicas everywhere")
 
 
 @pytest.mark.parametrize(("scale_reads", "reads_per_sync"), [("cache", 0), ("api", 1)])
@@ -93,8 +93,8 @@ async def test_steady_state_shares_reads_and_skips_writes(
     async with AsyncExitStack() as stack:
         for name, count in replicas.items():
             await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest(name, count))
-            player = await stack.enter_async_context(WorkloadSimulator(admin, DEPLOYMENT, namespace, name))
-            await player.wait_for_replicas(count)
+            workload = await stack.enter_async_context(WorkloadSimulator(admin, DEPLOYMENT, namespace, name))
+            await workload.wait_for_replicas(count)
         for name in names:
             metrics = [autoscalers.external("queue", averageValue="10")]
             manifest = autoscalers.manifest(name, autoscalers.reference(DEPLOYMENT, name), metrics)
@@ -112,15 +112,15 @@ async def test_steady_state_shares_reads_and_skips_writes(
     for name in replicas:
         assert reads[name] == pytest.approx(rounds * reads_per_sync, abs=2), name
     assert reads["gone"] == pytest.approx(rounds, abs=2), "a cache miss must fall back to a GET"
-    asked = [request for request in requests if request.targets("queue")]
-    assert len(asked) == pytest.approx(rounds, abs=2), "the two active HPAs must share a request"
+    metric_reads = [request for request in requests if request.targets("queue")]
+    assert len(metric_reads) == pytest.approx(rounds, abs=2), "the two active HPAs must share a request"
     others = [request for request in requests if not request.targets("deployments/scale", "queue")]
     assert {(request.verb, request.resource) for request in others} == {("patch", "events")}
     assert {request.name.partition(".")[0] for request in others} == {"gone"}
 
 
 @asynccontextmanager
-async def unsteady(server: MetricsServer, namespace: str, metric: str) -> AsyncIterator[None]:
+async def fluctuating(server: MetricsServer, namespace: str, metric: str) -> AsyncIterator[None]:
     """Vary a metric rapidly within the tolerance."""
 
     async def change() -> None:
@@ -132,7 +132,7 @@ async def unsteady(server: MetricsServer, namespace: str, metric: str) -> AsyncI
         yield
 
 
-def untouched(autoscaler: Mapping[str, Any]) -> str:
+def serialize_without_status(autoscaler: Mapping[str, Any]) -> str:
     """Serialize the parts of an HPA that a status update must not change."""
     metadata = {
         name: value
@@ -175,9 +175,9 @@ async def test_status_updates_preserve_metadata_and_spec(
         ],
     }
     path = autoscalers.path(namespace, "web")
-    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.wait_for_replicas(2)
-        for pod in await player.pods():
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload:
+        await workload.wait_for_replicas(2)
+        for pod in await workload.pods():
             usage = PodUsage({"app": {"memory": "1536Mi"}}, pod["metadata"]["labels"])
             metrics_server.values.set_pod(namespace, pod["metadata"]["name"], usage)
         before = await admin.create(autoscalers.path(namespace), manifest)
@@ -185,7 +185,7 @@ async def test_status_updates_preserve_metadata_and_spec(
             fast = ControllerProcess.start(
                 control_plane, "writes-often", "--horizontal-pod-autoscaler-sync-period=40ms"
             )
-            async with unsteady(metrics_server, namespace, "queue"), fast as controller:
+            async with fluctuating(metrics_server, namespace, "queue"), fast as controller:
 
                 async def written() -> bool:
                     sent = await controller.metrics()
@@ -196,7 +196,7 @@ async def test_status_updates_preserve_metadata_and_spec(
                 after = await admin.get(path)
         finally:
             await admin.patch(path, {"metadata": {"finalizers": None}})
-    assert untouched(after) == untouched(before)
+    assert serialize_without_status(after) == serialize_without_status(before)
     assert after["status"]["currentMetrics"]
     assert after["status"]["observedGeneration"] == before["metadata"]["generation"]
 

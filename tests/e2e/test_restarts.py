@@ -36,21 +36,21 @@ WATCHED = {("autoscaling", "horizontalpodautoscalers"), ("", "pods"), ("apps", "
 
 
 @dataclasses.dataclass
-class Shop:
+class Environment:
     """A running controller and two workloads, scaled on CPU and on an external metric."""
 
     controller: ControllerProcess
-    players: dict[str, WorkloadSimulator]
+    workloads: dict[str, WorkloadSimulator]
     loads: dict[str, tuple[Load, int]]
 
-    async def settled(self, replicas: int, timeout_s: float) -> None:
+    async def wait_for_replicas(self, replicas: int, timeout_s: float) -> None:
         """Wait until both workloads have `replicas` pods."""
-        await asyncio.gather(*(player.wait_for_replicas(replicas, timeout_s) for player in self.players.values()))
+        await asyncio.gather(*(workload.wait_for_replicas(replicas, timeout_s) for workload in self.workloads.values()))
 
-    def needs(self, replicas: int) -> None:
+    def set_load(self, replicas: int) -> None:
         """Set both loads to require `replicas` pods."""
-        for following, milli in self.loads.values():
-            following.change(replicas * milli)
+        for shared_load, milli in self.loads.values():
+            shared_load.set_total(replicas * milli)
 
 
 @pytest.fixture
@@ -60,7 +60,9 @@ def name(request: pytest.FixtureRequest) -> str:
 
 
 @asynccontextmanager
-async def shop(plane: ControlPlane, server: MetricsServer, namespace: str, name: str) -> AsyncIterator[Shop]:
+async def start_environment(
+    plane: ControlPlane, server: MetricsServer, namespace: str, name: str
+) -> AsyncIterator[Environment]:
     admin, values = plane.admin, server.values
     loads = {
         BY_CPU: (Load(load.usage(values, namespace, "cpu"), 3 * CPU_MILLI_PER_REPLICA), CPU_MILLI_PER_REPLICA),
@@ -74,20 +76,20 @@ async def shop(plane: ControlPlane, server: MetricsServer, namespace: str, name:
         BY_QUEUE: autoscalers.external("queue", {"queue": "mail"}, averageValue="10"),
     }
     async with AsyncExitStack() as stack:
-        players = {}
-        for target, (following, _) in loads.items():
+        workloads = {}
+        for target, (shared_load, _) in loads.items():
             manifest = DEPLOYMENT.manifest(target, 3, requests={"cpu": "200m"})
             await admin.create(DEPLOYMENT.path(namespace), manifest)
-            player = WorkloadSimulator(admin, DEPLOYMENT, namespace, target, on_pods=following.seen)
-            players[target] = await stack.enter_async_context(player)
-        await asyncio.gather(*(player.wait_for_replicas(3) for player in players.values()))
+            workload = WorkloadSimulator(admin, DEPLOYMENT, namespace, target, on_pods=shared_load.set_pods)
+            workloads[target] = await stack.enter_async_context(workload)
+        await asyncio.gather(*(workload.wait_for_replicas(3) for workload in workloads.values()))
         for target, metric in metrics.items():
             reference = autoscalers.reference(DEPLOYMENT, target)
             await admin.create(autoscalers.path(namespace), autoscalers.manifest(target, reference, [metric]))
         period = f"--horizontal-pod-autoscaler-sync-period={PERIOD_S:g}s"
         controller = await stack.enter_async_context(ControllerProcess.start(plane, name, period))
         await wait_until(partial(watches_all, controller), "all watches")
-        yield Shop(controller, players, loads)
+        yield Environment(controller, workloads, loads)
 
 
 async def watches_all(controller: ControllerProcess) -> bool:
@@ -95,12 +97,12 @@ async def watches_all(controller: ControllerProcess) -> bool:
     return (await controller.metrics()).total("hpa_controller_watch_alive") == len(WATCHED)
 
 
-class Lowest:
+class Poller:
     """A poller that records the smallest cache sizes, lost watches and failed readiness probes."""
 
     def __init__(self, controller: ControllerProcess) -> None:
         self.cached: dict[str, float] = {}
-        self.looks = 0
+        self.polls = 0
         self.lost_watches: set[str] = set()
         self.not_ready: list[tuple[int, str]] = []
         self._controller = controller
@@ -122,7 +124,7 @@ class Lowest:
             status = await self._controller.health()
             if status[0] != 200:
                 self.not_ready.append(status)
-            self.looks += 1
+            self.polls += 1
             await asyncio.sleep(0.2)
 
 
@@ -140,26 +142,26 @@ def scale_writes(requests: Sequence[AuditedRequest], namespace: str) -> dict[str
 async def test_scaling_resumes_after_restart(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str, name: str, server: str
 ) -> None:
-    async with shop(control_plane, metrics_server, namespace, name) as scene:
-        controller = scene.controller
-        lowest = Lowest(controller)
+    async with start_environment(control_plane, metrics_server, namespace, name) as env:
+        controller = env.controller
+        poller = Poller(controller)
         position = control_plane.audit_log.position()
-        async with lowest.watching():
+        async with poller.watching():
             killed = control_plane.api_server if server == "kube-apiserver" else control_plane.etcd
             killed.kill()
             # Raise the load during the outage.
-            scene.needs(5)
-            await (control_plane.start_api_server() if server == "kube-apiserver" else started_again(control_plane))
-            await scene.settled(5, timeout_s=90.0)
-            await controller.wait_for_syncs(len(scene.players))
+            env.set_load(5)
+            await (control_plane.start_api_server() if server == "kube-apiserver" else restart_etcd(control_plane))
+            await env.wait_for_replicas(5, timeout_s=90.0)
+            await controller.wait_for_syncs(len(env.workloads))
         requests = controller.requests(position)
         assert scale_writes(requests, namespace) == {BY_CPU: [5], BY_QUEUE: [5]}
-        assert lowest.looks > 1
-        assert lowest.cached["horizontalpodautoscalers"] >= 2
-        assert lowest.cached["pods"] >= 6
-        assert not lowest.not_ready, "an outage must not make the controller unready"
+        assert poller.polls > 1
+        assert poller.cached["horizontalpodautoscalers"] >= 2
+        assert poller.cached["pods"] >= 6
+        assert not poller.not_ready, "an outage must not make the controller unready"
         if server == "kube-apiserver":
-            assert lowest.lost_watches == {"horizontalpodautoscalers", "pods"}
+            assert poller.lost_watches == {"horizontalpodautoscalers", "pods"}
         # A restarted API server has an empty watch cache, so each informer may relist once. An etcd restart needs no
         # relist.
         watches = [request for request in requests if (request.group, request.resource) in WATCHED]
@@ -175,15 +177,15 @@ async def test_scaling_resumes_after_restart(
         assert lease["spec"]["leaseTransitions"] == 0
         events = [
             event["message"]
-            for target in scene.players
-            for event in await autoscalers.events_of(control_plane.admin, namespace, target)
+            for target in env.workloads
+            for event in await autoscalers.list_events(control_plane.admin, namespace, target)
             if event["reason"] == "SuccessfulRescale"
         ]
-        assert len(events) == len(scene.players)
+        assert len(events) == len(env.workloads)
         assert all(message.startswith("New size: 5; ") for message in events)
 
 
-async def started_again(plane: ControlPlane) -> None:
+async def restart_etcd(plane: ControlPlane) -> None:
     """Start etcd and wait until the API server is ready again."""
     await plane.start_etcd()
     await plane.wait_ready()

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.usefixtures("controller")
 
 
-class OtherwiseError(Exception):
+class NotConvergedError(Exception):
     """Some HPAs have not converged. The argument maps their names to their state."""
 
 
@@ -38,10 +38,10 @@ async def test_scales_every_kind_on_every_metric_type(
         *custom_cases(values, namespace),
         *external_cases(values, namespace),
     ]
-    await play(control_plane.admin, namespace, cases)
-    asked = {request.path for request in metrics_server.requests if f"/{namespace}/" in request.path}
-    assert any("/custom.metrics.k8s.io/v1beta2/" in path for path in asked)
-    assert not any("/custom.metrics.k8s.io/v1beta1/" in path for path in asked)
+    await run_cases(control_plane.admin, namespace, cases)
+    paths = {request.path for request in metrics_server.requests if f"/{namespace}/" in request.path}
+    assert any("/custom.metrics.k8s.io/v1beta2/" in path for path in paths)
+    assert not any("/custom.metrics.k8s.io/v1beta1/" in path for path in paths)
 
 
 async def test_custom_metrics_fall_back_to_v1beta1(
@@ -50,56 +50,58 @@ async def test_custom_metrics_fall_back_to_v1beta1(
     admin = control_plane.admin
     await unregister_metrics_apis(admin, [(MetricsApi.CUSTOM, "v1beta2")])
     try:
-        await play(admin, namespace, custom_cases(metrics_server.values, namespace))
+        await run_cases(admin, namespace, custom_cases(metrics_server.values, namespace))
     finally:
         await register_metrics_apis(admin, metrics_server.port, control_plane.files.authority)
-    asked = {request.path for request in metrics_server.requests if f"/{namespace}/" in request.path}
-    assert any("/custom.metrics.k8s.io/v1beta1/" in path for path in asked)
+    paths = {request.path for request in metrics_server.requests if f"/{namespace}/" in request.path}
+    assert any("/custom.metrics.k8s.io/v1beta1/" in path for path in paths)
 
 
-async def play(admin: ApiClient, namespace: str, cases: Sequence[Case]) -> None:
+async def run_cases(admin: ApiClient, namespace: str, cases: Sequence[Case]) -> None:
     """Run all cases together through the high load and then the low load."""
     loads = {case.name: Load(case.publish, case.high_milli) for case in cases}
     async with AsyncExitStack() as stack:
-        players = {}
+        workloads = {}
         for case in cases:
             await admin.create(case.kind.path(namespace), case.target())
-            player = WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=loads[case.name].seen)
-            players[case.name] = await stack.enter_async_context(player)
-        await asyncio.gather(*(player.wait_for_replicas(2) for player in players.values()))
+            workload = WorkloadSimulator(admin, case.kind, namespace, case.name, on_pods=loads[case.name].set_pods)
+            workloads[case.name] = await stack.enter_async_context(workload)
+        await asyncio.gather(*(workload.wait_for_replicas(2) for workload in workloads.values()))
         for case in cases:
             await admin.create(autoscalers.path(namespace), case.autoscaler())
-        seen = await reached(admin, namespace, {case.name: case.grown for case in cases})
+        seen = await wait_converged(admin, namespace, {case.name: case.grown for case in cases})
         for case in cases:
             assert autoscalers.conditions(seen[case.name])["ScalingLimited"] == case.limited_by, case.name
         for case in cases:
-            loads[case.name].change(case.low_milli)
-        await reached(admin, namespace, {case.name: case.shrunk for case in cases})
+            loads[case.name].set_total(case.low_milli)
+        await wait_converged(admin, namespace, {case.name: case.shrunk for case in cases})
         for case in cases:
             rescales = [
                 event["message"]
-                for event in await autoscalers.events_of(admin, namespace, case.name)
+                for event in await autoscalers.list_events(admin, namespace, case.name)
                 if event["reason"] == "SuccessfulRescale"
             ]
             assert f"New size: {case.grown}; reason: {case.reported} above target" in rescales, case.name
             assert f"New size: {case.shrunk}; reason: All metrics below target" in rescales, case.name
 
 
-async def reached(admin: ApiClient, namespace: str, replicas: Mapping[str, int]) -> Mapping[str, Mapping[str, Any]]:
+async def wait_converged(
+    admin: ApiClient, namespace: str, replicas: Mapping[str, int]
+) -> Mapping[str, Mapping[str, Any]]:
     """Wait until every HPA is active at its expected replica count. Return the HPAs by name."""
 
-    async def everywhere() -> Mapping[str, Mapping[str, Any]]:
+    async def check() -> Mapping[str, Mapping[str, Any]]:
         listed = (await admin.get(autoscalers.path(namespace)))["items"]
         found = {item["metadata"]["name"]: item for item in listed}
-        other = {name: problem for name, item in found.items() if (problem := otherwise(item, replicas[name]))}
+        other = {name: problem for name, item in found.items() if (problem := describe_mismatch(item, replicas[name]))}
         if other:
-            raise OtherwiseError(other)
+            raise NotConvergedError(other)
         return found
 
-    return await wait_until(everywhere, f"replica counts {replicas}", ignoring=(OtherwiseError,))
+    return await wait_until(check, f"replica counts {replicas}", ignoring=(NotConvergedError,))
 
 
-def otherwise(autoscaler: Mapping[str, Any], replicas: int) -> object:
+def describe_mismatch(autoscaler: Mapping[str, Any], replicas: int) -> object:
     """Return the HPA's counts and conditions, or None if it has converged."""
     status = autoscaler.get("status", {})
     conditions = autoscalers.conditions(autoscaler)

@@ -19,12 +19,12 @@ PIECES: Final = (
 )
 
 
-def written(dice: random.Random) -> str:
+def generate_selector(rng: random.Random) -> str:
     """Generate a selector string, which is usually invalid."""
-    return dice.choice(("", " ")).join(dice.choices(PIECES, k=dice.randint(1, 7)))
+    return rng.choice(("", " ")).join(rng.choices(PIECES, k=rng.randint(1, 7)))
 
 
-def ours(text: str) -> str | None:
+def parse_error(text: str) -> str | None:
     """Return our parser's error, or None."""
     try:
         selectors.parse(text)
@@ -33,7 +33,7 @@ def ours(text: str) -> str | None:
     return None
 
 
-async def theirs(admin: ApiClient, path: str, text: str) -> str | None:
+async def server_error(admin: ApiClient, path: str, text: str) -> str | None:
     """Return the API server's error, or None."""
     try:
         await admin.get(path, {"labelSelector": text, "limit": "1"})
@@ -46,11 +46,11 @@ async def theirs(admin: ApiClient, path: str, text: str) -> str | None:
 
 async def test_rejects_same_selectors_as_api_server(control_plane: ControlPlane, namespace: str) -> None:
     """The messages must also map one to one, because a changed message causes a status write."""
-    path, dice = f"/api/v1/namespaces/{namespace}/configmaps", random.Random(1)  # noqa: S311 - a fixed sequence
-    texts = sorted({written(dice) for _ in range(COUNT)})
-    said = [(text, ours(text), await theirs(control_plane.admin, path, text)) for text in texts]
-    assert [text for text, our, their in said if (our is None) is not (their is None)] == []
-    pairs = {(our, their) for _, our, their in said if our is not None}
+    path, rng = f"/api/v1/namespaces/{namespace}/configmaps", random.Random(1)  # noqa: S311 - a fixed sequence
+    texts = sorted({generate_selector(rng) for _ in range(COUNT)})
+    results = [(text, parse_error(text), await server_error(control_plane.admin, path, text)) for text in texts]
+    assert [text for text, our, their in results if (our is None) is not (their is None)] == []
+    pairs = {(our, their) for _, our, their in results if our is not None}
     assert len(pairs) > 100
     assert len({our for our, _ in pairs}) == len(pairs) == len({their for _, their in pairs})
-    assert len(said) - sum(our is not None for _, our, _ in said) > 20
+    assert len(results) - sum(our is not None for _, our, _ in results) > 20

@@ -167,7 +167,7 @@ def _autoscaler(source: Source) -> dict[str, Any]:
         case Source.PODS | Source.DEAD:
             metric = autoscalers.pods(METRIC, averageValue="2")
         case Source.OBJECT:
-            metric = autoscalers.of_object(_DEPLOYMENT, METRIC, value="2")
+            metric = autoscalers.object_metric(_DEPLOYMENT, METRIC, value="2")
         case Source.EXTERNAL | Source.SLOW:
             metric = autoscalers.external(source.value, labels, value="2")
     return autoscalers.manifest(TEMPLATE_NAME, _DEPLOYMENT, [metric], maximum=REPLICAS_MAX)

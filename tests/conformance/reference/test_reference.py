@@ -161,6 +161,6 @@ def test_smaller_differences_are_seen(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(shutil.which("gofmt") is None, reason="gofmt comes with Go, which is not in PATH")
 def test_its_sources_are_formatted() -> None:
-    command = ["gofmt", "-l", str(pinned_tools()[PROGRAM].folder)]
+    command = ["gofmt", "-l", str(pinned_tools()[PROGRAM].directory)]
     ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)  # noqa: S603
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "", "")

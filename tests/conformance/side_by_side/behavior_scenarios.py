@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from tests.conformance.side_by_side.common import AT_ONCE, QUEUE, queue
-from tests.conformance.side_by_side.scenario import Glimpse, Scenario, SetReplicas, Step
+from tests.conformance.side_by_side.common import NO_STABILIZATION, QUEUE, queue
+from tests.conformance.side_by_side.scenario import OneShotValue, Scenario, SetReplicas, Step
 from tests.support.cluster import autoscalers
 
 
@@ -23,8 +23,8 @@ RULES: Final = [
         "growth-limit",
         [QUEUE],
         [
-            Step("at rest", [queue("30")]),
-            Step("everything at once", [queue("5000")], hold_periods=5),
+            Step("steady state", [queue("30")]),
+            Step("load spike", [queue("5000")], hold_periods=5),
         ],
         replicas=3,
         maximum=40,
@@ -61,22 +61,22 @@ RULES: Final = [
     Scenario(
         "no-window-down",
         [autoscalers.external("load", value="10")],
-        [Step("two are needed, at the first look only", [Glimpse("load", "3", then="10")])],
+        [Step("low value in first sync only", [OneShotValue("load", "3", then="10")])],
         replicas=6,
-        behavior=AT_ONCE,
+        behavior=NO_STABILIZATION,
     ),
     Scenario(
         "no-window-up",
         [autoscalers.external("load", value="10")],
-        [Step("six are needed, at the first look only", [Glimpse("load", "30", then="10")])],
-        behavior=AT_ONCE,
+        [Step("high value in first sync only", [OneShotValue("load", "30", then="10")])],
+        behavior=NO_STABILIZATION,
     ),
     Scenario(
         "pods-policies",
         [QUEUE],
         [
-            Step("three more may come", [queue("100")]),
-            Step("two and those may go", [queue("10")]),
+            Step("up by at most three", [queue("100")]),
+            Step("down to two below the start", [queue("10")]),
         ],
         replicas=4,
         behavior={"scaleUp": _policies(("Pods", 3)), "scaleDown": _policies(("Pods", 2))},
@@ -85,8 +85,8 @@ RULES: Final = [
         "percent-policies",
         [QUEUE],
         [
-            Step("a third more may come", [queue("200")]),
-            Step("half may go", [queue("10")]),
+            Step("up by at most 33%", [queue("200")]),
+            Step("down by at most 45%", [queue("10")]),
         ],
         replicas=7,
         maximum=30,
@@ -96,8 +96,8 @@ RULES: Final = [
         "smallest-policy",
         [QUEUE],
         [
-            Step("the smaller way up", [queue("200")]),
-            Step("the smaller way down", [queue("10")]),
+            Step("smaller scale-up limit", [queue("200")]),
+            Step("smaller scale-down limit", [queue("10")]),
         ],
         replicas=6,
         maximum=30,
@@ -110,8 +110,8 @@ RULES: Final = [
         "disabled-policies",
         [QUEUE],
         [
-            Step("no way down", [queue("10")]),
-            Step("the way up is open", [queue("45")]),
+            Step("scale-down disabled", [queue("10")]),
+            Step("scale-up allowed", [queue("45")]),
         ],
         replicas=4,
         behavior={"scaleDown": {"selectPolicy": "Disabled", "stabilizationWindowSeconds": 0}},
@@ -127,16 +127,16 @@ RULES: Final = [
         ],
         replicas=8,
         maximum=20,
-        behavior=AT_ONCE,
+        behavior=NO_STABILIZATION,
     ),
     Scenario(
         "tolerance-per-direction",
         [QUEUE],
         [
-            Step("within on the way up", [queue("52")]),
-            Step("beyond on the way up", [queue("57")]),
-            Step("within on the way down", [queue("44")]),
-            Step("beyond on the way down", [queue("35")]),
+            Step("within scale-up tolerance", [queue("52")]),
+            Step("beyond scale-up tolerance", [queue("57")]),
+            Step("within scale-down tolerance", [queue("44")]),
+            Step("beyond scale-down tolerance", [queue("35")]),
         ],
         replicas=4,
         behavior={
@@ -156,6 +156,6 @@ RULES: Final = [
         replicas=4,
         minimum=3,
         maximum=5,
-        behavior=AT_ONCE,
+        behavior=NO_STABILIZATION,
     ),
 ]

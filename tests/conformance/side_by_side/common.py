@@ -7,10 +7,10 @@ from typing import Final
 from tests.conformance.side_by_side.scenario import ExternalValue
 from tests.support.cluster import autoscalers
 
-HALF_OF_CPU: Final = autoscalers.resource("cpu", averageUtilization=50)
+CPU_50_PERCENT: Final = autoscalers.resource("cpu", averageUtilization=50)
 QUEUE: Final = autoscalers.external("queue", averageValue="10")
 SERVICE: Final = {"apiVersion": "v1", "kind": "Service", "name": "front"}
-AT_ONCE: Final = {"scaleDown": {"stabilizationWindowSeconds": 0}}
+NO_STABILIZATION: Final = {"scaleDown": {"stabilizationWindowSeconds": 0}}
 
 
 def queue(value: str) -> ExternalValue:

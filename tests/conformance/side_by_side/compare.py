@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, TypeAlias
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    Recording: TypeAlias = Mapping[str, Sequence["Observed"]]
+    Recording: TypeAlias = Mapping[str, Sequence["Observation"]]
     """The observations of each scenario, in the order of its steps."""
 
 
 @dataclasses.dataclass(frozen=True)
-class Observed:
+class Observation:
     """The cluster state at the end of a step, as JSON values by field name."""
 
     step: str
@@ -34,7 +34,7 @@ class Difference:
     def __str__(self) -> str:
         return (
             f"{self.scenario} / {self.step}: {self.field}\n"
-            f"    reference {_written(self.reference)}\n    other     {_written(self.other)}"
+            f"    reference {_to_json(self.reference)}\n    other     {_to_json(self.other)}"
         )
 
 
@@ -46,7 +46,7 @@ def compare(reference: Recording, other: Recording) -> list[Difference]:
         for index in range(max(len(before), len(after))):
             left = before[index] if index < len(before) else None
             right = after[index] if index < len(after) else None
-            found += _of_step(scenario, left, right)
+            found += _compare_step(scenario, left, right)
     return found
 
 
@@ -72,7 +72,7 @@ def report(reference: Recording, other: Recording) -> str:
     return "\n".join(lines)
 
 
-def _of_step(scenario: str, left: Observed | None, right: Observed | None) -> list[Difference]:
+def _compare_step(scenario: str, left: Observation | None, right: Observation | None) -> list[Difference]:
     if left is None or right is None or left.step != right.step:
         names = [observed and observed.step for observed in (left, right)]
         return [Difference(scenario, names[0] or names[1] or "", "step", *names)]
@@ -84,9 +84,9 @@ def _of_step(scenario: str, left: Observed | None, right: Observed | None) -> li
     ]
 
 
-def _count(observed: Observed | None) -> str:
+def _count(observed: Observation | None) -> str:
     return "-" if observed is None else str(observed.fields.get("desired", "-"))
 
 
-def _written(value: object) -> str:
+def _to_json(value: object) -> str:
     return json.dumps(value, sort_keys=True)

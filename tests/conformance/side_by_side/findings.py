@@ -65,17 +65,17 @@ def _rows(reference: Recording, ours: Recording) -> list[str]:
     return rows
 
 
-def listed(document: str) -> list[tuple[str, str]]:
+def parse_steps(document: str) -> list[tuple[str, str]]:
     """Return the document's (scenario, step) pairs in order."""
     return [(scenario, step) for scenario, step, *_ in _table(document, "scenario")]
 
 
-def verdicts(document: str) -> list[str]:
+def parse_verdicts(document: str) -> list[str]:
     """Return each step's result: `same`, or the fields that differ."""
     return [verdict for *_, verdict in _table(document, "scenario")]
 
 
-def mistakes(document: str) -> dict[str, str]:
+def parse_broken_builds(document: str) -> dict[str, str]:
     """Return the steps that exposed each broken build."""
     return {row[0]: row[1] for row in _table(document, "mistake")}
 

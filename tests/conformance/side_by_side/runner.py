@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.conformance.side_by_side.driver import Stage
+from tests.conformance.side_by_side.driver import ScenarioDriver
 from tests.conformance.side_by_side.scenarios import SCENARIOS
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from tests.conformance.side_by_side.compare import Observed, Recording
+    from tests.conformance.side_by_side.compare import Observation, Recording
     from tests.conformance.side_by_side.scenario import Scenario
 
 _WORKLOADS = ("deployment-controller", "replicaset-controller")
@@ -74,10 +74,10 @@ async def start_cluster(directory: Path, *controllers: str) -> AsyncIterator[tup
 
 async def record_reference(
     directories: pytest.TempPathFactory, names: set[str] | None = None
-) -> dict[str, Sequence[Observed]]:
+) -> dict[str, Sequence[Observation]]:
     """Run the named scenarios, or all if None, under the built-in controller in a new cluster."""
     async with builtin_plane(directories.mktemp("builtin")) as (plane, server):
-        return dict(await _play(plane, server, select_scenarios(names)))
+        return dict(await _run_scenarios(plane, server, select_scenarios(names)))
 
 
 def select_scenarios(names: Collection[str] | None) -> list[Scenario]:
@@ -86,7 +86,7 @@ def select_scenarios(names: Collection[str] | None) -> list[Scenario]:
 
 
 @asynccontextmanager
-async def shadowing(
+async def start_shadow(
     plane: ControlPlane, name: str, program: Sequence[str | Path] = ()
 ) -> AsyncIterator[ControllerProcess]:
     """Run a controller with --shadow and read-only permissions. `program` selects a modified build."""
@@ -106,13 +106,13 @@ async def record_ours(
 ) -> Recording:
     """Run the scenarios under hpa-controller. `name` must be unique in the cluster."""
     async with ControllerProcess.start(plane, name, *_FLAGS):
-        return await _play(plane, server, scenarios)
+        return await _run_scenarios(plane, server, scenarios)
 
 
 async def record_broken(
     plane: ControlPlane,
     server: MetricsServer,
-    parts: Mapping[str, Sequence[Scenario]],
+    groups: Mapping[str, Sequence[Scenario]],
     name: str,
 ) -> tuple[dict[str, Recording], dict[str, str]]:
     """Run each broken build's scenarios, all in one controller process.
@@ -126,27 +126,30 @@ async def record_broken(
         async with ControllerProcess.start(
             plane, name, *_FLAGS, program=BROKEN, environment=_ENVIRONMENT
         ) as controller:
-            recordings = await play_parts(plane, server, parts)
+            recordings = await run_groups(plane, server, groups)
             await controller.stop()
             for request in controller.requests():
                 try:
                     check_rules([request])
                 except ForbiddenRequestError as error:
-                    build = next((part for part in parts if request.namespace.startswith(f"{part}-")), "")
+                    build = next((part for part in groups if request.namespace.startswith(f"{part}-")), "")
                     broken.setdefault(build, str(error).partition(":")[0])
     return recordings, broken
 
 
-async def play_parts(
-    plane: ControlPlane, server: MetricsServer, parts: Mapping[str, Sequence[Scenario]]
+async def run_groups(
+    plane: ControlPlane, server: MetricsServer, groups: Mapping[str, Sequence[Scenario]]
 ) -> dict[str, Recording]:
     """Run groups of scenarios concurrently. Each group's name is the prefix of its namespaces."""
     async with asyncio.TaskGroup() as group:
-        tasks = {part: group.create_task(_play(plane, server, scenarios, part)) for part, scenarios in parts.items()}
+        tasks = {
+            part: group.create_task(_run_scenarios(plane, server, scenarios, part))
+            for part, scenarios in groups.items()
+        }
     return {part: task.result() for part, task in tasks.items()}
 
 
-async def _play(
+async def _run_scenarios(
     plane: ControlPlane, server: MetricsServer, scenarios: Sequence[Scenario], prefix: str = "control"
 ) -> Recording:
     """Run the scenarios concurrently, each in a new namespace."""
@@ -154,7 +157,7 @@ async def _play(
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [
-                group.create_task(Stage(plane.admin, server, name, scenario).run())
+                group.create_task(ScenarioDriver(plane.admin, server, name, scenario).run())
                 for name, scenario in zip(names, scenarios, strict=True)
             ]
     finally:

@@ -26,7 +26,7 @@ class Usage:
     milli: int | Sequence[int | None]
     resource: str = "cpu"
     container: str = "app"
-    superfluous: int = 0
+    extra_samples: int = 0
     """The number of extra samples for pods that do not exist. They repeat the first pod's value."""
 
 
@@ -55,7 +55,7 @@ class ExternalValue:
 
 
 @dataclasses.dataclass(frozen=True)
-class Glimpse:
+class OneShotValue:
     """Set an External metric to `value` for exactly one request, and to `then` afterwards."""
 
     metric: str
@@ -122,12 +122,12 @@ class CreateAutoscaler:
 
 
 @dataclasses.dataclass(frozen=True)
-class AddRival:
+class AddDuplicate:
     """Create a second HPA, `duplicate`, for the same target."""
 
 
 @dataclasses.dataclass(frozen=True)
-class RemoveRival:
+class RemoveDuplicate:
     """Delete the second HPA."""
 
 
@@ -150,7 +150,7 @@ Action: TypeAlias = (
     | PodValue
     | ObjectValue
     | ExternalValue
-    | Glimpse
+    | OneShotValue
     | Break
     | Repair
     | PodStates
@@ -160,8 +160,8 @@ Action: TypeAlias = (
     | CreateTarget
     | DeleteAutoscaler
     | CreateAutoscaler
-    | AddRival
-    | RemoveRival
+    | AddDuplicate
+    | RemoveDuplicate
     | Surge
     | RollOut
 )
@@ -192,20 +192,20 @@ class Scenario:
     requests: Mapping[str, str] = dataclasses.field(default_factory=lambda: {"cpu": "200m", "memory": "128Mi"})
     annotations: Mapping[str, str] | None = None
     """Pod annotations from kwok_stages.py. If not None, the target is a real Deployment on KWOK."""
-    by_chance: Sequence[str] = ()
+    ignored_events: Sequence[str] = ()
     """Event reasons that depend on sync timing and are not compared."""
     sample_window: str = "30s"
     """The PodMetrics window. A new pod's CPU sample is ignored for this long after it becomes ready."""
 
     @property
-    def has_glimpse(self) -> bool:
+    def has_one_shot_value(self) -> bool:
         """Whether a value is served only once, so that two concurrent controllers cannot both read it."""
-        return self._has(Glimpse)
+        return self._has(OneShotValue)
 
     @property
-    def has_rival(self) -> bool:
+    def has_duplicate(self) -> bool:
         """Whether the scenario creates a second HPA."""
-        return self._has(AddRival)
+        return self._has(AddDuplicate)
 
     def _has(self, kind: type[Action]) -> bool:
         return any(isinstance(action, kind) for step in self.steps for action in step.actions)

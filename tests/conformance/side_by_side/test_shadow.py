@@ -6,14 +6,14 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from tests.conformance.side_by_side.broken.builds import BUILDS
-from tests.conformance.side_by_side.runner import ATTEMPTS, BROKEN, builtin_plane, play_parts, shadowing
+from tests.conformance.side_by_side.runner import ATTEMPTS, BROKEN, builtin_plane, run_groups, start_shadow
 from tests.conformance.side_by_side.scenarios import SCENARIOS
 
 if TYPE_CHECKING:
     import pytest
 
-_WHOLE = "control"
-_OUT_OF_SIGHT = {
+_CONTROL = "control"
+_UNDETECTABLE = {
     "percent-cut-off": "affects only the first decision, before the shadow has any observations",
     "windows-a-second-longer": "needs a metric value that is served only once",
     "no-resource-version": "a shadow never writes",
@@ -29,58 +29,60 @@ async def test_shadow_reports_logic_differences_only_for_broken_builds(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     by_name = {scenario.name: scenario for scenario in SCENARIOS}
-    parts = {
-        build.name: [by_name[name] for name in build.scenarios] for build in BUILDS if build.name not in _OUT_OF_SIGHT
+    groups = {
+        build.name: [by_name[name] for name in build.scenarios] for build in BUILDS if build.name not in _UNDETECTABLE
     }
     # Both shadows watch all namespaces, so the builds' scenarios also exercise the unmodified shadow.
-    played = {name for build in BUILDS if build.name in parts for name in build.scenarios}
-    parts[_WHOLE] = [one for one in SCENARIOS if one.name not in played and not one.has_glimpse and one.minimum > 0]
-    wanted, compared = {build.name for build in BUILDS} - set(_OUT_OF_SIGHT), 0
+    included = {name for build in BUILDS if build.name in groups for name in build.scenarios}
+    groups[_CONTROL] = [
+        item for item in SCENARIOS if item.name not in included and not item.has_one_shot_value and item.minimum > 0
+    ]
+    expected, compared = {build.name for build in BUILDS} - set(_UNDETECTABLE), 0
     for _ in range(ATTEMPTS):
         async with (
             builtin_plane(tmp_path_factory.mktemp("shadowed")) as (plane, server),
-            shadowing(plane, "shadow") as whole,
-            shadowing(plane, "broken-shadow", BROKEN) as broken,
+            start_shadow(plane, "shadow") as unmodified,
+            start_shadow(plane, "broken-shadow", BROKEN) as broken,
         ):
-            await play_parts(plane, server, parts)
-            ours, of_broken = await whole.shadow_report(), await broken.shadow_report()
-            requests = whole.requests()
+            await run_groups(plane, server, groups)
+            ours, broken_report = await unmodified.shadow_report(), await broken.shadow_report()
+            requests = unmodified.requests()
         assert [request for request in requests if request.is_write] == []
         compared += ours["comparisons"]
-        wrong = _logic(ours)
-        wanted -= {name for name in wanted if _logic(of_broken, f"{name}-")}
-        if not wrong and not wanted:
+        problems = _logic_differences(ours)
+        expected -= {name for name in expected if _logic_differences(broken_report, f"{name}-")}
+        if not problems and not expected:
             break
-        parts = {
-            part: [one for one in played if part in wanted or _logic(ours, f"{part}-{one.name}-")]
-            for part, played in parts.items()
+        groups = {
+            part: [item for item in included if part in expected or _logic_differences(ours, f"{part}-{item.name}-")]
+            for part, included in groups.items()
         }
-    assert wrong == []
-    assert wanted == set(), "the shadow did not detect these builds"
+    assert problems == []
+    assert expected == set(), "the shadow did not detect these builds"
     assert compared > 2 * len(SCENARIOS)
 
 
-def _logic(seen: dict[str, Any], hpa_prefix: str = "") -> list[dict[str, Any]]:
+def _logic_differences(seen: dict[str, Any], hpa_prefix: str = "") -> list[dict[str, Any]]:
     return [
-        one
-        for one in seen["latest"]
-        if one["class"] == "logic" and one["hpa"].startswith(hpa_prefix) and not _divided_otherwise(one)
+        item
+        for item in seen["latest"]
+        if item["class"] == "logic" and item["hpa"].startswith(hpa_prefix) and not _only_averages_differ(item)
     ]
 
 
-def _divided_otherwise(difference: dict[str, Any]) -> bool:
+def _only_averages_differ(difference: dict[str, Any]) -> bool:
     """Return whether only per-pod averages differ.
 
     They are divided by the target's status.replicas, which lags the spec, so two controllers can see different
     values.
     """
     return all(
-        field["name"] == "currentMetrics" and _undivided(field["theirs"]) == _undivided(field["ours"])
+        field["name"] == "currentMetrics" and _without_averages(field["theirs"]) == _without_averages(field["ours"])
         for field in difference["fields"]
     )
 
 
-def _undivided(metrics: str) -> list[dict[str, Any]]:
+def _without_averages(metrics: str) -> list[dict[str, Any]]:
     found: list[dict[str, Any]] = json.loads(metrics)
     for metric in found:
         for source in ("external", "object"):

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from tests.conformance.side_by_side.compare import Difference, Observed, Recording
+    from tests.conformance.side_by_side.compare import Difference, Observation, Recording
     from tests.conformance.side_by_side.findings import Findings
     from tests.support.cluster.control_plane import ControlPlane
     from tests.support.cluster.metrics_server import MetricsServer
@@ -33,7 +33,7 @@ _CONTROL = "control"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def reference(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Sequence[Observed]]:
+async def reference(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Sequence[Observation]]:
     """Record all scenarios under the built-in controller."""
     return await record_reference(tmp_path_factory)
 
@@ -46,12 +46,12 @@ async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[tup
 
 
 async def test_every_step_matches_builtin_controller(
-    reference: dict[str, Sequence[Observed]],
+    reference: dict[str, Sequence[Observation]],
     cluster: tuple[ControlPlane, MetricsServer],
     findings: Findings,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    recorded: dict[str, Sequence[Observed]] = {}
+    recorded: dict[str, Sequence[Observation]] = {}
     pending = {scenario.name for scenario in SCENARIOS}
     for attempt in range(ATTEMPTS):
         if attempt:
@@ -69,7 +69,7 @@ async def test_every_step_matches_builtin_controller(
 
 
 async def test_every_broken_build_is_detected(
-    reference: dict[str, Sequence[Observed]],
+    reference: dict[str, Sequence[Observation]],
     cluster: tuple[ControlPlane, MetricsServer],
     findings: Findings,
     tmp_path_factory: pytest.TempPathFactory,

@@ -101,7 +101,7 @@ async def test_default_permissions_are_sufficient_and_all_used(
                 await workload.wait_for_replicas(4)
 
         async def has_event() -> bool:
-            return bool(await autoscalers.events_of(control_plane.admin, namespace, "fleet"))
+            return bool(await autoscalers.list_events(control_plane.admin, namespace, "fleet"))
 
         await wait_until(has_event, "an event of the last rescale")
         assert (await controller.metrics()).total("hpa_controller_leading") == 1

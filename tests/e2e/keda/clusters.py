@@ -6,12 +6,12 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from tests.conformance.side_by_side.compare import Observed
-from tests.e2e.keda.driver import Side, Stage, reached
+from tests.conformance.side_by_side.compare import Observation
+from tests.e2e.keda.driver import KedaCluster, ScenarioDriver, find_failed_steps
 from tests.e2e.keda.programs import USER, keda
 from tests.e2e.keda.scenarios import DOWNSCALE_STABILIZATION_S, Schedule, Writer
 from tests.e2e.keda.writes import accepted, sizes, turns
-from tests.e2e.prometheus.exporter import MetricsPage
+from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.kwok import Kwok
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.conformance.side_by_side.compare import Recording
-    from tests.e2e.keda.scenarios import Story
+    from tests.e2e.keda.scenarios import Scenario
 
 FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=1s",
@@ -40,68 +40,68 @@ _WRITES = "writes"
 
 
 @asynccontextmanager
-async def builtin_side(folder: Path) -> AsyncIterator[Side]:
+async def start_builtin_cluster(directory: Path) -> AsyncIterator[KedaCluster]:
     """Start a cluster that runs the built-in HPA controller."""
-    async with _side(folder, (_BUILTIN, *_WORKLOADS), _BUILTIN_USER) as side:
-        yield side
+    async with _cluster(directory, (_BUILTIN, *_WORKLOADS), _BUILTIN_USER) as cluster:
+        yield cluster
 
 
 @asynccontextmanager
-async def our_side(folder: Path, user: str) -> AsyncIterator[Side]:
+async def start_our_cluster(directory: Path, user: str) -> AsyncIterator[KedaCluster]:
     """Start a cluster with RBAC for hpa-controller, which the caller then starts as `user`."""
-    async with _side(folder, _WORKLOADS, user) as side:
-        await install_controller_rbac(side.plane.admin)
-        yield side
+    async with _cluster(directory, _WORKLOADS, user) as cluster:
+        await install_controller_rbac(cluster.plane.admin)
+        yield cluster
 
 
 @asynccontextmanager
-async def _side(folder: Path, controllers: Sequence[str], user: str) -> AsyncIterator[Side]:
-    plane_folder, stored = folder / "plane", folder / "prometheus"
-    plane_folder.mkdir()
+async def _cluster(directory: Path, controllers: Sequence[str], user: str) -> AsyncIterator[KedaCluster]:
+    plane_directory, stored = directory / "plane", directory / "prometheus"
+    plane_directory.mkdir()
     stored.mkdir()
-    started = ControlPlane.start(plane_folder, controllers=controllers, controller_manager_flags=FLAGS)
+    started = ControlPlane.start(plane_directory, controllers=controllers, controller_manager_flags=FLAGS)
     async with (
         started as plane,
         Kwok.start(plane, nodes=2) as kwok,
-        MetricsPage.serving() as page,
-        Prometheus.start(stored, plane.files.logs / "prometheus.log", page.configuration()) as prometheus,
+        Exporter.serving() as exporter,
+        Prometheus.start(stored, plane.files.logs / "prometheus.log", exporter.configuration()) as prometheus,
         real_metrics_server(plane),
         keda(plane),
     ):
-        yield Side(plane, kwok, page, prometheus.url, user)
+        yield KedaCluster(plane, kwok, exporter, prometheus.url, user)
 
 
-async def play(
-    sides: Sequence[Side], stories: Sequence[Story], prefix: str = "with"
-) -> tuple[list[dict[str, Sequence[Observed]]], list[str]]:
+async def run_scenarios(
+    clusters: Sequence[KedaCluster], scenarios: Sequence[Scenario], prefix: str = "with"
+) -> tuple[list[dict[str, Sequence[Observation]]], list[str]]:
     """Run all scenarios in all clusters concurrently, in namespaces that start with `prefix`.
 
     Returns:
         The observations per cluster, with the scale updates as an extra final step, and the unmet expectations.
     """
     schedule = Schedule.soon()
-    stages = [[Stage(side, story, schedule, prefix) for story in stories] for side in sides]
+    drivers = [[ScenarioDriver(cluster, scenario, schedule, prefix) for scenario in scenarios] for cluster in clusters]
     async with asyncio.TaskGroup() as group:
-        tasks = [[group.create_task(stage.run()) for stage in row] for row in stages]
-    recordings: list[dict[str, Sequence[Observed]]] = []
-    astray: list[str] = []
-    for side, row, played in zip(sides, stages, tasks, strict=True):
-        written = accepted(side.plane)
-        recording: dict[str, Sequence[Observed]] = {}
-        for story, stage, task in zip(stories, row, played, strict=True):
-            found = sizes(written, stage.namespace, {USER: Writer.KEDA, side.user: Writer.HPA})
-            shown = turns(found) if story.shared_load else found
-            astray += [f"{side.user}: {line}" for line in reached(story, task.result())]
-            if shown != list(story.writes):
-                astray.append(f"{side.user}: {story.name}: unexpected scale updates: {_listed(found)}")
-            recording[story.name] = [*task.result(), Observed(_WRITES, {_WRITES: _listed(shown)})]
+        tasks = [[group.create_task(driver.run()) for driver in row] for row in drivers]
+    recordings: list[dict[str, Sequence[Observation]]] = []
+    failures: list[str] = []
+    for cluster, row, results in zip(clusters, drivers, tasks, strict=True):
+        written = accepted(cluster.plane)
+        recording: dict[str, Sequence[Observation]] = {}
+        for scenario, driver, task in zip(scenarios, row, results, strict=True):
+            found = sizes(written, driver.namespace, {USER: Writer.KEDA, cluster.user: Writer.HPA})
+            shown = turns(found) if scenario.shared_load else found
+            failures += [f"{cluster.user}: {line}" for line in find_failed_steps(scenario, task.result())]
+            if shown != list(scenario.writes):
+                failures.append(f"{cluster.user}: {scenario.name}: unexpected scale updates: {_listed(found)}")
+            recording[scenario.name] = [*task.result(), Observation(_WRITES, {_WRITES: _listed(shown)})]
         recordings.append(recording)
-    return recordings, astray
+    return recordings, failures
 
 
 def written_sizes(recording: Recording) -> dict[str, object]:
     """Return each scenario's scale updates, formatted as `writer replicas`."""
-    return {story: steps[-1].fields[_WRITES] for story, steps in recording.items()}
+    return {scenario: steps[-1].fields[_WRITES] for scenario, steps in recording.items()}
 
 
 def _listed(written: Sequence[tuple[Writer, int]]) -> str:

@@ -7,13 +7,13 @@ import dataclasses
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from tests.conformance.side_by_side.compare import Observed
+from tests.conformance.side_by_side.compare import Observation
 from tests.e2e.keda.scenarios import (
     DOWNSCALE_STABILIZATION_S,
     HPA,
     TARGET,
-    Place,
     Schedule,
+    TriggerContext,
     manifest,
     prometheus_trigger,
     requests,
@@ -29,11 +29,11 @@ from tests.support.cluster.workload_kinds import DEPLOYMENT
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from tests.e2e.keda.scenarios import Step, Story
-    from tests.e2e.prometheus.exporter import MetricsPage
+    from tests.e2e.keda.scenarios import Scenario, Step
+    from tests.e2e.prometheus.exporter import Exporter
     from tests.support.cluster.control_plane import ControlPlane
 
-KEPT_FINALIZER = "e2e.example.com/kept"
+TEST_FINALIZER = "e2e.example.com/kept"
 """A finalizer that the test adds to each HPA, because KEDA sets none."""
 
 # Longer than the stabilization window plus KEDA's polling interval.
@@ -43,19 +43,19 @@ _APPEARS_TIMEOUT_S = 30.0
 # 10% of the CPU request, low enough that CPU never asks for more than one pod.
 _IDLE = "20m"
 # Whether an edit conflicts with a status write depends only on timing.
-_BY_CHANCE = "FailedUpdateStatus"
+_IGNORED_EVENT = "FailedUpdateStatus"
 # Two KEDA components race to initialize this ScaledObject condition.
-_OWN_RACE = "Fallback"
+_IGNORED_CONDITION = "Fallback"
 _SCALED_OBJECTS = "/apis/keda.sh/v1alpha1/namespaces/{}/scaledobjects"
 
 
 @dataclasses.dataclass
-class Side:
+class KedaCluster:
     """A cluster with KEDA. `user` is the username of its HPA controller."""
 
     plane: ControlPlane
     kwok: Kwok
-    page: MetricsPage
+    exporter: Exporter
     prometheus: str
     user: str
     backlogs: dict[str, int] = dataclasses.field(default_factory=dict)
@@ -64,84 +64,84 @@ class Side:
     def set_backlog(self, namespace: str, count: int) -> None:
         """Set a namespace's backlog metric."""
         self.backlogs[namespace] = count
-        self.page.lines = [f'backlog{{namespace="{name}"}} {value}' for name, value in self.backlogs.items()]
+        self.exporter.lines = [f'backlog{{namespace="{name}"}} {value}' for name, value in self.backlogs.items()]
 
 
-class Stage:
+class ScenarioDriver:
     """A driver for one scenario. `run` creates `namespace`."""
 
-    def __init__(self, side: Side, story: Story, schedule: Schedule, prefix: str) -> None:
+    def __init__(self, cluster: KedaCluster, scenario: Scenario, schedule: Schedule, prefix: str) -> None:
         self.namespace = ""
-        self._side = side
-        self._admin = side.plane.admin
-        self._story = story
+        self._cluster = cluster
+        self._admin = cluster.plane.admin
+        self._scenario = scenario
         self._schedule = schedule
         self._prefix = prefix
 
-    async def run(self) -> list[Observed]:
+    async def run(self) -> list[Observation]:
         """Run all steps and return the observation after each."""
-        story = self._story
-        self.namespace = await create_namespace(self._admin, f"{self._prefix}-{story.name}")
-        first, *others = story.steps
+        scenario = self._scenario
+        self.namespace = await create_namespace(self._admin, f"{self._prefix}-{scenario.name}")
+        first, *others = scenario.steps
         self._set(first)
-        whole = DEPLOYMENT.manifest(TARGET, story.minimum, requests=requests())
-        behaves = {READY_AFTER: "1s"} if story.shared_load else {READY_AFTER: "1s", USES_CPU: _IDLE}
-        target = on_node(whole, behaves, story.node)
+        whole = DEPLOYMENT.manifest(TARGET, scenario.minimum, requests=requests())
+        annotations = {READY_AFTER: "1s"} if scenario.shared_load else {READY_AFTER: "1s", USES_CPU: _IDLE}
+        target = on_node(whole, annotations, scenario.node)
         await self._admin.create(DEPLOYMENT.path(self.namespace), target)
-        await self._admin.create(_SCALED_OBJECTS.format(self.namespace), manifest(story, self._place()))
-        await self._adorn()
-        observed = [await self._hold(first)]
+        await self._admin.create(_SCALED_OBJECTS.format(self.namespace), manifest(scenario, self._context()))
+        await self._add_finalizer()
+        observed = [await self._wait_until_stable(first)]
         for step in others:
             await self._edit(step)
             self._set(step)
-            observed.append(await self._hold(step))
+            observed.append(await self._wait_until_stable(step))
         return observed
 
-    def _place(self) -> Place:
-        return Place(self.namespace, self._side.prometheus, self._schedule)
+    def _context(self) -> TriggerContext:
+        return TriggerContext(self.namespace, self._cluster.prometheus, self._schedule)
 
     def _set(self, step: Step) -> None:
         if step.backlog is not None:
-            self._side.set_backlog(self.namespace, step.backlog)
+            self._cluster.set_backlog(self.namespace, step.backlog)
 
     async def _edit(self, step: Step) -> None:
         changes = dict(step.edit or {})
-        if step.answerable is not None:
-            changes["triggers"] = [prometheus_trigger(self._place(), answerable=step.answerable)]
+        if step.valid_query is not None:
+            changes["triggers"] = [prometheus_trigger(self._context(), valid_query=step.valid_query)]
         if changes:
             await self._admin.patch(f"{_SCALED_OBJECTS.format(self.namespace)}/{TARGET}", {"spec": changes})
 
-    async def _adorn(self) -> None:
+    async def _add_finalizer(self) -> None:
         """Wait for KEDA to create the HPA and add a finalizer to it."""
         path = autoscalers.path(self.namespace, HPA)
 
-        async def adorned() -> bool:
-            await self._admin.patch(path, {"metadata": {"finalizers": [KEPT_FINALIZER]}})
+        async def add_finalizer() -> bool:
+            await self._admin.patch(path, {"metadata": {"finalizers": [TEST_FINALIZER]}})
             return True
 
-        await wait_until(adorned, f"KEDA to make {path}", timeout_s=_APPEARS_TIMEOUT_S, ignoring=(ApiError,))
+        await wait_until(add_finalizer, f"KEDA to make {path}", timeout_s=_APPEARS_TIMEOUT_S, ignoring=(ApiError,))
 
     async def _share(self, target: Mapping[str, Any], load_milli: int) -> None:
         """Spread the CPU load over the ready pods."""
         ready = target["status"].get("readyReplicas", 0)
-        await self._side.kwok.use_cpu(f"{load_milli // max(ready, 1)}m", self._story.node)
+        await self._cluster.kwok.set_cpu_usage(f"{load_milli // max(ready, 1)}m", self._scenario.node)
 
-    async def _hold(self, step: Step) -> Observed:
+    async def _wait_until_stable(self, step: Step) -> Observation:
         """Observe the cluster once it is stable in the expected state, or when the step times out."""
         clock = asyncio.get_running_loop().time
-        began = changed = clock()
+        started_s = changed = clock()
         last: Mapping[str, object] = {}
         while True:
-            seen = await self._look(step)
+            seen = await self._observe(step)
             now = clock()
             if seen != last:
                 last, changed = seen, now
             at_rest = now - changed >= _QUIET_S
-            if (at_rest and _reached(seen, step)) or now - began >= step.timeout_s:
-                return Observed(step.name, last)
+            if (at_rest and _reached(seen, step)) or now - started_s >= step.timeout_s:
+                return Observation(step.name, last)
             await asyncio.sleep(_POLL_S)
 
-    async def _look(self, step: Step) -> Mapping[str, object]:
+    async def _observe(self, step: Step) -> Mapping[str, object]:
         target = await self._admin.get(DEPLOYMENT.path(self.namespace, TARGET))
         if step.load_milli is not None:
             await self._share(target, step.load_milli)
@@ -156,14 +156,16 @@ class Stage:
             "desired": status.get("desiredReplicas"),
             "current": status.get("currentReplicas", 0),
             "conditions": _conditions(status),
-            "ScaledObject conditions": [one for one in _conditions(scaled.get("status", {})) if one[0] != _OWN_RACE],
+            "ScaledObject conditions": [
+                item for item in _conditions(scaled.get("status", {})) if item[0] != _IGNORED_CONDITION
+            ],
         }
-        if self._story.by_cpu:
+        if self._scenario.by_cpu:
             fields["measured"] = await self._measured() if step.replicas else 0
         else:
             fields["metrics"] = status.get("currentMetrics")
-            told = await autoscalers.events_of(self._admin, self.namespace, HPA)
-            fields["events"] = sorted({_told(event) for event in told if event["reason"] != _BY_CHANCE})
+            events = await autoscalers.list_events(self._admin, self.namespace, HPA)
+            fields["events"] = sorted({_format_event(event) for event in events if event["reason"] != _IGNORED_EVENT})
         return fields
 
     async def _measured(self) -> int:
@@ -172,28 +174,28 @@ class Stage:
         return sum(bool(item["containers"]) for item in items)
 
 
-def reached(story: Story, steps: Sequence[Observed]) -> list[str]:
+def find_failed_steps(scenario: Scenario, steps: Sequence[Observation]) -> list[str]:
     """Describe the steps that did not reach their expected state."""
     return [
-        f"{story.name} / {step.name}: not {step.replicas} replicas, but {dict(seen.fields)}"
-        for step, seen in zip(story.steps, steps, strict=True)
+        f"{scenario.name} / {step.name}: not {step.replicas} replicas, but {dict(seen.fields)}"
+        for step, seen in zip(scenario.steps, steps, strict=True)
         if not _reached(seen.fields, step)
     ]
 
 
 def _reached(fields: Mapping[str, object], step: Step) -> bool:
     counted = {fields[name] for name in ("target", "ready", "desired", "current", "measured") if name in fields}
-    wanted = step.scaling or ("ValidMetricFound" if step.replicas else "ScalingDisabled")
+    expected = step.scaling or ("ValidMetricFound" if step.replicas else "ScalingDisabled")
     conditions = fields["conditions"]
     assert isinstance(conditions, list)
-    return counted == {step.replicas} and any(one[0] == "ScalingActive" and one[2] == wanted for one in conditions)
+    return counted == {step.replicas} and any(item[0] == "ScalingActive" and item[2] == expected for item in conditions)
 
 
 def _conditions(status: Mapping[str, Any]) -> list[list[str]]:
-    return [[one["type"], one["status"], one.get("reason", "")] for one in status.get("conditions") or ()]
+    return [[item["type"], item["status"], item.get("reason", "")] for item in status.get("conditions") or ()]
 
 
-def _told(event: Mapping[str, Any]) -> str:
+def _format_event(event: Mapping[str, Any]) -> str:
     """Format an event's type and reason, and the message of SuccessfulRescale."""
     text = f": {event['message']}" if event["reason"] == "SuccessfulRescale" else ""
     return f"{event['type']} {event['reason']}{text}"

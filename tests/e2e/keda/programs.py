@@ -60,8 +60,10 @@ async def keda(plane: ControlPlane) -> AsyncIterator[None]:
     }
     # The metrics server connects to the operator with mutual TLS.
     authority = plane.files.authority
-    serving = _folder(plane, _OPERATOR, authority.issue_server(_OPERATOR, []))
-    asking = _folder(plane, _METRICS_SERVER, authority.issue_client(_METRICS_SERVER, _METRICS_SERVER))
+    serving = _write_certificates(plane, _OPERATOR, authority.issue_server(_OPERATOR, []))
+    client_certificates = _write_certificates(
+        plane, _METRICS_SERVER, authority.issue_client(_METRICS_SERVER, _METRICS_SERVER)
+    )
     # The operator does not set SO_REUSEPORT, so release the ports first.
     with reserve_port() as first, reserve_port() as second:
         health, service = (f"127.0.0.1:{holder.getsockname()[1]}" for holder in (first, second))
@@ -70,7 +72,7 @@ async def keda(plane: ControlPlane) -> AsyncIterator[None]:
     operator.start()
     try:
         await _healthy(operator, f"http://{health}/readyz")
-        async with _metrics_server(plane, kubeconfig, service, asking, environment):
+        async with _metrics_server(plane, kubeconfig, service, client_certificates, environment):
             yield
             operator.check()
     finally:
@@ -78,9 +80,9 @@ async def keda(plane: ControlPlane) -> AsyncIterator[None]:
 
 
 async def _install(plane: ControlPlane) -> None:
-    folder = await asyncio.to_thread(module_directory, pinned_tools()[_OPERATOR])
+    directory = await asyncio.to_thread(module_directory, pinned_tools()[_OPERATOR])
     for name in _MANIFESTS:
-        await plane.kubectl("apply", "--server-side", f"--filename={folder / name}")
+        await plane.kubectl("apply", "--server-side", f"--filename={directory / name}")
     await plane.kubectl("wait", "--for=condition=Established", "--timeout=20s", "crd/scaledobjects.keda.sh")
 
 
@@ -132,24 +134,24 @@ def _operator_command(health: str, service: str, certificates: Path) -> list[str
     return [str(find_program(_OPERATOR)), *(f"--{name}={value}" for name, value in flags.items())]
 
 
-def _folder(plane: ControlPlane, name: str, credential: Credential) -> Path:
+def _write_certificates(plane: ControlPlane, name: str, credential: Credential) -> Path:
     """Lay out certificates like the Secret volume that KEDA expects, and return the directory."""
-    folder = plane.files.certificates / name
-    folder.mkdir(mode=0o700)
+    directory = plane.files.certificates / name
+    directory.mkdir(mode=0o700)
     for source, target in (
         (plane.files.authority.certificate, "ca.crt"),
         (credential.certificate, "tls.crt"),
         (credential.key, "tls.key"),
     ):
-        shutil.copy(source, folder / target)
-    return folder
+        shutil.copy(source, directory / target)
+    return directory
 
 
 async def _healthy(process: ServerProcess, url: str) -> None:
     async def ready() -> bool:
         process.check()
-        async with aiohttp.ClientSession() as session, session.get(url) as answer:
-            return answer.ok
+        async with aiohttp.ClientSession() as session, session.get(url) as response:
+            return response.ok
 
     try:
         await wait_until(

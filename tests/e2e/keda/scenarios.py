@@ -62,7 +62,7 @@ class Schedule:
 
 
 @dataclasses.dataclass(frozen=True)
-class Place:
+class TriggerContext:
     """The run-specific values that triggers refer to."""
 
     namespace: str
@@ -82,7 +82,7 @@ class Step:
     """The new total CPU load. The target is 100m per pod."""
     edit: Mapping[str, Any] | None = None
     """A merge patch of the ScaledObject's spec."""
-    answerable: bool | None = None
+    valid_query: bool | None = None
     """If set, switches the trigger to a valid or an invalid PromQL query."""
     scaling: str = ""
     """The expected ScalingActive reason. Defaults to ValidMetricFound, or ScalingDisabled at zero replicas."""
@@ -90,7 +90,7 @@ class Step:
 
 
 @dataclasses.dataclass(frozen=True)
-class Story:
+class Scenario:
     """A ScaledObject and the steps applied to it."""
 
     name: str
@@ -118,18 +118,18 @@ class Story:
         return "kwok-1" if self.shared_load else "kwok-0"
 
 
-def manifest(story: Story, place: Place) -> dict[str, Any]:
+def manifest(scenario: Scenario, context: TriggerContext) -> dict[str, Any]:
     """Build the scenario's ScaledObject."""
     spec: dict[str, Any] = {
         "scaleTargetRef": {"name": TARGET},
         "pollingInterval": 1,
         "cooldownPeriod": _COOLDOWN_S,
-        "minReplicaCount": story.minimum,
-        "maxReplicaCount": story.maximum,
-        "triggers": [_trigger(trigger, place) for trigger in story.triggers],
+        "minReplicaCount": scenario.minimum,
+        "maxReplicaCount": scenario.maximum,
+        "triggers": [_trigger(trigger, context) for trigger in scenario.triggers],
     }
-    if story.advanced:
-        spec["advanced"] = dict(story.advanced)
+    if scenario.advanced:
+        spec["advanced"] = dict(scenario.advanced)
     metadata = {"name": TARGET, "labels": LABELS, "annotations": ANNOTATIONS}
     return {"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject", "metadata": metadata, "spec": spec}
 
@@ -139,40 +139,40 @@ def requests() -> dict[str, str]:
     return {"cpu": f"{_CPU_REQUEST_MILLI}m"}
 
 
-def prometheus_trigger(place: Place, *, answerable: bool = True) -> dict[str, Any]:
+def prometheus_trigger(context: TriggerContext, *, valid_query: bool = True) -> dict[str, Any]:
     """Build a trigger with the backlog query or with invalid PromQL."""
-    query = f'sum(backlog{{namespace="{place.namespace}"}})' if answerable else "sum("
-    metadata = {"serverAddress": place.prometheus, "query": query, "threshold": str(_BACKLOG_PER_POD)}
+    query = f'sum(backlog{{namespace="{context.namespace}"}})' if valid_query else "sum("
+    metadata = {"serverAddress": context.prometheus, "query": query, "threshold": str(_BACKLOG_PER_POD)}
     return {"type": "prometheus", "metadata": metadata}
 
 
-def _trigger(trigger: Trigger, place: Place) -> dict[str, Any]:
+def _trigger(trigger: Trigger, context: TriggerContext) -> dict[str, Any]:
     match trigger:
         case Trigger.PROMETHEUS:
-            return prometheus_trigger(place)
+            return prometheus_trigger(context)
         case Trigger.CRON:
-            at = place.schedule
+            at = context.schedule
             times = {"timezone": "UTC", "start": at.start, "end": at.end, "desiredReplicas": str(_CRON_REPLICAS)}
             return {"type": "cron", "metadata": times}
         case Trigger.CPU:
             return {"type": "cpu", "metricType": "Utilization", "metadata": {"value": "50"}}
 
 
-_TO_THE_MINUTE_S = 150.0
-_TO_BE_MEASURED_S = 120.0
+_CRON_TIMEOUT_S = 150.0
+_CPU_TIMEOUT_S = 120.0
 _FAST_DOWN = {"scaleDown": {"stabilizationWindowSeconds": 3}}
 
-STORIES: tuple[Story, ...] = (
-    Story(
+SCENARIOS: tuple[Scenario, ...] = (
+    Scenario(
         "prometheus-from-zero",
         0,
         (Trigger.PROMETHEUS,),
         (
-            Step("nothing to do", 0, backlog=0),
-            Step("work comes", 4, backlog=35),
-            Step("half of it is done", 2, backlog=18),
-            Step("all is done", 0, backlog=0),
-            Step("work comes again", 3, backlog=25),
+            Step("empty queue", 0, backlog=0),
+            Step("backlog grows", 4, backlog=35),
+            Step("backlog halves", 2, backlog=18),
+            Step("backlog drained", 0, backlog=0),
+            Step("backlog grows again", 3, backlog=25),
         ),
         (
             (Writer.KEDA, 1),
@@ -184,63 +184,63 @@ STORIES: tuple[Story, ...] = (
             (Writer.HPA, 3),
         ),
     ),
-    Story(
+    Scenario(
         "prometheus-from-one",
         1,
         (Trigger.PROMETHEUS,),
         (
-            Step("nothing to do", 1, backlog=0),
-            Step("work comes", 4, backlog=35),
-            Step("nobody can tell how much", 4, answerable=False, scaling="FailedGetExternalMetric"),
-            Step("it is known again", 5, backlog=48, answerable=True),
+            Step("empty queue", 1, backlog=0),
+            Step("backlog grows", 4, backlog=35),
+            Step("query fails", 4, valid_query=False, scaling="FailedGetExternalMetric"),
+            Step("query recovers", 5, backlog=48, valid_query=True),
             Step("at most three are allowed", 3, edit={"maxReplicaCount": 3}),
-            Step("all is done", 1, backlog=0),
+            Step("backlog drained", 1, backlog=0),
         ),
         ((Writer.HPA, 4), (Writer.HPA, 5), (Writer.HPA, 3), (Writer.HPA, 1)),
         advanced={"horizontalPodAutoscalerConfig": {"behavior": _FAST_DOWN}},
     ),
-    Story(
+    Scenario(
         "cron-from-zero",
         0,
         (Trigger.CRON,),
         (
-            Step("before its time", 0),
-            Step("in its time", _CRON_REPLICAS, timeout_s=_TO_THE_MINUTE_S),
-            Step("after its time", 0, timeout_s=_TO_THE_MINUTE_S),
+            Step("before the window", 0),
+            Step("during the window", _CRON_REPLICAS, timeout_s=_CRON_TIMEOUT_S),
+            Step("after the window", 0, timeout_s=_CRON_TIMEOUT_S),
         ),
         ((Writer.KEDA, 1), (Writer.HPA, _CRON_REPLICAS), (Writer.HPA, 1), (Writer.KEDA, 0)),
     ),
-    Story(
+    Scenario(
         "cron-from-one",
         1,
         (Trigger.CRON,),
         (
-            Step("before its time", 1),
-            Step("in its time", _CRON_REPLICAS, timeout_s=_TO_THE_MINUTE_S),
-            Step("after its time", 1, timeout_s=_TO_THE_MINUTE_S),
+            Step("before the window", 1),
+            Step("during the window", _CRON_REPLICAS, timeout_s=_CRON_TIMEOUT_S),
+            Step("after the window", 1, timeout_s=_CRON_TIMEOUT_S),
         ),
         ((Writer.HPA, _CRON_REPLICAS), (Writer.HPA, 1)),
     ),
-    Story(
+    Scenario(
         "cpu-from-one",
         1,
         (Trigger.CPU,),
         (
-            Step("idle", 1, load_milli=50, timeout_s=_TO_BE_MEASURED_S),
-            Step("busy", 4, load_milli=400, timeout_s=_TO_BE_MEASURED_S),
-            Step("idle again", 1, load_milli=50, timeout_s=_TO_BE_MEASURED_S),
+            Step("idle", 1, load_milli=50, timeout_s=_CPU_TIMEOUT_S),
+            Step("busy", 4, load_milli=400, timeout_s=_CPU_TIMEOUT_S),
+            Step("idle again", 1, load_milli=50, timeout_s=_CPU_TIMEOUT_S),
         ),
         ((Writer.HPA, 4), (Writer.HPA, 1)),
         maximum=4,
     ),
-    Story(
+    Scenario(
         "cpu-and-prometheus-from-zero",
         0,
         (Trigger.CPU, Trigger.PROMETHEUS),
         (
-            Step("nothing to do", 0, backlog=0),
-            Step("work comes", 3, backlog=25, timeout_s=_TO_BE_MEASURED_S),
-            Step("all is done", 0, backlog=0, timeout_s=_TO_BE_MEASURED_S),
+            Step("empty queue", 0, backlog=0),
+            Step("backlog grows", 3, backlog=25, timeout_s=_CPU_TIMEOUT_S),
+            Step("backlog drained", 0, backlog=0, timeout_s=_CPU_TIMEOUT_S),
         ),
         ((Writer.KEDA, 1), (Writer.HPA, 3), (Writer.HPA, 1), (Writer.KEDA, 0)),
     ),

@@ -12,10 +12,10 @@ import pytest_asyncio
 
 from tests.conformance.side_by_side.compare import compare, report
 from tests.conformance.side_by_side.runner import ATTEMPTS, BROKEN
-from tests.e2e.keda.clusters import FLAGS, builtin_side, our_side, play, written_sizes
-from tests.e2e.keda.driver import KEPT_FINALIZER, Side
+from tests.e2e.keda.clusters import FLAGS, run_scenarios, start_builtin_cluster, start_our_cluster, written_sizes
+from tests.e2e.keda.driver import TEST_FINALIZER, KedaCluster
 from tests.e2e.keda.programs import FINALIZER, USER
-from tests.e2e.keda.scenarios import ANNOTATIONS, HPA, LABELS, STORIES, TARGET, Writer
+from tests.e2e.keda.scenarios import ANNOTATIONS, HPA, LABELS, SCENARIOS, TARGET, Writer
 from tests.e2e.keda.writes import accepted, changed_metadata, status_writes
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
@@ -26,88 +26,90 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from tests.conformance.side_by_side.compare import Observed
+    from tests.conformance.side_by_side.compare import Observation
     from tests.support.cluster.audit_rules import AuditedRequest
 
 NAME = "with-keda"
 # The broken builds are imported from the repository root.
 ENVIRONMENT = {"PYTHONPATH": str(Path(__file__).parents[3])}
-KEPT = ("labels", "annotations", "ownerReferences")
+PRESERVED_FIELDS = ("labels", "annotations", "ownerReferences")
 
 
 @dataclasses.dataclass(frozen=True)
-class Played:
+class Results:
     """The results from both clusters. `ours` is still running, but its controller has stopped."""
 
-    builtin: dict[str, Sequence[Observed]]
-    other: dict[str, Sequence[Observed]]
-    astray: list[str]
-    ours: Side
+    builtin: dict[str, Sequence[Observation]]
+    other: dict[str, Sequence[Observation]]
+    failures: list[str]
+    ours: KedaCluster
     written: list[tuple[str, AuditedRequest]]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def played(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Played]:
+async def results(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Results]:
     """Run the scenarios in both clusters. Retry differences, which can be caused by timing."""
     async with AsyncExitStack() as stack:
-        builtin = await stack.enter_async_context(builtin_side(tmp_path_factory.mktemp("builtin")))
-        ours = await stack.enter_async_context(our_side(tmp_path_factory.mktemp("ours"), NAME))
-        before: dict[str, Sequence[Observed]] = {}
-        after: dict[str, Sequence[Observed]] = {}
-        astray: list[str] = []
-        chosen = STORIES
+        builtin = await stack.enter_async_context(start_builtin_cluster(tmp_path_factory.mktemp("builtin")))
+        ours = await stack.enter_async_context(start_our_cluster(tmp_path_factory.mktemp("ours"), NAME))
+        before: dict[str, Sequence[Observation]] = {}
+        after: dict[str, Sequence[Observation]] = {}
+        failures: list[str] = []
+        selected = SCENARIOS
         async with ControllerProcess.start(ours.plane, NAME, *FLAGS):
             for _ in range(ATTEMPTS):
-                (left, right), astray = await play((builtin, ours), chosen)
+                (left, right), failures = await run_scenarios((builtin, ours), selected)
                 before |= left
                 after |= right
                 differing = {difference.scenario for difference in compare(before, after)}
-                if not differing and not astray:
+                if not differing and not failures:
                     break
-                print(report(before, after), *astray, sep="\n")  # noqa: T201  # seen when a test fails, and with -s
-                chosen = tuple(story for story in chosen if story.name in differing or _names(astray, story.name))
-        yield Played(before, after, astray, ours, accepted(ours.plane))
+                print(report(before, after), *failures, sep="\n")  # noqa: T201  # seen when a test fails, and with -s
+                selected = tuple(
+                    scenario for scenario in selected if scenario.name in differing or _names(failures, scenario.name)
+                )
+        yield Results(before, after, failures, ours, accepted(ours.plane))
 
 
-def _names(lines: Sequence[str], story: str) -> bool:
-    return any(f": {story} /" in line or f": {story}:" in line for line in lines)
+def _names(lines: Sequence[str], scenario: str) -> bool:
+    return any(f": {scenario} /" in line or f": {scenario}:" in line for line in lines)
 
 
-async def test_every_step_matches_builtin_controller(played: Played) -> None:
-    text = "\n".join([report(played.builtin, played.other), *played.astray])
+async def test_every_step_matches_builtin_controller(results: Results) -> None:
+    text = "\n".join([report(results.builtin, results.other), *results.failures])
     print(text)  # noqa: T201  # shown with -s
-    assert not compare(played.builtin, played.other), text
-    assert not played.astray, text
-    assert set(played.other) == {story.name for story in STORIES}
+    assert not compare(results.builtin, results.other), text
+    assert not results.failures, text
+    assert set(results.other) == {scenario.name for scenario in SCENARIOS}
 
 
-async def test_only_keda_scales_between_zero_and_one(played: Played) -> None:
-    for recording in (played.builtin, played.other):
+async def test_only_keda_scales_between_zero_and_one(results: Results) -> None:
+    for recording in (results.builtin, results.other):
         written = written_sizes(recording)
-        for story in (one for one in STORIES if one.minimum == 0):
-            text = str(written[story.name])
-            assert text.startswith(f"{Writer.KEDA} 1, {Writer.HPA} "), story.name
-            assert f"{Writer.HPA} 1, {Writer.KEDA} 0" in text, story.name
-            assert f"{Writer.HPA} 0" not in text, story.name
-        assert all(Writer.KEDA not in str(written[story.name]) for story in STORIES if story.minimum == 1), (
+        for scenario in (item for item in SCENARIOS if item.minimum == 0):
+            text = str(written[scenario.name])
+            assert text.startswith(f"{Writer.KEDA} 1, {Writer.HPA} "), scenario.name
+            assert f"{Writer.HPA} 1, {Writer.KEDA} 0" in text, scenario.name
+            assert f"{Writer.HPA} 0" not in text, scenario.name
+        assert all(Writer.KEDA not in str(written[scenario.name]) for scenario in SCENARIOS if scenario.minimum == 1), (
             "KEDA must not scale targets with a minimum of one"
         )
 
 
-async def test_status_updates_preserve_keda_metadata(played: Played) -> None:
-    written = {request.namespace for request in status_writes(played.written, NAME)}
-    assert len(written) >= len(STORIES)
-    assert changed_metadata(played.written, NAME) == []
-    made = [
+async def test_status_updates_preserve_keda_metadata(results: Results) -> None:
+    written = {request.namespace for request in status_writes(results.written, NAME)}
+    assert len(written) >= len(SCENARIOS)
+    assert changed_metadata(results.written, NAME) == []
+    created = [
         request.response_object
-        for _, request in played.written
+        for _, request in results.written
         if (request.verb, request.resource) == ("create", "horizontalpodautoscalers")
     ]
-    assert {one["metadata"]["namespace"] for one in made} == written
-    for first in made:
+    assert {item["metadata"]["namespace"] for item in created} == written
+    for first in created:
         namespace = first["metadata"]["namespace"]
-        now = await played.ours.plane.admin.get(autoscalers.path(namespace, HPA))
-        for field in KEPT:
+        now = await results.ours.plane.admin.get(autoscalers.path(namespace, HPA))
+        for field in PRESERVED_FIELDS:
             assert json.dumps(now["metadata"][field]) == json.dumps(first["metadata"][field])
         assert now["metadata"]["labels"].items() > LABELS.items()
         assert now["metadata"]["annotations"] == ANNOTATIONS
@@ -115,58 +117,60 @@ async def test_status_updates_preserve_keda_metadata(played: Played) -> None:
         assert (owner["kind"], owner["name"], owner["controller"]) == ("ScaledObject", TARGET, True)
         # KEDA drops other finalizers when it updates an HPA.
         if not _edited(namespace):
-            assert now["metadata"]["finalizers"] == [KEPT_FINALIZER]
-        scaled = await _scaled_object(played.ours, namespace)
+            assert now["metadata"]["finalizers"] == [TEST_FINALIZER]
+        scaled = await _scaled_object(results.ours, namespace)
         assert scaled["metadata"]["finalizers"] == [FINALIZER]
 
 
-async def test_keda_edits_are_not_foreign_writes(played: Played) -> None:
+async def test_keda_edits_are_not_foreign_writes(results: Results) -> None:
     edits = [
         request
-        for user, request in played.written
+        for user, request in results.written
         if (user, request.verb, request.resource) == (USER, "update", "horizontalpodautoscalers")
     ]
     assert any(_edited(request.namespace) for request in edits)
-    events = await played.ours.plane.admin.get("/api/v1/events", {"fieldSelector": "reason=ForeignWriter"})
+    events = await results.ours.plane.admin.get("/api/v1/events", {"fieldSelector": "reason=ForeignWriter"})
     assert events["items"] == []
 
 
-async def test_dropped_labels_are_detected(played: Played) -> None:
-    admin = played.ours.plane.admin
-    namespace = next(request.namespace for request in status_writes(played.written, NAME))
+async def test_dropped_labels_are_detected(results: Results) -> None:
+    admin = results.ours.plane.admin
+    namespace = next(request.namespace for request in status_writes(results.written, NAME))
     autoscaler = await admin.get(autoscalers.path(namespace, HPA))
     del autoscaler["metadata"]["labels"]
     autoscaler["status"]["desiredReplicas"] += 1
     await admin.replace(autoscalers.path(namespace, HPA, "status"), autoscaler)
 
     async def found() -> list[str]:
-        return changed_metadata(accepted(played.ours.plane), "e2e-admin")
+        return changed_metadata(accepted(results.ours.plane), "e2e-admin")
 
     lines = await wait_until(found, "the write in the audit log")
     assert lines is not None
     assert any(line.startswith(f"{namespace}/{HPA}: labels was ") for line in lines)
 
 
-async def test_controller_that_never_pauses_is_detected(played: Played) -> None:
-    whole = STORIES[0]
+async def test_controller_that_never_pauses_is_detected(results: Results) -> None:
+    whole = SCENARIOS[0]
     (first, *_) = whole.steps
-    story = dataclasses.replace(whole, steps=(dataclasses.replace(first, timeout_s=15.0),), writes=())
-    side = dataclasses.replace(played.ours, user="broken")
-    async with ControllerProcess.start(side.plane, "broken", *FLAGS, program=BROKEN, environment=ENVIRONMENT):
-        (recording,), astray = await play((side,), (story,), "never-paused")
-    assert any(f": {story.name} / {first.name}: not 0 replicas" in line for line in astray)
-    shown, meant = recording[story.name][0], played.builtin[story.name][0]
-    differing = {one.field for one in compare({story.name: [meant]}, {story.name: [shown]})}
+    scenario = dataclasses.replace(whole, steps=(dataclasses.replace(first, timeout_s=15.0),), writes=())
+    cluster = dataclasses.replace(results.ours, user="broken")
+    async with ControllerProcess.start(cluster.plane, "broken", *FLAGS, program=BROKEN, environment=ENVIRONMENT):
+        (recording,), failures = await run_scenarios((cluster,), (scenario,), "never-paused")
+    assert any(f": {scenario.name} / {first.name}: not 0 replicas" in line for line in failures)
+    shown, expected = recording[scenario.name][0], results.builtin[scenario.name][0]
+    differing = {item.field for item in compare({scenario.name: [expected]}, {scenario.name: [shown]})}
     assert {"conditions", "ScaledObject conditions"} <= differing
 
 
 def _edited(namespace: str) -> bool:
     """Return whether the namespace's scenario makes KEDA update its HPA."""
-    return any(f"-{story.name}-" in namespace and any(step.edit for step in story.steps) for story in STORIES)
+    return any(
+        f"-{scenario.name}-" in namespace and any(step.edit for step in scenario.steps) for scenario in SCENARIOS
+    )
 
 
-async def _scaled_object(side: Side, namespace: str) -> Mapping[str, Any]:
-    found: Mapping[str, Any] = await side.plane.admin.get(
+async def _scaled_object(cluster: KedaCluster, namespace: str) -> Mapping[str, Any]:
+    found: Mapping[str, Any] = await cluster.plane.admin.get(
         f"/apis/keda.sh/v1alpha1/namespaces/{namespace}/scaledobjects/{TARGET}"
     )
     return found

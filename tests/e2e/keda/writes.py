@@ -50,7 +50,7 @@ def turns(written: Sequence[tuple[Writer, int]]) -> list[tuple[Writer, int]]:
 
 def status_writes(written: Iterable[tuple[str, AuditedRequest]], user: str) -> list[AuditedRequest]:
     """Return a user's HPA status updates."""
-    return [request for who, request in written if who == user and request.resource == _STATUS]
+    return [request for username, request in written if username == user and request.resource == _STATUS]
 
 
 def changed_metadata(written: Sequence[tuple[str, AuditedRequest]], user: str) -> list[str]:
@@ -65,8 +65,8 @@ def changed_metadata(written: Sequence[tuple[str, AuditedRequest]], user: str) -
     }
     found = []
     for request in status_writes(written, user):
-        before = _kept(versions[_version(request.request_object)])
-        after = _kept(request.response_object["metadata"])
+        before = _stable_metadata(versions[_version(request.request_object)])
+        after = _stable_metadata(request.response_object["metadata"])
         found += [
             f"{request.namespace}/{request.name}: {name} was {before.get(name)!r} and is {after.get(name)!r}"
             for name in sorted(before.keys() | after.keys())
@@ -79,6 +79,6 @@ def _version(written: Mapping[str, Any]) -> str:
     return str(written["metadata"]["resourceVersion"])
 
 
-def _kept(metadata: Mapping[str, Any]) -> dict[str, Any]:
+def _stable_metadata(metadata: Mapping[str, Any]) -> dict[str, Any]:
     owners = [entry for entry in metadata.get("managedFields", ()) if entry.get("subresource") != "status"]
     return {name: value for name, value in metadata.items() if name not in _MEANT_TO_CHANGE} | {"owners": owners}

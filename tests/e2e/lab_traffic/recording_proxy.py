@@ -26,30 +26,30 @@ class Exchange:
     query: Mapping[str, str]
     headers: Mapping[str, str]
     """The request headers."""
-    sent: bytes
+    request_body: bytes
     code: int = 0
     """The HTTP status, or 0 before the response starts."""
-    answer_headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    got: bytearray = dataclasses.field(default_factory=bytearray)
+    response_headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    response_body: bytearray = dataclasses.field(default_factory=bytearray)
 
     @property
-    def watches(self) -> bool:
+    def is_watch(self) -> bool:
         """Whether the request is a watch."""
         return self.query.get("watch") == "true"
 
-    def sent_object(self) -> Any:
+    def decode_request(self) -> Any:
         """Decode the JSON request body. Return None if it is empty."""
-        return json.loads(self.sent) if self.sent else None
+        return json.loads(self.request_body) if self.request_body else None
 
-    def answered(self) -> list[Any]:
+    def decode_response(self) -> list[Any]:
         """Return the watch events, or a list with the single response body. Non-JSON bodies are strings."""
-        body = bytes(self.got)
-        if self.answer_headers.get("Content-Encoding") == "gzip":
+        body = bytes(self.response_body)
+        if self.response_headers.get("Content-Encoding") == "gzip":
             body = gzip.decompress(body)
-        if self.watches and self.code == 200:
+        if self.is_watch and self.code == 200:
             *complete, _unfinished = body.split(b"\n")
             return [json.loads(line) for line in complete]
-        kind = self.answer_headers.get("Content-Type", "")
+        kind = self.response_headers.get("Content-Type", "")
         return [json.loads(body) if kind.startswith("application/json") else body.decode()]
 
 
@@ -74,8 +74,8 @@ class RecordingProxy:
         exchange = Exchange(request.method, request.path, dict(request.query), dict(request.headers), body)
         self.exchanges.append(exchange)
 
-        def begun(answer: web.StreamResponse) -> None:
-            exchange.code = answer.status
-            exchange.answer_headers = dict(answer.headers)
+        def start(response: web.StreamResponse) -> None:
+            exchange.code = response.status
+            exchange.response_headers = dict(response.headers)
 
-        return await self._forwarder.forward(request, body, begun, exchange.got.extend)
+        return await self._forwarder.forward(request, body, start, exchange.response_body.extend)

@@ -34,7 +34,7 @@ FAILING = {
 """The expected condition type and reason of each failing HPA."""
 
 
-class FeedingValues(MetricsValues):
+class LabMetricsValues(MetricsValues):
     """An adapter that sends metric values to the lab's metrics APIs."""
 
     def __init__(self, feed: MetricsFeed) -> None:
@@ -64,7 +64,7 @@ def _sample(series: Series) -> Sample:
 
 
 @dataclasses.dataclass(frozen=True)
-class _Followed:
+class _Target:
     """A target, its metric and the load that one replica handles."""
 
     kind: WorkloadKind
@@ -73,7 +73,7 @@ class _Followed:
     milli_per_replica: int
 
 
-class Story:
+class Scenario:
     """Four working and three failing HPAs in one namespace."""
 
     def __init__(self, client: ApiClient, values: MetricsValues, namespace: str) -> None:
@@ -84,50 +84,50 @@ class Story:
         values.set_external(namespace, UNKNOWN)
         fleet = autoscalers.reference(FLEET, "parcels")
         described = DescribedObject(namespace, "fleets.e2e.example.com", "parcels", "Fleet", FLEET.api_version)
-        self._followed = {
-            "web": _Followed(
+        self._targets = {
+            "web": _Target(
                 DEPLOYMENT,
                 autoscalers.resource("cpu", averageUtilization=50),
                 load.usage(values, namespace, "cpu"),
                 100,
             ),
-            "queue": _Followed(
+            "queue": _Target(
                 STATEFUL_SET,
                 autoscalers.external("messages", mail, averageValue="10"),
                 load.external_total(values, namespace, "messages", mail),
                 10_000,
             ),
-            "orders": _Followed(
+            "orders": _Target(
                 REPLICA_SET,
                 autoscalers.pods("requests", get, averageValue="10"),
                 load.per_pod(values, namespace, "requests", get),
                 10_000,
             ),
-            "parcels": _Followed(
+            "parcels": _Target(
                 FLEET,
-                autoscalers.of_object(fleet, "parcels", averageValue="10"),
+                autoscalers.object_metric(fleet, "parcels", averageValue="10"),
                 load.object_total(values, described, "parcels"),
                 10_000,
             ),
         }
         self._loads = {
-            name: Load(target.publish, HIGH * target.milli_per_replica) for name, target in self._followed.items()
+            name: Load(target.publish, HIGH * target.milli_per_replica) for name, target in self._targets.items()
         }
-        self._players: dict[str, WorkloadSimulator] = {}
+        self._workloads: dict[str, WorkloadSimulator] = {}
 
     @asynccontextmanager
-    async def begun(self) -> AsyncIterator[None]:
+    async def start(self) -> AsyncIterator[None]:
         """Create the workloads and HPAs at high load."""
         async with AsyncExitStack() as stack:
-            for name, target in self._followed.items():
+            for name, target in self._targets.items():
                 manifest = target.kind.manifest(name, 2, requests={"cpu": "200m"})
                 await self._client.create(target.kind.path(self._namespace), manifest)
-                player = WorkloadSimulator(
-                    self._client, target.kind, self._namespace, name, on_pods=self._loads[name].seen
+                workload = WorkloadSimulator(
+                    self._client, target.kind, self._namespace, name, on_pods=self._loads[name].set_pods
                 )
-                self._players[name] = await stack.enter_async_context(player)
-            await asyncio.gather(*(player.wait_for_replicas(2) for player in self._players.values()))
-            for name, target in self._followed.items():
+                self._workloads[name] = await stack.enter_async_context(workload)
+            await asyncio.gather(*(workload.wait_for_replicas(2) for workload in self._workloads.values()))
+            for name, target in self._targets.items():
                 await self._autoscaler(name, autoscalers.reference(target.kind, name), target.metric)
             unknown = autoscalers.external(UNKNOWN, averageValue="1")
             await self._autoscaler("blind", autoscalers.reference(DEPLOYMENT, "web-too"), unknown, target=DEPLOYMENT)
@@ -136,19 +136,21 @@ class Story:
             await self._autoscaler("stranger", stranger, unknown)
             yield
 
-    async def played(self, controller: ControllerProcess) -> dict[str, dict[str, Any]]:
+    async def run(self, controller: ControllerProcess) -> dict[str, dict[str, Any]]:
         """Apply high load, then low load, then delete an HPA. Return the statuses by phase and HPA name."""
-        told = {}
-        for chapter, replicas in (("high", HIGH), ("low", LOW)):
-            for name, target in self._followed.items():
-                self._loads[name].change(replicas * target.milli_per_replica)
-            await wait_until(partial(self._told, replicas), f"all HPAs to have {replicas} replicas", timeout_s=30.0)
+        capture = {}
+        for phase, replicas in (("high", HIGH), ("low", LOW)):
+            for name, target in self._targets.items():
+                self._loads[name].set_total(replicas * target.milli_per_replica)
+            await wait_until(
+                partial(self._has_converged, replicas), f"all HPAs to have {replicas} replicas", timeout_s=30.0
+            )
             # Let conditions and events settle after the rescale.
-            await controller.wait_for_syncs(4 * (len(self._followed) + len(FAILING)))
-            told[chapter] = await self._statuses()
+            await controller.wait_for_syncs(4 * (len(self._targets) + len(FAILING)))
+            capture[phase] = await self._statuses()
         await self._client.delete(autoscalers.path(self._namespace, "gone"))
-        await controller.wait_for_syncs(2 * (len(self._followed) + len(FAILING)))
-        return told
+        await controller.wait_for_syncs(2 * (len(self._targets) + len(FAILING)))
+        return capture
 
     async def _autoscaler(
         self, name: str, reference: Mapping[str, str], metric: Mapping[str, Any], target: WorkloadKind | None = None
@@ -158,10 +160,10 @@ class Story:
         manifest = autoscalers.manifest(name, reference, [metric])
         await self._client.create(autoscalers.path(self._namespace), manifest)
 
-    async def _told(self, replicas: int) -> bool:
+    async def _has_converged(self, replicas: int) -> bool:
         items = (await self._client.get(autoscalers.path(self._namespace)))["items"]
         found = {item["metadata"]["name"]: item for item in items}
-        for name in self._followed:
+        for name in self._targets:
             status = found[name].get("status", {})
             if (status.get("currentReplicas"), status.get("desiredReplicas")) != (replicas, replicas):
                 return False
@@ -172,14 +174,14 @@ class Story:
 
     async def _statuses(self) -> dict[str, Any]:
         items = (await self._client.get(autoscalers.path(self._namespace)))["items"]
-        text = json.dumps({item["metadata"]["name"]: _timeless(item["status"]) for item in items})
+        text = json.dumps({item["metadata"]["name"]: _mask_timestamps(item["status"]) for item in items})
         found: dict[str, Any] = json.loads(text.replace(self._namespace, "{namespace}"))
         return found
 
 
-def _timeless(status: Any) -> Any:
+def _mask_timestamps(status: Any) -> Any:
     """Replace the timestamps in a status with placeholders."""
     if isinstance(status, dict):
         times = ("lastTransitionTime", "lastScaleTime")
-        return {name: name if name in times else _timeless(value) for name, value in status.items()}
-    return [_timeless(item) for item in status] if isinstance(status, list) else status
+        return {name: name if name in times else _mask_timestamps(value) for name, value in status.items()}
+    return [_mask_timestamps(item) for item in status] if isinstance(status, list) else status

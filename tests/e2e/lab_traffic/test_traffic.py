@@ -13,7 +13,7 @@ import pytest_asyncio
 from controller.lab.apiserver.server import LabServer
 from tests.e2e.lab_traffic import traffic
 from tests.e2e.lab_traffic.recording_proxy import Exchange, RecordingProxy
-from tests.e2e.lab_traffic.scenario import FAILING, HIGH, LOW, FeedingValues, Story
+from tests.e2e.lab_traffic.scenario import FAILING, HIGH, LOW, LabMetricsValues, Scenario
 from tests.support.cluster.aggregation import wait_available
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.kubeconfig import write_kubeconfig
@@ -30,54 +30,54 @@ if TYPE_CHECKING:
 
 
 @dataclasses.dataclass(frozen=True)
-class Known:
+class KnownDifference:
     """An accepted difference between the lab and kube-apiserver."""
 
-    asked: str
+    request_line: str
     """A regular expression for the request line."""
     fact: str
     """A regular expression for the differing fact."""
     reason: str
 
-    def covers(self, asked: str, fact: str) -> bool:
+    def covers(self, request_line: str, fact: str) -> bool:
         """Return whether this entry explains the difference."""
-        return re.match(self.asked, asked) is not None and re.fullmatch(self.fact, fact) is not None
+        return re.match(self.request_line, request_line) is not None and re.fullmatch(self.fact, fact) is not None
 
 
 # Matches pod spec fields in watch events.
 _POD = r"- response 200 (ADDED|MODIFIED|DELETED) \.spec\."
 KNOWN_DIFFERENCES = (
-    Known(
+    KnownDifference(
         r"GET /api/v1/pods\?",
         _POD + r"(containers\[\]\.volumeMounts|volumes)\[\]\..*|" + _POD + "serviceAccount(Name)?: str",
         "the lab has no ServiceAccount admission plugin",
     ),
-    Known(
+    KnownDifference(
         r"GET /api/v1/pods\?",
         _POD + r"tolerations\[\]\..*",
         "the lab has no DefaultTolerationSeconds admission plugin",
     ),
-    Known(
+    KnownDifference(
         r"GET /api/v1/pods\?",
         _POD + r"(priority: int|preemptionPolicy: str)",
         "the lab has no Priority admission plugin",
     ),
-    Known(
+    KnownDifference(
         r"GET /apis/apps/v1/(deployments|replicasets|statefulsets)\?",
         r"- response 200 BOOKMARK \.spec\.(replicas: int|selector: null)",
         "only a bookmark's metadata matters; the rest is Go's zero value",
     ),
-    Known(
+    KnownDifference(
         r"GET /apis/e2e\.example\.com/v1$",
         r"- response 200 \.resources\[\]\.storageVersionHash: str",
         "only storage migration uses this field",
     ),
 )
-FOLLOWED = 4
+SCALED_TARGETS = 4
 """The number of targets that scale in the scenario."""
 
 
-class Told:
+class Capture:
     """The traffic and HPA statuses recorded against one server."""
 
     def __init__(self, exchanges: list[Exchange], namespace: str, statuses: dict[str, Any]) -> None:
@@ -86,32 +86,32 @@ class Told:
         self.statuses = statuses
 
 
-async def told(plane: ControlPlane, proxy: RecordingProxy, story: Story, namespace: str, name: str) -> Told:
+async def capture(plane: ControlPlane, proxy: RecordingProxy, scenario: Scenario, namespace: str, name: str) -> Capture:
     kubeconfig = write_kubeconfig(plane.files.kubeconfigs / name, proxy.url, plane.files.authority.certificate, None)
-    async with story.begun():
+    async with scenario.start():
         # The Lease name is part of the compared paths.
         lease = "--leader-elect-resource-name=traffic"
         async with ControllerProcess.start(plane, name, lease, kubeconfig=kubeconfig) as controller:
-            statuses = await story.played(controller)
-    return Told(proxy.exchanges, namespace, statuses)
+            statuses = await scenario.run(controller)
+    return Capture(proxy.exchanges, namespace, statuses)
 
 
-async def before_the_real_one(plane: ControlPlane, server: MetricsServer, namespace: str) -> Told:
+async def capture_api_server(plane: ControlPlane, server: MetricsServer, namespace: str) -> Capture:
     credential = plane.credential_for("traffic-real", [CONTROLLERS])
     context = trusting(plane.files.authority.certificate)
     context.load_cert_chain(credential.certificate, credential.key)
     async with RecordingProxy.start(plane.url, context) as proxy:
-        story = Story(plane.admin, server.values, namespace)
-        return await told(plane, proxy, story, namespace, "traffic-real")
+        scenario = Scenario(plane.admin, server.values, namespace)
+        return await capture(plane, proxy, scenario, namespace, "traffic-real")
 
 
-async def before_the_lab(plane: ControlPlane) -> Told:
+async def capture_lab(plane: ControlPlane) -> Capture:
     async with LabServer() as lab, RecordingProxy.start(lab.url) as proxy:
         client = plane.client(None, lab.url)
         await create_custom_kind(client, FLEET)
         namespace = await create_namespace(client, "e2e")
-        story = Story(client, FeedingValues(lab.cluster.metrics), namespace)
-        return await told(plane, proxy, story, namespace, "traffic-lab")
+        scenario = Scenario(client, LabMetricsValues(lab.cluster.metrics), namespace)
+        return await capture(plane, proxy, scenario, namespace, "traffic-lab")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
@@ -119,38 +119,40 @@ async def both(
     control_plane: ControlPlane,
     controller_rbac: None,  # noqa: ARG001  # fixture dependency
     registered_metrics_server: MetricsServer,
-) -> AsyncIterator[tuple[Told, Told]]:
+) -> AsyncIterator[tuple[Capture, Capture]]:
     """Run the scenario against kube-apiserver and then against the lab."""
     await control_plane.ensure_running()
     await wait_available(control_plane.admin)
     namespace = await create_namespace(control_plane.admin, "e2e")
     try:
-        real = await before_the_real_one(control_plane, registered_metrics_server, namespace)
+        real = await capture_api_server(control_plane, registered_metrics_server, namespace)
     finally:
         registered_metrics_server.values.clear(namespace)
         await delete_namespace(control_plane.admin, namespace)
-    yield real, await before_the_lab(control_plane)
+    yield real, await capture_lab(control_plane)
 
 
-def test_request_and_response_shapes_match(both: tuple[Told, Told]) -> None:
-    found = traffic.differences(*(traffic.talk(told.exchanges, told.namespace) for told in both))
+def test_request_and_response_shapes_match(both: tuple[Capture, Capture]) -> None:
+    found = traffic.differences(*(traffic.summarize(capture.exchanges, capture.namespace) for capture in both))
     unused = set(KNOWN_DIFFERENCES)
     unexpected: dict[str, list[str]] = {}
-    for asked, facts in sorted(found.items()):
+    for request_line, facts in sorted(found.items()):
         for fact in sorted(facts):
-            known = [each for each in KNOWN_DIFFERENCES if each.covers(asked, fact)]
+            known = [item for item in KNOWN_DIFFERENCES if item.covers(request_line, fact)]
             unused.difference_update(known)
             if not known:
-                unexpected.setdefault(asked, []).append(fact)
-    sys.stdout.write(json.dumps({asked: sorted(facts) for asked, facts in sorted(found.items())}, indent=1))
+                unexpected.setdefault(request_line, []).append(fact)
+    sys.stdout.write(
+        json.dumps({request_line: sorted(facts) for request_line, facts in sorted(found.items())}, indent=1)
+    )
     assert not unexpected, f"missing from the lab (-) or only in the lab (+): {json.dumps(unexpected, indent=1)}"
     assert not unused, "remove obsolete entries from KNOWN_DIFFERENCES"
 
 
-def test_request_order_matches(both: tuple[Told, Told]) -> None:
-    real, lab = (traffic.sequences(told.exchanges, told.namespace) for told in both)
+def test_request_order_matches(both: tuple[Capture, Capture]) -> None:
+    real, lab = (traffic.sequences(capture.exchanges, capture.namespace) for capture in both)
     found = {path: (real.get(path), steps) for path, steps in lab.items()}
-    assert {path: each for path, each in found.items() if each[0] != each[1]} == {}, "(kube-apiserver, lab)"
+    assert {path: item for path, item in found.items() if item[0] != item[1]} == {}, "(kube-apiserver, lab)"
     assert lab.keys() == real.keys()
     # The scenario must include the failure cases.
     gone = "/apis/apps/v1/namespaces/{namespace}/deployments/gone/scale"
@@ -159,17 +161,17 @@ def test_request_order_matches(both: tuple[Told, Told]) -> None:
     assert real["/api/v1/namespaces/{namespace}/events/gone.{id}"] == ["PATCH 200"]
 
 
-def test_scale_updates_match(both: tuple[Told, Told]) -> None:
-    real, lab = (traffic.scale_writes(told.exchanges, told.namespace) for told in both)
+def test_scale_updates_match(both: tuple[Capture, Capture]) -> None:
+    real, lab = (traffic.scale_writes(capture.exchanges, capture.namespace) for capture in both)
     assert lab == real
-    assert list(real.values()) == [[HIGH, LOW]] * FOLLOWED
+    assert list(real.values()) == [[HIGH, LOW]] * SCALED_TARGETS
 
 
-def test_statuses_and_events_match(both: tuple[Told, Told]) -> None:
+def test_statuses_and_events_match(both: tuple[Capture, Capture]) -> None:
     real, lab = both
     assert lab.statuses == real.statuses
     assert real.statuses.keys() == {"high", "low"}
-    events, events_of_lab = (traffic.events(told.exchanges, told.namespace) for told in both)
+    events, events_of_lab = (traffic.events(capture.exchanges, capture.namespace) for capture in both)
     assert events_of_lab == events
-    assert len([event for event in events if event[2] == "SuccessfulRescale"]) == 2 * FOLLOWED
+    assert len([event for event in events if event[2] == "SuccessfulRescale"]) == 2 * SCALED_TARGETS
     assert {event[0] for event in events if event[1] == "Warning"} == FAILING.keys()

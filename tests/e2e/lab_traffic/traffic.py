@@ -17,20 +17,20 @@ _VARYING_QUERIES = {"resourceVersion", "timeoutSeconds"}
 _MAPS = {"labels", "annotations", "fieldsV1", "usage", "matchLabels", "requests", "nodeSelector", "metricLabels"}
 
 
-def talk(exchanges: Sequence[Exchange], namespace: str) -> dict[str, set[str]]:
+def summarize(exchanges: Sequence[Exchange], namespace: str) -> dict[str, set[str]]:
     """Return facts by normalized request line: content headers, status codes and the type of each JSON path."""
     facts: dict[str, set[str]] = defaultdict(set)
     for exchange in exchanges:
         if not exchange.code:
             continue  # still in flight at shutdown
-        known = facts[_asked(exchange, namespace)]
+        known = facts[_request_line(exchange, namespace)]
         for name in ("Accept", "Content-Type"):
             known.add(f"request header {name}: {exchange.headers.get(name, '-')}")
-        known.update(f"request body {fact}" for fact in _shape(exchange.sent_object()))
+        known.update(f"request body {fact}" for fact in _shape(exchange.decode_request()))
         known.add(f"status {exchange.code}")
-        known.add(f"response header Content-Type: {exchange.answer_headers.get('Content-Type', '-')}")
-        for body in exchange.answered():
-            known.update(f"response {exchange.code} {fact}" for fact in _answer_shape(exchange, body))
+        known.add(f"response header Content-Type: {exchange.response_headers.get('Content-Type', '-')}")
+        for body in exchange.decode_response():
+            known.update(f"response {exchange.code} {fact}" for fact in _response_shape(exchange, body))
     return dict(facts)
 
 
@@ -59,7 +59,7 @@ def scale_writes(exchanges: Iterable[Exchange], namespace: str) -> dict[str, lis
     written: dict[str, list[int]] = defaultdict(list)
     for exchange in exchanges:
         if exchange.method == "PUT" and exchange.path.endswith("/scale") and exchange.code == 200:
-            written[_path(exchange, namespace)].append(exchange.sent_object()["spec"].get("replicas", 0))
+            written[_path(exchange, namespace)].append(exchange.decode_request()["spec"].get("replicas", 0))
     return dict(written)
 
 
@@ -68,7 +68,7 @@ def events(exchanges: Iterable[Exchange], namespace: str) -> set[tuple[str, str,
     created = set()
     for exchange in exchanges:
         if exchange.method == "POST" and exchange.path.endswith("/events") and exchange.code == 201:
-            event = exchange.sent_object()
+            event = exchange.decode_request()
             message = event["message"].replace(namespace, "{namespace}")
             created.add((event["involvedObject"]["name"], event["type"], event["reason"], message))
     return created
@@ -77,15 +77,15 @@ def events(exchanges: Iterable[Exchange], namespace: str) -> set[tuple[str, str,
 def differences(real: Mapping[str, set[str]], other: Mapping[str, set[str]]) -> dict[str, set[str]]:
     """Return the facts that are only in `other` (prefix `+`) or only in `real` (prefix `-`), by request line."""
     found = {}
-    for asked in real.keys() | other.keys():
-        if asked not in other:
-            found[asked] = {"- never requested"}
-        elif asked not in real:
-            found[asked] = {"+ requested only here"}
+    for request_line in real.keys() | other.keys():
+        if request_line not in other:
+            found[request_line] = {"- never requested"}
+        elif request_line not in real:
+            found[request_line] = {"+ requested only here"}
         else:
-            lacks = {f"- {fact}" for fact in real[asked] - other[asked]}
-            if facts := lacks | {f"+ {fact}" for fact in other[asked] - real[asked]}:
-                found[asked] = facts
+            lacks = {f"- {fact}" for fact in real[request_line] - other[request_line]}
+            if facts := lacks | {f"+ {fact}" for fact in other[request_line] - real[request_line]}:
+                found[request_line] = facts
     return found
 
 
@@ -95,15 +95,15 @@ def _path(exchange: Exchange, namespace: str) -> str:
     return re.sub(r"(/events/[^.]+)\..*", r"\1.{id}", path)
 
 
-def _asked(exchange: Exchange, namespace: str) -> str:
+def _request_line(exchange: Exchange, namespace: str) -> str:
     query = "&".join(
         f"{name}={'{varies}' if name in _VARYING_QUERIES else value}" for name, value in sorted(exchange.query.items())
     )
     return f"{exchange.method} {_path(exchange, namespace)}" + (f"?{query}" if query else "")
 
 
-def _answer_shape(exchange: Exchange, body: Any) -> Iterator[str]:
-    if exchange.watches and exchange.code == 200:
+def _response_shape(exchange: Exchange, body: Any) -> Iterator[str]:
+    if exchange.is_watch and exchange.code == 200:
         yield from _shape(body["object"], f"{body['type']} ")
     else:
         yield from _shape(body)

@@ -47,11 +47,11 @@ Values = dict[str, int]
 
 
 async def adapter_custom(
-    client: ApiClient, namespace: str, resource: str, name: str, metric: str, sought: str
+    client: ApiClient, namespace: str, resource: str, name: str, metric: str, metric_selector: str
 ) -> Values:
     """Read a custom metric from the adapter. For pods, `name` is a label selector."""
     prefix = f"/apis/custom.metrics.k8s.io/v1beta1/namespaces/{namespace}"
-    query = {"metricLabelSelector": sought} if sought else {}
+    query = {"metricLabelSelector": metric_selector} if metric_selector else {}
     match resource:
         case "pods":
             path, query = f"{prefix}/pods/*/{metric}", {**query, "labelSelector": name}
@@ -59,15 +59,15 @@ async def adapter_custom(
             path = f"{prefix}/metrics/{metric}"
         case _:
             path = f"{prefix}/{resource}/{name}/{metric}"
-    items = (await _got(client, path, query)).get("items") or []
+    items = (await _get(client, path, query)).get("items") or []
     return {item["describedObject"]["name"]: _milli(item["value"]) for item in items}
 
 
-async def adapter_external(client: ApiClient, namespace: str, metric: str, sought: str) -> list[int]:
+async def adapter_external(client: ApiClient, namespace: str, metric: str, metric_selector: str) -> list[int]:
     """Read an external metric from the adapter as sorted milli-units."""
-    query = {"labelSelector": sought} if sought else {}
-    answer = await _got(client, f"/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{metric}", query)
-    values = sorted(_milli(item["value"]) for item in answer.get("items") or [])
+    query = {"labelSelector": metric_selector} if metric_selector else {}
+    response = await _get(client, f"/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{metric}", query)
+    values = sorted(_milli(item["value"]) for item in response.get("items") or [])
     # The adapter converts NaN to the smallest int64. Our client deliberately fails instead.
     return [] if _OF_NAN in values else values
 
@@ -75,7 +75,7 @@ async def adapter_external(client: ApiClient, namespace: str, metric: str, sough
 async def adapter_usage(client: ApiClient, namespace: str, selector: str) -> dict[str, Any]:
     """Read usage from the adapter, by pod, container and resource."""
     path = f"/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods"
-    items = (await _got(client, path, {"labelSelector": selector})).get("items") or []
+    items = (await _get(client, path, {"labelSelector": selector})).get("items") or []
     return {
         item["metadata"]["name"]: {
             one["name"]: {resource: _milli(text) for resource, text in one["usage"].items()}
@@ -86,10 +86,10 @@ async def adapter_usage(client: ApiClient, namespace: str, selector: str) -> dic
 
 
 async def our_custom(
-    source: PrometheusMetricsClient, namespace: str, resource: str, name: str, metric: str, sought: str
+    source: PrometheusMetricsClient, namespace: str, resource: str, name: str, metric: str, metric_selector: str
 ) -> Values:
     """Read a custom metric from our client, like `adapter_custom`."""
-    identifier = MetricIdentifier(metric, SELECTORS[sought])
+    identifier = MetricIdentifier(metric, SELECTORS[metric_selector])
     if resource == "pods":
         reading = await _read(source, PodsQuery(namespace, identifier, parse(name)))
         if reading is None:
@@ -105,9 +105,9 @@ async def our_custom(
     return {name: reading.value_milli}
 
 
-async def our_external(source: PrometheusMetricsClient, namespace: str, metric: str, sought: str) -> list[int]:
+async def our_external(source: PrometheusMetricsClient, namespace: str, metric: str, metric_selector: str) -> list[int]:
     """Read an external metric from our client, like `adapter_external`."""
-    reading = await _read(source, ExternalQuery(namespace, MetricIdentifier(metric, SELECTORS[sought])))
+    reading = await _read(source, ExternalQuery(namespace, MetricIdentifier(metric, SELECTORS[metric_selector])))
     if reading is None:
         return []
     assert isinstance(reading, ExternalReading)
@@ -123,19 +123,19 @@ async def our_usage(source: PrometheusMetricsClient, namespace: str, selector: s
     return {item.pod: {one.name: dict(one.usage_milli) for one in item.containers} for item in reading.items}
 
 
-async def _read(source: PrometheusMetricsClient, question: MetricQuery) -> object | None:
-    answer = await source.read(question)
-    return None if isinstance(answer, ReadFailure | MetricNotFound) else answer
+async def _read(source: PrometheusMetricsClient, query: MetricQuery) -> object | None:
+    response = await source.read(query)
+    return None if isinstance(response, ReadFailure | MetricNotFound) else response
 
 
-async def _got(client: ApiClient, path: str, query: dict[str, str]) -> dict[str, Any]:
+async def _get(client: ApiClient, path: str, query: dict[str, str]) -> dict[str, Any]:
     try:
-        answer: dict[str, Any] = await client.get(path, query)
+        response: dict[str, Any] = await client.get(path, query)
     except ApiError as error:
         if error.status not in (HTTPStatus.NOT_FOUND, HTTPStatus.INTERNAL_SERVER_ERROR):
             raise
         return {}
-    return answer
+    return response
 
 
 def _milli(text: str) -> int:

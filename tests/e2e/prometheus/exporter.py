@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 
-class MetricsPage:
+class Exporter:
     """A Prometheus exporter.
 
     Attributes:
@@ -34,14 +34,14 @@ class MetricsPage:
 
     @classmethod
     @asynccontextmanager
-    async def serving(cls) -> AsyncIterator[MetricsPage]:
+    async def serving(cls) -> AsyncIterator[Exporter]:
         """Start an exporter on loopback."""
-        page = cls()
+        exporter = cls()
         app = web.Application()
-        app.router.add_get("/metrics", page._answer)
+        app.router.add_get("/metrics", exporter._handle)
         async with serving(app) as url:
-            page.address = URL(url).authority
-            yield page
+            exporter.address = URL(url).authority
+            yield exporter
 
     def configuration(self) -> str:
         """Return a Prometheus configuration that scrapes the exporter every second."""
@@ -53,7 +53,7 @@ class MetricsPage:
             f"  static_configs: [{{targets: ['{self.address}']}}]\n"
         )
 
-    async def _answer(self, _: web.Request) -> web.Response:
+    async def _handle(self, _: web.Request) -> web.Response:
         self.scrapes += 1
         now_s = asyncio.get_running_loop().time()
         passed_s, self._counted_s = now_s - self._counted_s, now_s

@@ -36,9 +36,9 @@ class PinningProxy:
             yield proxy
 
     async def _forward(self, request: web.Request) -> web.Response:
-        asked = dict(request.query) | dict(await request.post())
+        params = dict(request.query) | dict(await request.post())
         if request.path.endswith("/query"):
-            asked["time"] = f"{self.moment_s:.3f}"
-        async with self._session.post(self._upstream + request.path, data=asked) as answer:
-            body = await answer.read()
-            return web.Response(status=answer.status, body=body, content_type=answer.content_type)
+            params["time"] = f"{self.moment_s:.3f}"
+        async with self._session.post(self._upstream + request.path, data=params) as response:
+            body = await response.read()
+            return web.Response(status=response.status, body=body, content_type=response.content_type)

@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 _PROMTOOL_TIMEOUT_S = 60.0
 
 
-async def make_blocks(text: str, folder: Path) -> None:
+async def make_blocks(text: str, directory: Path) -> None:
     """Backfill OpenMetrics samples into the directory's `data` TSDB."""
-    source = folder / "samples.txt"
+    source = directory / "samples.txt"
     source.write_text(text)
     command = [
         str(find_program("promtool")),
@@ -34,7 +34,7 @@ async def make_blocks(text: str, folder: Path) -> None:
         "create-blocks-from",
         "openmetrics",
         str(source),
-        str(folder / "data"),
+        str(directory / "data"),
     ]
     await asyncio.to_thread(
         subprocess.run, command, check=True, capture_output=True, timeout=_PROMTOOL_TIMEOUT_S, stdin=subprocess.DEVNULL
@@ -50,33 +50,33 @@ class Prometheus:
 
     @classmethod
     @asynccontextmanager
-    async def start(cls, folder: Path, log: Path, configuration: str = "") -> AsyncIterator[Prometheus]:
+    async def start(cls, directory: Path, log: Path, configuration: str = "") -> AsyncIterator[Prometheus]:
         """Start Prometheus on the directory's `data` TSDB. `configuration` is the content of prometheus.yml."""
-        (folder / "prometheus.yml").write_text(configuration)
+        (directory / "prometheus.yml").write_text(configuration)
         with reserve_port() as holder:
             port = int(holder.getsockname()[1])
         command: list[str | Path] = [
             find_program("prometheus"),
-            f"--config.file={folder / 'prometheus.yml'}",
-            f"--storage.tsdb.path={folder / 'data'}",
+            f"--config.file={directory / 'prometheus.yml'}",
+            f"--storage.tsdb.path={directory / 'data'}",
             f"--web.listen-address=127.0.0.1:{port}",
             "--log.level=warn",
         ]
         found = cls(ServerProcess("prometheus", command, log), f"http://127.0.0.1:{port}")
         try:
-            await found.begin()
+            await found.start_process()
             yield found
         finally:
             await found.process.stop()
 
-    async def begin(self) -> None:
+    async def start_process(self) -> None:
         """Start the process and wait until it is ready."""
         self.process.start()
 
         async def ready() -> bool:
             self.process.check()
-            async with aiohttp.ClientSession() as session, session.get(f"{self.url}/-/ready") as answer:
-                return answer.ok
+            async with aiohttp.ClientSession() as session, session.get(f"{self.url}/-/ready") as response:
+                return response.ok
 
         await wait_until(ready, "Prometheus to be ready", timeout_s=30.0, ignoring=CONNECTION_ERRORS)
 
@@ -92,9 +92,9 @@ class Prometheus:
     async def _get(self, path: str, query: Mapping[str, str]) -> dict[str, Any]:
         async with (
             aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=10.0)) as session,
-            session.get(f"{self.url}{path}", params=query) as answer,
+            session.get(f"{self.url}{path}", params=query) as response,
         ):
-            body = await answer.json()
+            body = await response.json()
         if body["status"] != "success":
             raise QueryError(f"{dict(query)}: {body['error']}")
         found: dict[str, Any] = body["data"]

@@ -17,7 +17,7 @@ Series = tuple[str, dict[str, str], float, float]
 
 def stored_series(namespace: str) -> list[Series]:
     """Return all series, including a second namespace that must not leak into the first."""
-    return [*_of_namespace(namespace, 1.0), *_of_namespace(f"{namespace}-neighbour", 7.0), *_of_nobody()]
+    return [*_of_namespace(namespace, 1.0), *_of_namespace(f"{namespace}-neighbour", 7.0), *_without_namespace()]
 
 
 def open_metrics(series: list[Series], end_s: int) -> str:
@@ -25,7 +25,7 @@ def open_metrics(series: list[Series], end_s: int) -> str:
     start_s = end_s - STEPS * STEP_S
     lines = [
         f"{name}{_braced(labels)} {first + growth * step * STEP_S!r} {start_s + step * STEP_S}"
-        for name, labels, first, growth in sorted(series, key=lambda one: one[0])
+        for name, labels, first, growth in sorted(series, key=lambda item: item[0])
         for step in range(STEPS + 1)
     ]
     return "\n".join([*lines, "# EOF", ""])
@@ -80,7 +80,7 @@ def _of_containers(of_pod: dict[str, str], factor: float) -> Iterator[Series]:
         yield "container_fs_usage_bytes", labels, 4096.0 * factor, 0.0
 
 
-def _of_nobody() -> Iterator[Series]:
+def _without_namespace() -> Iterator[Series]:
     """Yield series without a namespace label, as exported for external services."""
     for queue, depth in (("orders", 17.25), ("mails", 3.0)):
         yield "rabbitmq_queue_messages_ready", {"queue": queue, "vhost": "/"}, depth, 0.0

@@ -10,7 +10,7 @@ import pytest_asyncio
 
 from controller.api.annotations import ANNOTATION
 from controller.util.clock import SystemClock
-from tests.e2e.prometheus.exporter import MetricsPage
+from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
@@ -30,11 +30,11 @@ pytestmark = pytest.mark.usefixtures("controller_rbac")
 _AGE_MAX_S = 60
 
 
-class Scene:
+class Environment:
     """An exporter and a controller, connected through a real Prometheus."""
 
-    def __init__(self, page: MetricsPage, controller: ControllerProcess, plane: ControlPlane) -> None:
-        self.page = page
+    def __init__(self, exporter: Exporter, controller: ControllerProcess, plane: ControlPlane) -> None:
+        self.exporter = exporter
         self.controller = controller
         self._plane = plane
 
@@ -52,20 +52,20 @@ class Scene:
     async def failing(self, namespace: str, part: str) -> None:
         """Wait until ScalingActive is False and its message contains `part`."""
 
-        async def said() -> bool:
+        async def has_failed() -> bool:
             found = await self._plane.admin.get(autoscalers.path(namespace, "web"))
             active = autoscalers.conditions(found).get("ScalingActive", ("", ""))
             return active[0] == "False" and part in autoscalers.message(found, "ScalingActive")
 
-        await wait_until(said, f"ScalingActive to be false because of {part!r}", timeout_s=20.0)
+        await wait_until(has_failed, f"ScalingActive to be false because of {part!r}", timeout_s=20.0)
 
 
 @pytest_asyncio.fixture(loop_scope="session")
-async def scene(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Scene]:
+async def env(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Environment]:
     await control_plane.ensure_running()
     log = control_plane.files.logs / "annotated-prometheus.log"
-    folder = tmp_path_factory.mktemp("annotated")
-    async with MetricsPage.serving() as page, Prometheus.start(folder, log, page.configuration()) as prometheus:
+    directory = tmp_path_factory.mktemp("annotated")
+    async with Exporter.serving() as exporter, Prometheus.start(directory, log, exporter.configuration()) as prometheus:
         flags = (
             "--allow-query-annotations",
             f"--prometheus-url={prometheus.url}",
@@ -73,7 +73,7 @@ async def scene(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFa
             f"--max-sample-age={_AGE_MAX_S}s",
         )
         async with ControllerProcess.start(control_plane, "asks-by-annotation", *flags) as controller:
-            yield Scene(page, controller, control_plane)
+            yield Environment(exporter, controller, control_plane)
 
 
 @pytest_asyncio.fixture(loop_scope="session")
@@ -85,10 +85,10 @@ async def neighbour(control_plane: ControlPlane) -> AsyncIterator[str]:
 
 
 async def test_query_reads_only_its_own_namespace(
-    control_plane: ControlPlane, namespace: str, neighbour: str, scene: Scene
+    control_plane: ControlPlane, namespace: str, neighbour: str, env: Environment
 ) -> None:
     admin = control_plane.admin
-    scene.page.lines = [f'backlog{{namespace="{namespace}"}} 40', f'backlog{{namespace="{neighbour}"}} 70']
+    env.exporter.lines = [f'backlog{{namespace="{namespace}"}} 40', f'backlog{{namespace="{neighbour}"}} 70']
     for where in (namespace, neighbour):
         await admin.create(DEPLOYMENT.path(where), DEPLOYMENT.manifest("web", 2))
     async with (
@@ -100,14 +100,14 @@ async def test_query_reads_only_its_own_namespace(
         metric = autoscalers.external("work to do", averageValue="10")
         # Without isolation, this query would return 110 in both namespaces.
         for where in (namespace, neighbour):
-            await scene.autoscaler(where, {"work to do": 'sum(backlog{namespace=~".+"} or backlog)'}, metric)
+            await env.autoscaler(where, {"work to do": 'sum(backlog{namespace=~".+"} or backlog)'}, metric)
         await ours.wait_for_replicas(4)
         await theirs.wait_for_replicas(7)
 
-        told = (await scene.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
-        assert told["origin"] == "annotation"
-        assert 0 <= told["agesS"][1] < _AGE_MAX_S
-        metrics = await scene.controller.metrics()
+        reported = (await env.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
+        assert reported["origin"] == "annotation"
+        assert 0 <= reported["agesS"][1] < _AGE_MAX_S
+        metrics = await env.controller.metrics()
         labels = {"family": "external", "source": "annotation"}
         assert metrics.total("hpa_controller_sample_age_seconds_count", **labels) > 0
         assert metrics.total("hpa_controller_samples_left_out_total", **labels) == 0
@@ -117,53 +117,58 @@ async def test_query_reads_only_its_own_namespace(
             f'sum(backlog{{namespace="{neighbour}"}})',
             f'backlog + on () backlog{{namespace="{neighbour}"}}',
         ):
-            await scene.query(namespace, {"work to do": query})
-            await scene.failing(namespace, "no metrics returned")
-            await scene.query(namespace, {"work to do": "sum(backlog)"})
-            await _active(control_plane, namespace)
+            await env.query(namespace, {"work to do": query})
+            await env.failing(namespace, "no metrics returned")
+            await env.query(namespace, {"work to do": "sum(backlog)"})
+            await _wait_active(control_plane, namespace)
         # Neither can an attempt to escape a string literal.
-        await scene.query(namespace, {"work to do": f'backlog{{a="\\"}} or backlog{{namespace=\\"{neighbour}"}}'})
-        await scene.failing(namespace, "no metrics returned")
-        await scene.query(namespace, {"work to do": "sum(backlog"})
-        await scene.failing(namespace, "PromQL")
+        await env.query(namespace, {"work to do": f'backlog{{a="\\"}} or backlog{{namespace=\\"{neighbour}"}}'})
+        await env.failing(namespace, "no metrics returned")
+        await env.query(namespace, {"work to do": "sum(backlog"})
+        await env.failing(namespace, "PromQL")
         assert await _replicas(control_plane, namespace) == 4
 
 
-async def test_stale_pod_sample_counts_as_missing(control_plane: ControlPlane, namespace: str, scene: Scene) -> None:
+async def test_stale_pod_sample_counts_as_missing(
+    control_plane: ControlPlane, namespace: str, env: Environment
+) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
-    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.wait_for_replicas(2)
-        first, second = [pod["metadata"]["name"] for pod in await player.pods()]
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload:
+        await workload.wait_for_replicas(2)
+        first, second = [pod["metadata"]["name"] for pod in await workload.pods()]
         old_ms = round(SystemClock().now().wall_ns / 10**6) - 2000 * _AGE_MAX_S
         busy = f'sessions{{namespace="{namespace}",pod="{first}"}} 30'
         # The second pod's sample is stale. Using it would cause a large scale-up.
-        scene.page.lines = [busy, f'sessions{{namespace="{namespace}",pod="{second}"}} 900 {old_ms}']
+        env.exporter.lines = [busy, f'sessions{{namespace="{namespace}",pod="{second}"}} 900 {old_ms}']
         metric = autoscalers.pods("sessions", averageValue="20")
-        await scene.autoscaler(namespace, {"sessions": "sum by (pod) (sessions)"}, metric)
+        await env.autoscaler(namespace, {"sessions": "sum by (pod) (sessions)"}, metric)
         # The missing pod counts as 0, which brings the average below the target and cancels the scale-up.
-        await _active(control_plane, namespace)
-        await scene.controller.wait_for_syncs(3)
-        told = (await scene.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
-        (missing,) = told["pods"]
+        await _wait_active(control_plane, namespace)
+        await env.controller.wait_for_syncs(3)
+        reported = (await env.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
+        (missing,) = reported["pods"]
         assert (missing["name"], missing["group"]) == (second, "missing")
         assert "--max-sample-age" in missing["why"]
         assert await _replicas(control_plane, namespace) == 2
-        metrics = await scene.controller.metrics()
+        metrics = await env.controller.metrics()
         labels = {"family": "custom", "source": "annotation"}
         assert metrics.total("hpa_controller_samples_left_out_total", **labels) > 0
 
-        scene.page.lines = [f'sessions{{namespace="{namespace}",pod="{first}"}} 30 {old_ms + 1}', scene.page.lines[1]]
-        await scene.failing(namespace, "--max-sample-age")
+        env.exporter.lines = [
+            f'sessions{{namespace="{namespace}",pod="{first}"}} 30 {old_ms + 1}',
+            env.exporter.lines[1],
+        ]
+        await env.failing(namespace, "--max-sample-age")
         assert await _replicas(control_plane, namespace) == 2
 
 
-async def _active(plane: ControlPlane, namespace: str) -> None:
-    async def there() -> bool:
+async def _wait_active(plane: ControlPlane, namespace: str) -> None:
+    async def check() -> bool:
         found = await plane.admin.get(autoscalers.path(namespace, "web"))
         return autoscalers.conditions(found).get("ScalingActive") == ("True", "ValidMetricFound")
 
-    await wait_until(there, "ScalingActive to be true", timeout_s=20.0)
+    await wait_until(check, "ScalingActive to be true", timeout_s=20.0)
 
 
 async def _replicas(plane: ControlPlane, namespace: str) -> int:

@@ -21,7 +21,7 @@ _NAMES = ("up", "http_requests_total", "job:rate:sum", "by", "offset_total", "_x
 _AT_S = 1_700_000_000
 _STEP_S = 30
 _QUERIES = 400
-_BY_HAND = (
+_HAND_WRITTEN = (
     r'up{a="x\"} or up{b=\"y"}',
     r'up{job="\\"} or up{job!="\\"}',
     "up{job='x\"} or up{job!=\"y'}",
@@ -42,7 +42,7 @@ _BY_HAND = (
 Result = tuple[str, str, list[tuple[str, float]]]
 
 
-def written() -> list[str]:
+def generate_queries() -> list[str]:
     """Return the hand-written queries and a reproducible set of generated queries."""
     found: list[str] = []
 
@@ -54,10 +54,10 @@ def written() -> list[str]:
         found.append(query)
 
     collect()
-    return [*_BY_HAND, *dict.fromkeys(found)]
+    return [*_HAND_WRITTEN, *dict.fromkeys(found)]
 
 
-def stored(names: Sequence[str]) -> str:
+def format_samples(names: Sequence[str]) -> str:
     """Format 30 minutes of samples for each metric in two namespaces as OpenMetrics."""
     lines = [
         f'{name}{{namespace="{namespace}",pod="web-{pod}",job="{job}",le="1"}} '
@@ -71,11 +71,11 @@ def stored(names: Sequence[str]) -> str:
     return "\n".join([*lines, "# EOF", ""])
 
 
-async def asked(session: aiohttp.ClientSession, url: str, query: str) -> Result:
+async def run_query(session: aiohttp.ClientSession, url: str, query: str) -> Result:
     """Run a query and return (result type, error type, sorted series)."""
     form = {"query": query, "time": str(_AT_S)}
-    async with session.post(f"{url}/api/v1/query", data=form) as answer:
-        body: dict[str, Any] = await answer.json()
+    async with session.post(f"{url}/api/v1/query", data=form) as response:
+        body: dict[str, Any] = await response.json()
     if body["status"] != "success":
         return "error", body["errorType"], []
     data = body["data"]
@@ -84,11 +84,11 @@ async def asked(session: aiohttp.ClientSession, url: str, query: str) -> Result:
     return (
         data["resultType"],
         "",
-        sorted((str(sorted(one["metric"].items())), float(one["value"][1])) for one in data["result"]),
+        sorted((str(sorted(item["metric"].items())), float(item["value"][1])) for item in data["result"]),
     )
 
 
-def same(one: Result, other: Result) -> bool:
+def is_equal(one: Result, other: Result) -> bool:
     def equal(left: float, right: float) -> bool:
         return math.isclose(left, right, rel_tol=1e-9) or (math.isnan(left) and math.isnan(right))
 
@@ -103,25 +103,27 @@ async def test_rewritten_queries_are_equivalent_and_confined(tmp_path: Path) -> 
     full, other = tmp_path / "full", tmp_path / "other"
     full.mkdir()
     other.mkdir()
-    await make_blocks(stored(_NAMES), full)
+    await make_blocks(format_samples(_NAMES), full)
     # The baseline needs some data: newer Prometheus versions reorder matchers only then, which affects the labels of
     # absent().
-    await make_blocks(stored(["of_no_query"]), other)
+    await make_blocks(format_samples(["of_no_query"]), other)
     async with AsyncExitStack() as stack:
         with_series = await stack.enter_async_context(Prometheus.start(full, tmp_path / "full.log"))
         without = await stack.enter_async_context(Prometheus.start(other, tmp_path / "other.log"))
         session = await stack.enter_async_context(aiohttp.ClientSession())
-        answered = refused = found = 0
-        for query in written():
-            meant = await asked(session, with_series.url, query)
-            printed = await asked(session, with_series.url, parse_query(query).text)
-            assert same(meant, printed), f"{query} is printed as {parse_query(query).text}"
-            of_nobody = restrict_to_namespace(query, "unknown").text
+        answered = rejected = found = 0
+        for query in generate_queries():
+            expected = await run_query(session, with_series.url, query)
+            printed = await run_query(session, with_series.url, parse_query(query).text)
+            assert is_equal(expected, printed), f"{query} is printed as {parse_query(query).text}"
+            confined_query = restrict_to_namespace(query, "unknown").text
             # In an empty namespace, the result must not depend on other namespaces' series.
-            leaking = await asked(session, with_series.url, of_nobody)
-            assert same(leaking, await asked(session, without.url, of_nobody)), f"{query} leaks as {of_nobody}"
-            answered += meant[0] != "error"
-            refused += meant[0] == "error"
-            found += bool(meant[2])
-        assert answered > refused, "too many queries are invalid"
+            leaking = await run_query(session, with_series.url, confined_query)
+            assert is_equal(leaking, await run_query(session, without.url, confined_query)), (
+                f"{query} leaks as {confined_query}"
+            )
+            answered += expected[0] != "error"
+            rejected += expected[0] == "error"
+            found += bool(expected[2])
+        assert answered > rejected, "too many queries are invalid"
         assert found > _QUERIES / 10, "too few queries return series to expose a leak"

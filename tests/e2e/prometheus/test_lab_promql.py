@@ -48,7 +48,7 @@ QUERIES = (
     "min by (namespace,pod) (timestamp(http_requests_total{code!='500'}))",
     "sum(does_not_exist)",
 )
-REFUSED_BY_BOTH = ("", "sum(", "{}", '{a=~".*"}', "rate(queue_depth)", "queue_depth{a=~'('}", "nothing(1)", "a b")
+INVALID_QUERIES = ("", "sum(", "{}", '{a=~".*"}', "rate(queue_depth)", "queue_depth{a=~'('}", "nothing(1)", "a b")
 
 
 class Both:
@@ -60,8 +60,8 @@ class Both:
         self._session = session
 
     async def real(self, query: str) -> tuple[int, dict[str, Any]]:
-        async with self._session.get("/api/v1/query", params={"query": query, "time": f"{self.at_s}"}) as answer:
-            return answer.status, await answer.json()
+        async with self._session.get("/api/v1/query", params={"query": query, "time": f"{self.at_s}"}) as response:
+            return response.status, await response.json()
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
@@ -71,18 +71,18 @@ async def both(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Both]:
 
 
 @asynccontextmanager
-async def _both(folders: pytest.TempPathFactory) -> AsyncIterator[Both]:
-    folder = folders.mktemp("lab-promql")
+async def _both(directories: pytest.TempPathFactory) -> AsyncIterator[Both]:
+    directory = directories.mktemp("lab-promql")
     end_s = int(time.time()) - 60  # noqa: TID251 - samples are dated by the wall clock
     series = stored_series(NAMESPACE)
-    await make_blocks(open_metrics(series, end_s), folder)
+    await make_blocks(open_metrics(series, end_s), directory)
     store = SeriesStore()
     assert STEPS * STEP_S <= KEPT_S
     for step in range(STEPS + 1):
         found = [({NAME_LABEL: name, **labels}, at + by * step * STEP_S) for name, labels, at, by in series]
         store.scraped(end_s - (STEPS - step) * STEP_S, found)
     async with (
-        Prometheus.start(folder, folder / "prometheus.log") as server,
+        Prometheus.start(directory, directory / "prometheus.log") as server,
         aiohttp.ClientSession(server.url) as session,
     ):
         yield Both(store, session, end_s + AFTER_S)
@@ -92,13 +92,13 @@ async def _both(folders: pytest.TempPathFactory) -> AsyncIterator[Both]:
 async def test_result_matches_prometheus(both: Both, query: str) -> None:
     status, body = await both.real(query)
     assert status == 200, body
-    real = {_key(one["metric"]): float(one["value"][1]) for one in body["data"]["result"]}
-    ours = {_key(one.labels): one.value for one in evaluate(parse(query), both.store, both.at_s)}
+    real = {_key(item["metric"]): float(item["value"][1]) for item in body["data"]["result"]}
+    ours = {_key(item.labels): item.value for item in evaluate(parse(query), both.store, both.at_s)}
     assert ours == {key: pytest.approx(value, rel=1e-9) for key, value in real.items()}
     assert bool(real) is ("does_not_exist" not in query and "[16s]" not in query), "there is something to compare"
 
 
-@pytest.mark.parametrize("query", REFUSED_BY_BOTH)
+@pytest.mark.parametrize("query", INVALID_QUERIES)
 async def test_invalid_query_is_rejected_by_both(both: Both, query: str) -> None:
     status, body = await both.real(query)
     assert (status, body["errorType"]) == (400, "bad_data")

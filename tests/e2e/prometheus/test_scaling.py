@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e.prometheus.exporter import MetricsPage
+from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus, adapter
 from tests.support.cluster import autoscalers
 from tests.support.cluster.aggregation import register_metrics_apis
@@ -41,26 +41,26 @@ externalRules:
   name: {as: backlog}
   metricsQuery: sum(<<.Series>>{<<.LabelMatchers>>})
 """
-_SYNCS_WITHOUT_ANSWER = 3
+_OUTAGE_SYNCS = 3
 
 
-class Scene:
+class Environment:
     """An exporter and a controller, connected through a real Prometheus."""
 
-    def __init__(self, page: MetricsPage, prometheus: Prometheus, controller: ControllerProcess) -> None:
-        self.page = page
+    def __init__(self, exporter: Exporter, prometheus: Prometheus, controller: ControllerProcess) -> None:
+        self.exporter = exporter
         self.prometheus = prometheus
         self.controller = controller
 
 
 @pytest_asyncio.fixture(loop_scope="session")
-async def scene(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Scene]:
+async def env(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Environment]:
     await control_plane.ensure_running()
-    folder = tmp_path_factory.mktemp("scene")
-    rules = folder / "rules.yaml"
+    directory = tmp_path_factory.mktemp("scene")
+    rules = directory / "rules.yaml"
     rules.write_text(RULES)
     log = control_plane.files.logs / "scraping-prometheus.log"
-    async with MetricsPage.serving() as page, Prometheus.start(folder, log, page.configuration()) as prometheus:
+    async with Exporter.serving() as exporter, Prometheus.start(directory, log, exporter.configuration()) as prometheus:
         flags = (
             "--metrics-source=custom=api",
             "--metrics-source=custom=prometheus",
@@ -71,51 +71,52 @@ async def scene(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFa
             "--metrics-relist-interval=1s",
         )
         async with ControllerProcess.start(control_plane, "asks-prometheus", *flags) as controller:
-            yield Scene(page, prometheus, controller)
+            yield Environment(exporter, prometheus, controller)
 
 
-async def _active(plane: ControlPlane, namespace: str, wanted: tuple[str, str]) -> dict[str, Any]:
+async def _wait_active(plane: ControlPlane, namespace: str, expected: tuple[str, str]) -> dict[str, Any]:
     """Wait for a ScalingActive status and reason, and return the HPA."""
-    return await _condition(plane, namespace, "ScalingActive", wanted)
+    return await _wait_condition(plane, namespace, "ScalingActive", expected)
 
 
-async def _condition(plane: ControlPlane, namespace: str, name: str, wanted: tuple[str, str]) -> dict[str, Any]:
+async def _wait_condition(plane: ControlPlane, namespace: str, name: str, expected: tuple[str, str]) -> dict[str, Any]:
 
-    async def there() -> dict[str, Any] | None:
+    async def check() -> dict[str, Any] | None:
         found = await plane.admin.get(autoscalers.path(namespace, "web"))
-        return found if autoscalers.conditions(found).get(name) == wanted else None
+        return found if autoscalers.conditions(found).get(name) == expected else None
 
-    found = await wait_until(there, f"{name} {wanted}", timeout_s=20.0)
+    found = await wait_until(check, f"{name} {expected}", timeout_s=20.0)
     assert found is not None
     return found
 
 
 async def test_custom_metric_falls_back_to_prometheus(
-    control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str, scene: Scene
+    control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str, env: Environment
 ) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     with metrics_server.failing(MetricsApi.CUSTOM, Fault.NOT_FOUND, namespace):
-        await _scaled_by_its_page(control_plane, namespace, scene)
+        await _assert_scales_on_sessions(control_plane, namespace, env)
 
 
-async def _scaled_by_its_page(control_plane: ControlPlane, namespace: str, scene: Scene) -> None:
+async def _assert_scales_on_sessions(control_plane: ControlPlane, namespace: str, env: Environment) -> None:
     admin = control_plane.admin
-    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.wait_for_replicas(2)
-        names = [pod["metadata"]["name"] for pod in await player.pods()]
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload:
+        await workload.wait_for_replicas(2)
+        names = [pod["metadata"]["name"] for pod in await workload.pods()]
         neighbour = 'app_sessions{namespace="other-team",pod="web-0"} 1000'
         own = [f'app_sessions{{namespace="{namespace}",pod="{name}"}} 17.5' for name in names]
-        scene.page.lines = [neighbour, *own]
+        env.exporter.lines = [neighbour, *own]
         metric = autoscalers.pods("sessions", averageValue="10")
         reference = autoscalers.reference(DEPLOYMENT, "web")
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
         # 35 sessions need four pods. The new pods have no samples and count as idle.
-        await player.wait_for_replicas(4)
-        scene.page.lines = [neighbour] + [
-            f'app_sessions{{namespace="{namespace}",pod="{pod["metadata"]["name"]}"}} 6' for pod in await player.pods()
+        await workload.wait_for_replicas(4)
+        env.exporter.lines = [neighbour] + [
+            f'app_sessions{{namespace="{namespace}",pod="{pod["metadata"]["name"]}"}} 6'
+            for pod in await workload.pods()
         ]
-        await player.wait_for_replicas(3)
+        await workload.wait_for_replicas(3)
         status = (await admin.get(autoscalers.path(namespace, "web")))["status"]
         assert status["currentMetrics"][0]["pods"]["metric"] == {"name": "sessions"}
 
@@ -124,24 +125,24 @@ async def test_scales_through_prometheus_adapter(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     """Use a separate control plane, because APIServices are cluster-scoped."""
-    folder = tmp_path_factory.mktemp("through-adapter")
-    stored, rules = folder / "stored", folder / "rules.yaml"
+    directory = tmp_path_factory.mktemp("through-adapter")
+    stored, rules = directory / "stored", directory / "rules.yaml"
     stored.mkdir()
     rules.write_text(RULES)
-    (folder / "plane").mkdir()
+    (directory / "plane").mkdir()
     async with (
-        ControlPlane.start(folder / "plane") as plane,
-        MetricsPage.serving() as page,
-        Prometheus.start(stored, plane.files.logs / "prometheus.log", page.configuration()) as prometheus,
+        ControlPlane.start(directory / "plane") as plane,
+        Exporter.serving() as exporter,
+        Prometheus.start(stored, plane.files.logs / "prometheus.log", exporter.configuration()) as prometheus,
     ):
         await install_controller_rbac(plane.admin)
         namespace = await create_namespace(plane.admin, "adapter")
         await plane.admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
-        async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "web") as player:
-            await player.wait_for_replicas(2)
-            names = [pod["metadata"]["name"] for pod in await player.pods()]
-            page.lines = [f'app_sessions{{namespace="{namespace}",pod="{name}"}} 17.5' for name in names]
-            page.lines.append(f'app_backlog{{namespace="{namespace}"}} 1')
+        async with WorkloadSimulator(plane.admin, DEPLOYMENT, namespace, "web") as workload:
+            await workload.wait_for_replicas(2)
+            names = [pod["metadata"]["name"] for pod in await workload.pods()]
+            exporter.lines = [f'app_sessions{{namespace="{namespace}",pod="{name}"}} 17.5' for name in names]
+            exporter.lines.append(f'app_backlog{{namespace="{namespace}"}} 1')
             async with (
                 adapter(plane, rules, prometheus.url, "adapter", service=True) as url,
                 ControllerProcess.start(plane, "asks-the-api"),
@@ -152,40 +153,40 @@ async def test_scales_through_prometheus_adapter(
                 reference = autoscalers.reference(DEPLOYMENT, "web")
                 manifest = autoscalers.manifest("web", reference, [metric])
                 await plane.admin.create(autoscalers.path(namespace), manifest)
-                await player.wait_for_replicas(4)
+                await workload.wait_for_replicas(4)
 
 
 async def test_prometheus_outage_does_not_change_replicas(
-    control_plane: ControlPlane, namespace: str, scene: Scene
+    control_plane: ControlPlane, namespace: str, env: Environment
 ) -> None:
     admin = control_plane.admin
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2))
     backlog = f'app_backlog{{namespace="{namespace}",queue="orders"}}'
-    scene.page.lines = [f"{backlog} 40", 'app_backlog{namespace="other-team",queue="orders"} 1000']
-    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player:
-        await player.wait_for_replicas(2)
+    env.exporter.lines = [f"{backlog} 40", 'app_backlog{namespace="other-team",queue="orders"} 1000']
+    async with WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload:
+        await workload.wait_for_replicas(2)
         metric = autoscalers.external("backlog", averageValue="10")
         reference = autoscalers.reference(DEPLOYMENT, "web")
         behavior = {"scaleDown": {"stabilizationWindowSeconds": 300}}
         manifest = autoscalers.manifest("web", reference, [metric], behavior=behavior)
         await admin.create(autoscalers.path(namespace), manifest)
-        await player.wait_for_replicas(4)
-        await _active(control_plane, namespace, ("True", "ValidMetricFound"))
+        await workload.wait_for_replicas(4)
+        await _wait_active(control_plane, namespace, ("True", "ValidMetricFound"))
 
-        await scene.prometheus.process.stop()
-        lost = await _active(control_plane, namespace, ("False", "FailedGetExternalMetric"))
-        assert scene.prometheus.url in autoscalers.message(lost, "ScalingActive")
-        await scene.controller.wait_for_syncs(_SYNCS_WITHOUT_ANSWER)
+        await env.prometheus.process.stop()
+        lost = await _wait_active(control_plane, namespace, ("False", "FailedGetExternalMetric"))
+        assert env.prometheus.url in autoscalers.message(lost, "ScalingActive")
+        await env.controller.wait_for_syncs(_OUTAGE_SYNCS)
         assert await _replicas(control_plane, namespace) == 4
 
         # Prometheus returns with a value of zero. The stabilization window must still apply.
-        scene.page.lines = [f"{backlog} 0"]
-        await scene.prometheus.begin()
-        await _condition(control_plane, namespace, "AbleToScale", ("True", "ScaleDownStabilized"))
-        await scene.controller.wait_for_syncs(_SYNCS_WITHOUT_ANSWER)
+        env.exporter.lines = [f"{backlog} 0"]
+        await env.prometheus.start_process()
+        await _wait_condition(control_plane, namespace, "AbleToScale", ("True", "ScaleDownStabilized"))
+        await env.controller.wait_for_syncs(_OUTAGE_SYNCS)
         assert await _replicas(control_plane, namespace) == 4
-        scene.page.lines = [f"{backlog} 55"]
-        await player.wait_for_replicas(6)
+        env.exporter.lines = [f"{backlog} 55"]
+        await workload.wait_for_replicas(6)
         assert await _sizes_written(control_plane, namespace) == [4, 6]
 
 
@@ -197,8 +198,8 @@ async def _replicas(plane: ControlPlane, namespace: str) -> int:
 async def _sizes_written(plane: ControlPlane, namespace: str) -> list[int]:
     """Wait for two SuccessfulRescale events and return the new sizes in order."""
 
-    async def told() -> list[int]:
-        events = await autoscalers.events_of(plane.admin, namespace, "web")
+    async def get_sizes() -> list[int]:
+        events = await autoscalers.list_events(plane.admin, namespace, "web")
         return [
             int(event["message"].partition(";")[0].rpartition(" ")[2])
             for event in events
@@ -206,7 +207,7 @@ async def _sizes_written(plane: ControlPlane, namespace: str) -> list[int]:
         ]
 
     async def both() -> list[int] | None:
-        found = await told()
+        found = await get_sizes()
         return found if len(found) > 1 else None
 
     found = await wait_until(both, "events of both changes", timeout_s=10.0, ignoring=CONNECTION_ERRORS)

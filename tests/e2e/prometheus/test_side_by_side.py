@@ -53,7 +53,7 @@ UNREACHABLE = ("nodes", "persistentvolumes")
 
 
 @dataclasses.dataclass
-class Stage:
+class Environment:
     """A namespace with pods, and a Prometheus behind a proxy that fixes the query time."""
 
     plane: ControlPlane
@@ -63,19 +63,19 @@ class Stage:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def stage(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Stage]:
+async def env(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Environment]:
     await control_plane.ensure_running()
     namespace = await create_namespace(control_plane.admin, "prometheus")
     for name in PODS:
         await _create_pod(control_plane.admin, namespace, name)
-    folder = tmp_path_factory.mktemp("prometheus")
+    directory = tmp_path_factory.mktemp("prometheus")
     end_s = int(time.time()) - 60  # noqa: TID251 - samples are dated by the wall clock
-    await make_blocks(open_metrics(stored_series(namespace), end_s), folder)
+    await make_blocks(open_metrics(stored_series(namespace), end_s), directory)
     async with (
-        Prometheus.start(folder, control_plane.files.logs / "prometheus.log") as server,
+        Prometheus.start(directory, control_plane.files.logs / "prometheus.log") as server,
         PinningProxy.start(server.url, end_s) as proxy,
     ):
-        yield Stage(control_plane, namespace, proxy, end_s)
+        yield Environment(control_plane, namespace, proxy, end_s)
     await delete_namespace(control_plane.admin, namespace)
 
 
@@ -89,16 +89,16 @@ async def _create_pod(admin: ApiClient, namespace: str, name: str) -> None:
 
 
 @asynccontextmanager
-async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetricsClient]:
+async def our_source(env: Environment, rules: Path) -> AsyncIterator[PrometheusMetricsClient]:
     """Build the Prometheus client as `run` does, but with a fixed list of pods."""
     pods = tuple(Pod(name, {"app": "web"}, "Running", PodRequests(())) for name in PODS)
 
     def matching(namespace: str, selector: Selector) -> tuple[Pod, ...]:
-        return tuple(pod for pod in pods if namespace == stage.namespace and selector.matches(pod.labels))
+        return tuple(pod for pod in pods if namespace == env.namespace and selector.matches(pod.labels))
 
-    reached = ServerSettings(stage.proxy.url)
+    reached = ServerSettings(env.proxy.url)
     settings = SourceSettings({"custom": ("prometheus",)}, reached, str(rules), series_age_max_s=7200.0)
-    access = load(str(stage.plane.admin_kubeconfig), environment={})
+    access = load(str(env.plane.admin_kubeconfig), environment={})
     async with connected(access, SystemClock()) as client:
         clock = SystemClock()
         discovery = Discovery(client, asyncio.get_running_loop().time)
@@ -119,22 +119,22 @@ async def our_source(stage: Stage, rules: Path) -> AsyncIterator[PrometheusMetri
 
 
 @pytest.mark.parametrize("rules", RULES, ids=lambda path: path.stem)
-async def test_values_match_adapter(stage: Stage, rules: Path) -> None:
+async def test_values_match_adapter(env: Environment, rules: Path) -> None:
     name = f"adapter-{rules.stem.replace('_', '-')}"
-    async with adapter(stage.plane, rules, stage.proxy.url, name) as url, our_source(stage, rules) as ours:
-        theirs = stage.plane.client(stage.plane.files.admin, url)
+    async with adapter(env.plane, rules, env.proxy.url, name) as url, our_source(env, rules) as ours:
+        theirs = env.plane.client(env.plane.files.admin, url)
         custom, external = await _known(theirs, ours)
         assert custom or external
         differences: list[str] = []
         # Try every selector at one time, and no selector at another.
-        for before_s, sought in ((1.0, tuple(SELECTORS)), (127.5, ("",))):
-            stage.proxy.moment_s = stage.end_s - before_s
+        for before_s, metric_selector in ((1.0, tuple(SELECTORS)), (127.5, ("",))):
+            env.proxy.moment_s = env.end_s - before_s
             for resource, metric in sorted(custom):
-                differences += await _custom_differences(stage, theirs, ours, resource, metric, sought)
+                differences += await _custom_differences(env, theirs, ours, resource, metric, metric_selector)
             for metric in sorted(external):
-                differences += await _external_differences(stage, theirs, ours, metric, sought)
+                differences += await _external_differences(env, theirs, ours, metric, metric_selector)
             if has_usage_rules(rules):
-                differences += await _usage_differences(stage, theirs, ours)
+                differences += await _usage_differences(env, theirs, ours)
         assert not differences, "\n".join(differences)
 
 
@@ -179,39 +179,44 @@ async def _listed(client: ApiClient, group: str) -> list[str]:
 
 
 async def _custom_differences(
-    stage: Stage, theirs: ApiClient, ours: PrometheusMetricsClient, resource: str, metric: str, selectors: Sequence[str]
+    env: Environment,
+    theirs: ApiClient,
+    ours: PrometheusMetricsClient,
+    resource: str,
+    metric: str,
+    selectors: Sequence[str],
 ) -> list[str]:
-    names: tuple[str, ...] = {"pods": (SELECTOR,), "namespaces": (stage.namespace,)}.get(resource, OBJECTS)
+    names: tuple[str, ...] = {"pods": (SELECTOR,), "namespaces": (env.namespace,)}.get(resource, OBJECTS)
     found, samples = [], 0
-    for sought in selectors:
+    for metric_selector in selectors:
         for name in names:
-            expected = await adapter_custom(theirs, stage.namespace, resource, name, metric, sought)
-            actual = await our_custom(ours, stage.namespace, resource, name, metric, sought)
-            samples += 0 if sought else len(expected)
+            expected = await adapter_custom(theirs, env.namespace, resource, name, metric, metric_selector)
+            actual = await our_custom(ours, env.namespace, resource, name, metric, metric_selector)
+            samples += 0 if metric_selector else len(expected)
             if expected != actual:
-                found.append(f"{resource} {name} {metric} [{sought}]: adapter {expected}, ours {actual}")
+                found.append(f"{resource} {name} {metric} [{metric_selector}]: adapter {expected}, ours {actual}")
     assert samples, f"the adapter has no sample of {metric} for {resource}, so nothing was compared"
     return found
 
 
 async def _external_differences(
-    stage: Stage, theirs: ApiClient, ours: PrometheusMetricsClient, metric: str, selectors: Sequence[str]
+    env: Environment, theirs: ApiClient, ours: PrometheusMetricsClient, metric: str, selectors: Sequence[str]
 ) -> list[str]:
     found = []
-    for sought in selectors:
-        expected = await adapter_external(theirs, stage.namespace, metric, sought)
-        actual = await our_external(ours, stage.namespace, metric, sought)
-        assert expected or sought, f"the adapter has no sample of {metric}, so nothing was compared"
+    for metric_selector in selectors:
+        expected = await adapter_external(theirs, env.namespace, metric, metric_selector)
+        actual = await our_external(ours, env.namespace, metric, metric_selector)
+        assert expected or metric_selector, f"the adapter has no sample of {metric}, so nothing was compared"
         if expected != actual:
-            found.append(f"external {metric} [{sought}]: adapter {expected}, ours {actual}")
+            found.append(f"external {metric} [{metric_selector}]: adapter {expected}, ours {actual}")
     return found
 
 
-async def _usage_differences(stage: Stage, theirs: ApiClient, ours: PrometheusMetricsClient) -> list[str]:
+async def _usage_differences(env: Environment, theirs: ApiClient, ours: PrometheusMetricsClient) -> list[str]:
     async def informed() -> dict[str, object]:
-        return await adapter_usage(theirs, stage.namespace, SELECTOR)
+        return await adapter_usage(theirs, env.namespace, SELECTOR)
 
     expected = await wait_until(informed, "the adapter to know of the pods", timeout_s=10.0)
     assert set(expected) == set(PODS)
-    actual = await our_usage(ours, stage.namespace, SELECTOR)
+    actual = await our_usage(ours, env.namespace, SELECTOR)
     return [] if expected == actual else [f"usage: adapter {expected}, ours {actual}"]

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.prometheus.exporter import MetricsPage
+from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
@@ -42,49 +42,49 @@ async def test_scales_on_cpu_from_prometheus(
     control_plane: ControlPlane, namespace: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     await control_plane.ensure_running()
-    folder = tmp_path_factory.mktemp("usage")
-    rules = folder / "rules.yaml"
+    directory = tmp_path_factory.mktemp("usage")
+    rules = directory / "rules.yaml"
     rules.write_text(RULES)
     admin, log = control_plane.admin, control_plane.files.logs / "prometheus-with-usage.log"
     flags = ("--metrics-source=resource=prometheus", f"--prometheus-rules={rules}", "--prometheus-timeout=5s")
     await admin.create(DEPLOYMENT.path(namespace), DEPLOYMENT.manifest("web", 2, requests={"cpu": "100m"}))
     async with (
-        MetricsPage.serving() as page,
-        Prometheus.start(folder, log, page.configuration()) as prometheus,
+        Exporter.serving() as exporter,
+        Prometheus.start(directory, log, exporter.configuration()) as prometheus,
         ControllerProcess.start(control_plane, "usage-from-prometheus", *flags, f"--prometheus-url={prometheus.url}"),
-        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as player,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload,
     ):
-        await player.wait_for_replicas(2)
-        _use(page, namespace, await _names(player), cores=0.1)
+        await workload.wait_for_replicas(2)
+        _use(exporter, namespace, await _names(workload), cores=0.1)
         # rate() starts near zero, which would cause a scale-down.
         await wait_until(lambda: _rates(prometheus, 2, 0.09), "whole rates", timeout_s=30.0)
         reference = autoscalers.reference(DEPLOYMENT, "web")
         metric = autoscalers.resource("cpu", averageUtilization=50)
         await admin.create(autoscalers.path(namespace), autoscalers.manifest("web", reference, [metric]))
         # Utilization is 100% against a target of 50%.
-        await player.wait_for_replicas(4)
-        _use(page, namespace, await _names(player), cores=0.05)
+        await workload.wait_for_replicas(4)
+        _use(exporter, namespace, await _names(workload), cores=0.05)
         await wait_until(lambda: _utilization(control_plane, namespace, 45, 55), "half of the request", timeout_s=30.0)
-        await player.wait_for_replicas(4)
-        _use(page, namespace, await _names(player), cores=0.0125)
-        await player.wait_for_replicas(1)
+        await workload.wait_for_replicas(4)
+        _use(exporter, namespace, await _names(workload), cores=0.0125)
+        await workload.wait_for_replicas(1)
 
 
-def _use(page: MetricsPage, namespace: str, pods: Sequence[str], *, cores: float) -> None:
+def _use(exporter: Exporter, namespace: str, pods: Sequence[str], *, cores: float) -> None:
     """Export each container's CPU usage, plus cAdvisor's pod-level series, which the rules must ignore."""
     labels = {pod: f'{{namespace="{namespace}",pod="{pod}",container="app"}}' for pod in pods}
-    page.rates = {f"container_cpu_usage_seconds_total{text}": cores for text in labels.values()}
-    page.rates |= {f'container_cpu_usage_seconds_total{{namespace="{namespace}",pod="{pod}"}}': 9.0 for pod in pods}
-    page.lines = [f"container_memory_working_set_bytes{text} 1000000" for text in labels.values()]
+    exporter.rates = {f"container_cpu_usage_seconds_total{text}": cores for text in labels.values()}
+    exporter.rates |= {f'container_cpu_usage_seconds_total{{namespace="{namespace}",pod="{pod}"}}': 9.0 for pod in pods}
+    exporter.lines = [f"container_memory_working_set_bytes{text} 1000000" for text in labels.values()]
 
 
-async def _names(player: WorkloadSimulator) -> list[str]:
-    return [pod["metadata"]["name"] for pod in await player.pods()]
+async def _names(workload: WorkloadSimulator) -> list[str]:
+    return [pod["metadata"]["name"] for pod in await workload.pods()]
 
 
 async def _rates(prometheus: Prometheus, count: int, least: float) -> bool:
     found = await prometheus.query('rate(container_cpu_usage_seconds_total{container!=""}[5s])')
-    return len(found) == count and all(float(one["value"][1]) >= least for one in found)
+    return len(found) == count and all(float(item["value"][1]) >= least for item in found)
 
 
 async def _utilization(plane: ControlPlane, namespace: str, least: int, most: int) -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.side_by_side.broken.builds import BUILDS
-from tests.conformance.side_by_side.findings import COMMAND, Findings, listed, mistakes, verdicts
+from tests.conformance.side_by_side.findings import COMMAND, Findings, parse_broken_builds, parse_steps, parse_verdicts
 from tests.conformance.side_by_side.scenarios import SCENARIOS
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "side-by-side.md"
@@ -16,19 +16,19 @@ STALE = f"docs/side-by-side.md does not tell of the scenarios there are; `{COMMA
 
 def test_the_document_has_every_step_of_every_scenario() -> None:
     steps = [(scenario.name, step.name) for scenario in SCENARIOS for step in scenario.steps]
-    assert listed(DOCUMENT.read_text()) == steps, STALE
+    assert parse_steps(DOCUMENT.read_text()) == steps, STALE
 
 
 def test_the_document_tells_of_no_difference() -> None:
-    assert set(verdicts(DOCUMENT.read_text())) == {"same"}
+    assert set(parse_verdicts(DOCUMENT.read_text())) == {"same"}
 
 
 def test_the_document_tells_where_each_broken_build_was_noticed() -> None:
     builds = [*BUILDS]
-    noticed = mistakes(DOCUMENT.read_text())
+    noticed = parse_broken_builds(DOCUMENT.read_text())
     assert list(noticed) == [build.name for build in builds], STALE
     for build in builds:
-        assert any(one in noticed[build.name] for one in (*build.scenarios, "its requests")), build.name
+        assert any(one in noticed[build.name] for one in (*build.scenarios, "audit log")), build.name
 
 
 def test_every_step_is_held_for_three_periods_or_more() -> None:
@@ -45,4 +45,4 @@ def test_half_a_run_makes_no_document() -> None:
 
 def test_what_is_no_such_document_is_refused() -> None:
     with pytest.raises(ValueError, match="no table"):
-        listed("# Something else\n")
+        parse_steps("# Something else\n")

@@ -33,10 +33,10 @@ class ApiError(Exception):
 
     def __init__(self, request: str, status: int, body: bytes) -> None:
         try:
-            answer = json.loads(body)
+            response = json.loads(body)
         except ValueError:
-            answer = None
-        details = answer if isinstance(answer, dict) else {}
+            response = None
+        details = response if isinstance(response, dict) else {}
         self.status = status
         self.body = body
         self.reason = str(details.get("reason", ""))

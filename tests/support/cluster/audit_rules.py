@@ -52,7 +52,7 @@ class AuditedRequest:
     """The HTTP status code."""
     received: dt.datetime
     completed: dt.datetime
-    """When the response was complete. For an open watch, when the response started."""
+    """The time at which the response ended, or started in the case of an open watch."""
     request_object: Mapping[str, Any]
     """Empty if the audit policy omits the body."""
     response_object: Mapping[str, Any]

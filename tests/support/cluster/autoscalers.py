@@ -66,7 +66,7 @@ def pods(metric: str, labels: Mapping[str, str] | None = None, **target: object)
     return {"type": "Pods", "pods": {"metric": _identifier(metric, labels), "target": _target(target)}}
 
 
-def of_object(described: Mapping[str, str], metric: str, **target: object) -> dict[str, Any]:
+def object_metric(described: Mapping[str, str], metric: str, **target: object) -> dict[str, Any]:
     """Build an Object metric spec."""
     source = {"describedObject": dict(described), "metric": _identifier(metric, None), "target": _target(target)}
     return {"type": "Object", "object": source}
@@ -99,7 +99,7 @@ def message(autoscaler: Mapping[str, Any], condition: str) -> str:
     return next((str(item["message"]) for item in found if item["type"] == condition), "")
 
 
-async def events_of(client: ApiClient, namespace: str, name: str) -> list[dict[str, Any]]:
+async def list_events(client: ApiClient, namespace: str, name: str) -> list[dict[str, Any]]:
     """Return an HPA's events, ordered by resourceVersion."""
     query = {"fieldSelector": f"involvedObject.kind=HorizontalPodAutoscaler,involvedObject.name={name}"}
     found = (await client.get(f"/api/v1/namespaces/{namespace}/events", query))["items"]

@@ -56,9 +56,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         tools: dict[str, Tool | DebianPackage] = {**pinned_tools(), **DEBIAN_PACKAGES}
         if unknown := [name for name in options.tool if name not in tools]:
             parser.error(f"no such tool: {', '.join(unknown)}; there are {', '.join(tools)}")
-        for tool in [tools[name] for name in options.tool or _usual(tools, everything=options.list)]:
+        for tool in [tools[name] for name in options.tool or _default_tools(tools, everything=options.list)]:
             if options.list:
-                _say(_state(tool))
+                _print(_state(tool))
             elif isinstance(tool, Tool):
                 build_missing(tool)
             else:
@@ -74,53 +74,55 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def build_missing(tool: Tool) -> Path:
     """Build the tool unless it is cached, and return its path."""
-    folder = cache_directory()
-    path = folder / tool.name
+    directory = cache_directory()
+    path = directory / tool.name
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        with _locked(folder / f".{tool.name}.lock", tool.name):
+        directory.mkdir(parents=True, exist_ok=True)
+        with _locked(directory / f".{tool.name}.lock", tool.name):
             reason = why_unusable(tool, path)
             if reason is None:
-                _say(f"{tool.name} {tool.version}: {path}")
+                _print(f"{tool.name} {tool.version}: {path}")
             else:
                 _build(tool, path, reason)
     except OSError as error:
-        raise ProgramError(f"{folder}: {error}; set LAB_BIN to a writable directory") from error
+        raise ProgramError(f"{directory}: {error}; set LAB_BIN to a writable directory") from error
     return path
 
 
 def fetch_missing(package: DebianPackage) -> None:
     """Download the package's binaries unless they are cached."""
-    folder = cache_directory()
+    directory = cache_directory()
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        with _locked(folder / f".{package.name}.lock", package.name):
-            if package.why_unusable(folder):
-                fetch(package, folder)
-            paths = ", ".join(str(folder / name) for name in package.programs)
-            _say(f"{package.name} {package.version(folder)}: {paths}")
+        directory.mkdir(parents=True, exist_ok=True)
+        with _locked(directory / f".{package.name}.lock", package.name):
+            if package.why_unusable(directory):
+                fetch(package, directory)
+            paths = ", ".join(str(directory / name) for name in package.programs)
+            _print(f"{package.name} {package.version(directory)}: {paths}")
     except OSError as error:
-        raise ProgramError(f"{folder}: {error}; set LAB_BIN to a writable directory") from error
+        raise ProgramError(f"{directory}: {error}; set LAB_BIN to a writable directory") from error
 
 
 def module_directory(tool: Tool) -> Path:
     """Return the source directory of the tool's Go module, downloading it if necessary."""
     _require_go(tool)
-    answer = subprocess.run(  # noqa: S603  # trusted arguments
+    response = subprocess.run(  # noqa: S603  # trusted arguments
         ["go", "mod", "download", "-json", f"{tool.module}@{tool.version}"],  # noqa: S607  # the user's Go
-        cwd=tool.folder,
+        cwd=tool.directory,
         env=_go_environment(),
         capture_output=True,
         text=True,
         timeout=_BUILD_TIMEOUT_S,
         check=False,
     )
-    if answer.returncode != 0:
-        raise ProgramError(f"{tool.name}: {tool.module} cannot be fetched: {(answer.stderr or answer.stdout).strip()}")
-    return Path(json.loads(answer.stdout)["Dir"])
+    if response.returncode != 0:
+        raise ProgramError(
+            f"{tool.name}: {tool.module} cannot be fetched: {(response.stderr or response.stdout).strip()}"
+        )
+    return Path(json.loads(response.stdout)["Dir"])
 
 
-def _usual(tools: Mapping[str, Tool | DebianPackage], *, everything: bool) -> list[str]:
+def _default_tools(tools: Mapping[str, Tool | DebianPackage], *, everything: bool) -> list[str]:
     return [name for name, tool in tools.items() if everything or not (isinstance(tool, Tool) and tool.on_demand)]
 
 
@@ -134,7 +136,7 @@ def _state(tool: Tool | DebianPackage) -> str:
 
 def _build(tool: Tool, path: Path, reason: str) -> None:
     _require_go(tool)
-    _say(f"{tool.name} {tool.version}: {path} is {reason}; building, which can take minutes")
+    _print(f"{tool.name} {tool.version}: {path} is {reason}; building, which can take minutes")
     started = time.monotonic()
     unfinished = path.with_name(f".{tool.name}.unfinished")
     try:
@@ -144,7 +146,7 @@ def _build(tool: Tool, path: Path, reason: str) -> None:
     finally:
         unfinished.unlink(missing_ok=True)
     write_stamp(tool, path)
-    _say(f"{tool.name} {tool.version}: built in {time.monotonic() - started:.0f} s")
+    _print(f"{tool.name} {tool.version}: built in {time.monotonic() - started:.0f} s")
 
 
 def _compile(tool: Tool, output: Path, log: Path) -> None:
@@ -156,7 +158,7 @@ def _compile(tool: Tool, output: Path, log: Path) -> None:
     with log.open("w") as stream:
         process = subprocess.Popen(  # noqa: S603  # trusted arguments
             command,
-            cwd=tool.folder,
+            cwd=tool.directory,
             env=_go_environment(),
             stdin=subprocess.DEVNULL,
             stdout=stream,
@@ -168,15 +170,15 @@ def _compile(tool: Tool, output: Path, log: Path) -> None:
                 if duration_s > _BUILD_TIMEOUT_S:
                     raise ProgramError(f"{tool.name}: not built after {duration_s:.0f} s; its log is {log}")
                 compiled = sum(not line.startswith("go: ") for line in log.read_text().splitlines())
-                told = "" if tool.is_local else f", {compiled} packages compiled"
-                _say(f"{tool.name} {tool.version}: {duration_s:.0f} s{told}")
+                reported = "" if tool.is_local else f", {compiled} packages compiled"
+                _print(f"{tool.name} {tool.version}: {duration_s:.0f} s{reported}")
         finally:
             if process.poll() is None:
                 process.kill()
                 process.wait()
     if status != 0:
         shown = "\n  ".join(log.read_text().splitlines()[-_SHOWN_LINES:])
-        raise ProgramError(f"{tool.name}: `go {how[0]}` in {tool.folder} ended with status {status}:\n  {shown}")
+        raise ProgramError(f"{tool.name}: `go {how[0]}` in {tool.directory} ended with status {status}:\n  {shown}")
 
 
 def _wait(process: subprocess.Popen[bytes], timeout_s: float) -> int | None:
@@ -187,24 +189,24 @@ def _wait(process: subprocess.Popen[bytes], timeout_s: float) -> int | None:
 
 
 def _require_go(tool: Tool) -> None:
-    wanted = ".".join(map(str, tool.go_version))
+    expected = ".".join(map(str, tool.go_version))
     if shutil.which("go") is None:
         raise ProgramError(
-            f"{tool.name}: Go {wanted} or newer is needed to build it and `go` is not in PATH; "
+            f"{tool.name}: Go {expected} or newer is needed to build it and `go` is not in PATH; "
             f"install Go, or set LAB_BIN to a folder that has {tool.name} {tool.version}"
         )
-    answer = subprocess.run(
+    response = subprocess.run(
         ["go", "env", "GOVERSION"],  # noqa: S607  # the user's Go
         env=_go_environment(),
         capture_output=True,
         text=True,
         check=False,
     )
-    found = re.search(r"go(\d+)\.(\d+)", answer.stdout)
+    found = re.search(r"go(\d+)\.(\d+)", response.stdout)
     if found is None:
-        raise ProgramError(f"{tool.name}: `go env GOVERSION` fails: {answer.stderr.strip()}")
+        raise ProgramError(f"{tool.name}: `go env GOVERSION` fails: {response.stderr.strip()}")
     if (int(found[1]), int(found[2])) < tool.go_version:
-        raise ProgramError(f"{tool.name}: Go {wanted} or newer is needed, this is {answer.stdout.strip()}")
+        raise ProgramError(f"{tool.name}: Go {expected} or newer is needed, this is {response.stdout.strip()}")
 
 
 def _go_environment() -> dict[str, str]:
@@ -217,7 +219,7 @@ def _go_environment() -> dict[str, str]:
 def _locked(path: Path, name: str) -> Iterator[None]:
     """Lock a file, so that concurrent runs do not build the same tool."""
     deadline = time.monotonic() + _BUILD_TIMEOUT_S
-    said = False
+    reported = False
     with path.open("w") as stream:
         while True:
             try:
@@ -226,14 +228,14 @@ def _locked(path: Path, name: str) -> Iterator[None]:
             except BlockingIOError:
                 if time.monotonic() > deadline:
                     raise ProgramError(f"{name}: another run still holds {path}, giving up") from None
-            if not said:
-                _say(f"{name}: another run is building it, waiting")
-                said = True
+            if not reported:
+                _print(f"{name}: another run is building it, waiting")
+                reported = True
             time.sleep(_LOCK_POLL_S)
         yield
 
 
-def _say(line: str) -> None:
+def _print(line: str) -> None:
     print(line, flush=True)  # noqa: T201  # progress is this program's output
 
 

@@ -32,8 +32,8 @@ class Credential:
 class CertificateAuthority:
     """A CA that writes its own certificate, `<name>.crt`, and all issued credentials to one directory."""
 
-    def __init__(self, folder: Path, name: str) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, name: str) -> None:
+        self._directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         own = self._builder(self._name, self._key).add_extension(
@@ -41,7 +41,7 @@ class CertificateAuthority:
         )
         certificate = own.sign(self._key, hashes.SHA256())
         self.certificate_pem = certificate.public_bytes(serialization.Encoding.PEM)
-        self.certificate = folder / f"{name}.crt"
+        self.certificate = directory / f"{name}.crt"
         _write(self.certificate, self.certificate_pem)
 
     def issue_client(self, file_name: str, user: str, groups: Sequence[str] = ()) -> Credential:
@@ -68,7 +68,7 @@ class CertificateAuthority:
         builder = self._builder(subject, key).add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
         if names is not None:
             builder = builder.add_extension(names, critical=False)
-        credential = Credential(self._folder / f"{file_name}.crt", self._folder / f"{file_name}.key")
+        credential = Credential(self._directory / f"{file_name}.crt", self._directory / f"{file_name}.key")
         certificate = builder.sign(self._key, hashes.SHA256())
         _write(credential.certificate, certificate.public_bytes(serialization.Encoding.PEM))
         _write(credential.key, private_key_pem(key))
@@ -87,10 +87,10 @@ class CertificateAuthority:
         )
 
 
-def write_signing_keys(folder: Path, name: str) -> Credential:
+def write_signing_keys(directory: Path, name: str) -> Credential:
     """Write a key pair for signing ServiceAccount tokens. `certificate` is the public key."""
     key = ec.generate_private_key(ec.SECP256R1())
-    pair = Credential(folder / f"{name}.pub", folder / f"{name}.key")
+    pair = Credential(directory / f"{name}.pub", directory / f"{name}.key")
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     _write(pair.certificate, public)
     _write(pair.key, private_key_pem(key))

@@ -33,13 +33,13 @@ class Ports:
 class Files:
     """The control plane's files. `logs` survives the run; `state` holds keys and data and is removed."""
 
-    def __init__(self, folder: Path) -> None:
-        self.logs = _private_folder(folder / "logs")
-        self.state = _private_folder(folder / "state")
-        self.certificates = _private_folder(self.state / "certificates")
-        self.kubeconfigs = _private_folder(self.state / "kubeconfigs")
-        self.etcd_data = _private_folder(self.state / "etcd")
-        self.kubectl_home = _private_folder(self.state / "kubectl")
+    def __init__(self, directory: Path) -> None:
+        self.logs = _make_private_directory(directory / "logs")
+        self.state = _make_private_directory(directory / "state")
+        self.certificates = _make_private_directory(self.state / "certificates")
+        self.kubeconfigs = _make_private_directory(self.state / "kubeconfigs")
+        self.etcd_data = _make_private_directory(self.state / "etcd")
+        self.kubectl_home = _make_private_directory(self.state / "kubectl")
         self.authority = CertificateAuthority(self.certificates, "ca")
         self.front_proxy_authority = CertificateAuthority(self.certificates, "front-proxy-ca")
         self.service_account_keys = write_signing_keys(self.certificates, "service-account")
@@ -150,6 +150,6 @@ def _command(program: str, flags: Mapping[str, object]) -> list[str]:
     return [str(find_program(program)), *(f"--{name}={value}" for name, value in written.items())]
 
 
-def _private_folder(path: Path) -> Path:
+def _make_private_directory(path: Path) -> Path:
     path.mkdir(mode=0o700)
     return path

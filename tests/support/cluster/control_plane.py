@@ -53,7 +53,7 @@ class ControlPlane:
     @asynccontextmanager
     async def start(
         cls,
-        folder: Path | None = None,
+        directory: Path | None = None,
         *,
         feature_gates: Mapping[str, bool] | None = None,
         controllers: Sequence[str] = (),
@@ -79,9 +79,9 @@ class ControlPlane:
         """
         gates = feature_gates or {}
         async with AsyncExitStack() as cleanup:
-            if folder is None:
-                folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="hpa-controller-e2e-")))
-            files = Files(folder)
+            if directory is None:
+                directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="hpa-controller-e2e-")))
+            files = Files(directory)
             cleanup.callback(files.remove_state)
             holders = [cleanup.enter_context(reserve_port()) for _ in range(4)]
             ports = Ports(*(int(holder.getsockname()[1]) for holder in holders))
@@ -139,11 +139,11 @@ class ControlPlane:
         if bound_to is not None:
             name_of, uid = bound_to["metadata"]["name"], bound_to["metadata"]["uid"]
             spec["boundObjectRef"] = {"apiVersion": "v1", "kind": "Secret", "name": name_of, "uid": uid}
-        answer = await self.admin.create(
+        response = await self.admin.create(
             f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token",
             {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec},
         )
-        return str(answer["status"]["token"])
+        return str(response["status"]["token"])
 
     async def kubectl(
         self,
@@ -172,7 +172,7 @@ class ControlPlane:
             ):
                 return response.ok
 
-        await self._serving(self.etcd, healthy)
+        await self._wait_serving(self.etcd, healthy)
 
     async def start_api_server(self) -> None:
         """Start kube-apiserver and wait until it is ready."""
@@ -187,7 +187,7 @@ class ControlPlane:
                 await self.admin.get(path, timeout_s=5.0)
             return True
 
-        await self._serving(self.api_server, ready)
+        await self._wait_serving(self.api_server, ready)
 
     async def start_controller_manager(self) -> None:
         """Start kube-controller-manager and wait until it is healthy."""
@@ -200,7 +200,7 @@ class ControlPlane:
             await client.get("/healthz", timeout_s=5.0)
             return True
 
-        await self._serving(self.controller_manager, healthy)
+        await self._wait_serving(self.controller_manager, healthy)
 
     async def ensure_running(self) -> None:
         """Restart etcd and kube-apiserver if a failed test left them stopped."""
@@ -209,7 +209,7 @@ class ControlPlane:
         if not self.api_server.running:
             await self.start_api_server()
 
-    async def _serving(self, server: ServerProcess, check: Callable[[], Awaitable[bool]]) -> None:
+    async def _wait_serving(self, server: ServerProcess, check: Callable[[], Awaitable[bool]]) -> None:
         async def alive_and_serving() -> bool:
             server.check()
             return await check()

@@ -276,11 +276,13 @@ class Metrics:
 
     def total(self, sample: str, **labels: str) -> float:
         """Sum the samples with this name and these labels. Return 0 if none match."""
-        return sum(one.value for one in self._samples if one.name == sample and labels.items() <= one.labels.items())
+        return sum(
+            item.value for item in self._samples if item.name == sample and labels.items() <= item.labels.items()
+        )
 
     def labels(self, sample: str) -> set[frozenset[str]]:
         """Return the distinct sets of label names of a metric."""
-        return {frozenset(one.labels) for one in self._samples if one.name == sample}
+        return {frozenset(item.labels) for item in self._samples if item.name == sample}
 
     def syncs(self) -> float:
         """Return the number of completed reconciliations."""

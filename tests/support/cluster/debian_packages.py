@@ -20,25 +20,25 @@ _FETCH_TIMEOUT_S = 600.0
 _SHOWN_LINES = 5
 
 
-def fetch(package: DebianPackage, folder: Path) -> str:
+def fetch(package: DebianPackage, directory: Path) -> str:
     """Download the package's binaries into a directory and return the package version."""
-    _require("apt-get", package, folder)
-    _require("dpkg-deb", package, folder)
-    with tempfile.TemporaryDirectory(prefix=f".{package.name}.", dir=folder) as scratch:
-        version, programs = _unpacked(package, package.name, Path(scratch))
+    _require("apt-get", package, directory)
+    _require("dpkg-deb", package, directory)
+    with tempfile.TemporaryDirectory(prefix=f".{package.name}.", dir=directory) as scratch:
+        version, programs = _unpack(package, package.name, Path(scratch))
         for program in package.programs:
             found = programs / program
             if not found.is_file() and program != package.name:
                 # Debian 13 ships promtool as a separate package.
-                found = _unpacked(package, program, Path(scratch))[1] / program
+                found = _unpack(package, program, Path(scratch))[1] / program
             if not found.is_file():
                 raise ProgramError(f"{package.name} {version} has no /usr/bin/{program}")
-            found.replace(folder / program)
-    package.note_path(folder).write_text(f"{version}\n")
+            found.replace(directory / program)
+    package.note_path(directory).write_text(f"{version}\n")
     return version
 
 
-def _unpacked(package: DebianPackage, name: str, scratch: Path) -> tuple[str, Path]:
+def _unpack(package: DebianPackage, name: str, scratch: Path) -> tuple[str, Path]:
     """Download and unpack one .deb. Return its version and its `usr/bin` directory."""
     place = scratch / name
     place.mkdir()
@@ -70,19 +70,19 @@ def _download(package: DebianPackage, name: str, scratch: Path) -> None:
         _run(package, ["apt-get", "download", *options, "--quiet", name], scratch)
 
 
-def _require(command: str, package: DebianPackage, folder: Path) -> None:
+def _require(command: str, package: DebianPackage, directory: Path) -> None:
     if shutil.which(command) is None:
         raise ProgramError(
             f"{package.name}: cannot download the Debian package because `{command}` is not in PATH; "
-            f"copy {' and '.join(package.programs)} to {folder}"
+            f"copy {' and '.join(package.programs)} to {directory}"
         )
 
 
-def _run(package: DebianPackage, command: Sequence[str], folder: Path) -> str:
+def _run(package: DebianPackage, command: Sequence[str], directory: Path) -> str:
     try:
-        answer = subprocess.run(  # noqa: S603  # trusted arguments
+        response = subprocess.run(  # noqa: S603  # trusted arguments
             command,
-            cwd=folder,
+            cwd=directory,
             capture_output=True,
             text=True,
             timeout=_FETCH_TIMEOUT_S,
@@ -91,7 +91,9 @@ def _run(package: DebianPackage, command: Sequence[str], folder: Path) -> str:
         )
     except subprocess.TimeoutExpired as error:
         raise ProgramError(f"{package.name}: {error}") from None
-    if answer.returncode != 0:
-        told = "\n  ".join(answer.stderr.splitlines()[-_SHOWN_LINES:])
-        raise ProgramError(f"{package.name}: `{' '.join(command)}` ended with status {answer.returncode}:\n  {told}")
-    return answer.stdout
+    if response.returncode != 0:
+        reported = "\n  ".join(response.stderr.splitlines()[-_SHOWN_LINES:])
+        raise ProgramError(
+            f"{package.name}: `{' '.join(command)}` ended with status {response.returncode}:\n  {reported}"
+        )
+    return response.stdout

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.certificates import CertificateAuthority
     from tests.support.cluster.control_plane import ControlPlane
 
-    _Answer = AbstractAsyncContextManager[aiohttp.ClientResponse]
+    _Response = AbstractAsyncContextManager[aiohttp.ClientResponse]
 
 # Hop-by-hop headers, and headers that aiohttp sets itself.
 _HOP_HEADERS = frozenset({"connection", "content-length", "host", "keep-alive", "transfer-encoding"})
@@ -27,15 +27,15 @@ _HOP_HEADERS = frozenset({"connection", "content-length", "host", "keep-alive", 
 
 @asynccontextmanager
 async def serving(
-    answer: web.Application | Callable[[web.BaseRequest], Awaitable[web.StreamResponse]],
+    response: web.Application | Callable[[web.BaseRequest], Awaitable[web.StreamResponse]],
     context: ssl.SSLContext | None = None,
 ) -> AsyncIterator[str]:
     """Serve an application or handler on loopback and yield its URL. Pass `context` for HTTPS."""
     runner: web.BaseRunner
-    if isinstance(answer, web.Application):
-        runner = web.AppRunner(answer, handler_cancellation=True, shutdown_timeout=0.5)
+    if isinstance(response, web.Application):
+        runner = web.AppRunner(response, handler_cancellation=True, shutdown_timeout=0.5)
     else:
-        runner = web.ServerRunner(web.Server(answer, handler_cancellation=True), shutdown_timeout=0.5)
+        runner = web.ServerRunner(web.Server(response, handler_cancellation=True), shutdown_timeout=0.5)
     await runner.setup()
     try:
         await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
@@ -81,31 +81,31 @@ class Forwarder:
         self,
         request: web.BaseRequest,
         body: bytes,
-        begun: Callable[[web.StreamResponse], None] = lambda _: None,
-        chunk_came: Callable[[bytes], None] = lambda _: None,
+        on_headers: Callable[[web.StreamResponse], None] = lambda _: None,
+        on_chunk: Callable[[bytes], None] = lambda _: None,
         muted: Callable[[], bool] = lambda: False,
     ) -> web.StreamResponse:
         """Forward a request and stream the response back. Chunks are dropped while `muted` returns True."""
-        async with self._asked(request, body) as answer:
-            kept = {name: value for name, value in answer.headers.items() if name.lower() not in _HOP_HEADERS}
-            response = web.StreamResponse(status=answer.status, headers=kept)
-            begun(response)
+        async with self._request(request, body) as answer:
+            retained = {name: value for name, value in answer.headers.items() if name.lower() not in _HOP_HEADERS}
+            response = web.StreamResponse(status=answer.status, headers=retained)
+            on_headers(response)
             await response.prepare(request)
             async for chunk in answer.content.iter_any():
                 if muted():
                     continue
-                chunk_came(chunk)
+                on_chunk(chunk)
                 await response.write(chunk)
             await response.write_eof()
             return response
 
     async def forward_and_discard(self, request: web.BaseRequest, body: bytes) -> int:
         """Forward a request, discard the response body and return the status code."""
-        async with self._asked(request, body) as answer:
-            await answer.read()
-            return answer.status
+        async with self._request(request, body) as response:
+            await response.read()
+            return response.status
 
-    def _asked(self, request: web.BaseRequest, body: bytes) -> _Answer:
+    def _request(self, request: web.BaseRequest, body: bytes) -> _Response:
         headers = {name: value for name, value in request.headers.items() if name.lower() not in _HOP_HEADERS}
         return self._session.request(
             request.method,

@@ -32,7 +32,7 @@ class Hold:
         """Return whether this hold applies to the request."""
         return request.method == self.method and request.path.endswith(self.path_end)
 
-    async def pass_by(self) -> None:
+    async def block(self) -> None:
         """Block until the hold is released."""
         self.waiting += 1
         async with asyncio.timeout(_HOLD_LIMIT_S):
@@ -42,7 +42,7 @@ class Hold:
         """Let current and future requests through."""
         self._released.set()
 
-    async def caught(self) -> None:
+    async def wait_for_request(self) -> None:
         """Wait until a request is blocked."""
 
         async def waits() -> bool:
@@ -65,7 +65,7 @@ class HoldingProxy:
         """Start a proxy with no holds."""
         proxy = cls(plane)
         context = server_context(plane.files.authority, "holding-proxy")
-        async with aclosing(proxy._forwarder), serving(proxy._hand_on, context) as proxy.url:
+        async with aclosing(proxy._forwarder), serving(proxy._handle, context) as proxy.url:
             yield proxy
 
     @contextmanager
@@ -79,9 +79,9 @@ class HoldingProxy:
             self._holds.remove(hold)
             hold.release()
 
-    async def _hand_on(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         body = await request.read()
         for hold in self._holds:
             if hold.matches(request):
-                await hold.pass_by()
+                await hold.block()
         return await self._forwarder.forward(request, body)

@@ -25,7 +25,9 @@ def write_kubeconfig(
         "kind": "Config",
         "current-context": "e2e",
         "contexts": [{"name": "e2e", "context": {"cluster": "e2e", "user": "e2e"}}],
-        "clusters": [{"name": "e2e", "cluster": {"server": server, "certificate-authority-data": _encoded(authority)}}],
+        "clusters": [
+            {"name": "e2e", "cluster": {"server": server, "certificate-authority-data": _encode_file(authority)}}
+        ],
         "users": [{"name": "e2e", "user": _user(identity)}],
     }
     path.touch(mode=0o600)
@@ -41,12 +43,12 @@ def _user(identity: Credential | str | Mapping[str, Any] | None) -> Mapping[str,
             return {"token": identity}
         case Credential():
             return {
-                "client-certificate-data": _encoded(identity.certificate),
-                "client-key-data": _encoded(identity.key),
+                "client-certificate-data": _encode_file(identity.certificate),
+                "client-key-data": _encode_file(identity.key),
             }
         case _:
             return identity
 
 
-def _encoded(path: Path) -> str:
+def _encode_file(path: Path) -> str:
     return base64.b64encode(path.read_bytes()).decode()

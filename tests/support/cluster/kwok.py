@@ -37,7 +37,7 @@ class Kwok:
     @classmethod
     @asynccontextmanager
     async def start(
-        cls, plane: ControlPlane, nodes: int = 1, further: Sequence[Mapping[str, Any]] = ()
+        cls, plane: ControlPlane, nodes: int = 1, extra_config: Sequence[Mapping[str, Any]] = ()
     ) -> AsyncIterator[Self]:
         """Start KWOK and wait until the nodes `kwok-0`, `kwok-1`, ... are ready.
 
@@ -50,22 +50,22 @@ class Kwok:
         home = plane.files.state / "kwok"
         home.mkdir(mode=0o700)
         environment = {"HOME": str(home), "KWOK_WORKDIR": str(home)}
-        process = ServerProcess("kwok", _command(plane, port, further), plane.files.logs / "kwok.log", environment)
+        process = ServerProcess("kwok", _command(plane, port, extra_config), plane.files.logs / "kwok.log", environment)
         kwok = cls(plane, process, names, port)
         process.start()
         try:
             for name in names:
                 await plane.admin.create(_NODES, _node(name))
-            await kwok._ready()
+            await kwok._wait_ready()
             yield kwok
         finally:
             await process.stop()
 
-    async def use_cpu(self, amount: str, node: str = "kwok-0") -> None:
+    async def set_cpu_usage(self, amount: str, node: str = "kwok-0") -> None:
         """Set the default CPU usage per container on a node, such as `150m`."""
         await self._admin.patch(f"{_NODES}/{node}", {"metadata": {"annotations": {USES_CPU: amount}}})
 
-    async def _ready(self) -> None:
+    async def _wait_ready(self) -> None:
         async def all_ready() -> bool:
             self.process.check()
             listed = (await self._admin.get(_NODES, {"labelSelector": f"{_LABEL}=kwok"}))["items"]
@@ -86,8 +86,8 @@ def on_node(manifest: Mapping[str, Any], annotations: Mapping[str, str], node: s
     """Return the workload with its pods bound to a node and annotated for KWOK."""
     template = manifest["spec"]["template"]
     metadata = {**template["metadata"], "annotations": dict(annotations)}
-    played = {**template, "metadata": metadata, "spec": {**template["spec"], "nodeName": node}}
-    return {**manifest, "spec": {**manifest["spec"], "template": played}}
+    included = {**template, "metadata": metadata, "spec": {**template["spec"], "nodeName": node}}
+    return {**manifest, "spec": {**manifest["spec"], "template": included}}
 
 
 async def roll_out(admin: ApiClient, path: str, annotations: Mapping[str, str | None]) -> None:
@@ -95,9 +95,9 @@ async def roll_out(admin: ApiClient, path: str, annotations: Mapping[str, str | 
     await admin.patch(path, {"spec": {"template": {"metadata": {"annotations": dict(annotations)}}}})
 
 
-def _command(plane: ControlPlane, port: int, further: Sequence[Mapping[str, Any]]) -> list[str]:
+def _command(plane: ControlPlane, port: int, extra_config: Sequence[Mapping[str, Any]]) -> list[str]:
     configuration = plane.files.state / "kwok" / "stages.yaml"
-    configuration.write_text("\n---\n".join((documents(), *map(json.dumps, further))))
+    configuration.write_text("\n---\n".join((documents(), *map(json.dumps, extra_config))))
     serving = plane.files.authority.issue_server("kwok", [])
     flags = {
         "kubeconfig": plane.kubeconfig_for("kwok", ["system:masters"]),
@@ -121,4 +121,4 @@ def _node(name: str) -> dict[str, Any]:
 
 def _is_ready(node: Mapping[str, Any]) -> bool:
     conditions = node.get("status", {}).get("conditions", ())
-    return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+    return any(item["type"] == "Ready" and item["status"] == "True" for item in conditions)

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 STARTS_AFTER = "e2e.example.com/starts-after"
-"""How long the pod stays Pending, such as `2s`. Defaults to 0."""
+"""The time that the pod stays Pending, such as `2s`. Defaults to 0."""
 
 READY_AFTER = "e2e.example.com/ready-after"
 """The delay between Running and Ready. Defaults to 0."""
@@ -88,7 +88,7 @@ conditions:
 
 def documents() -> str:
     """Return the contents of KWOK's configuration file."""
-    return "\n---\n".join(json.dumps(one, indent=1) for one in [*_stages(), _usage(), _metrics()])
+    return "\n---\n".join(json.dumps(item, indent=1) for item in [*_stages(), _usage(), _metrics()])
 
 
 def _stages() -> list[dict[str, Any]]:
@@ -97,7 +97,7 @@ def _stages() -> list[dict[str, Any]]:
         ready: _CHANGED + _CONDITIONS.replace("STATUS", str(ready)) + _CONTAINERS.replace("READY", str(ready).lower())
         for ready in (True, False)
     }
-    kept = f'.metadata.annotations["{READY}"]'
+    retained = f'.metadata.annotations["{READY}"]'
     is_ready = '.status.conditions.[] | select( .type == "Ready" ) | .status'
     alive, phase = _absent(".metadata.deletionTimestamp"), ".status.phase"
     return [
@@ -106,14 +106,14 @@ def _stages() -> list[dict[str, Any]]:
         _stage(
             "pod-gets-ready",
             "Pod",
-            [alive, _in(phase, "Running"), _in(is_ready, "False"), _not_in(kept, "false")],
+            [alive, _in(phase, "Running"), _in(is_ready, "False"), _not_in(retained, "false")],
             {"statusTemplate": becomes[True]},
             READY_AFTER,
         ),
         _stage(
             "pod-gets-unready",
             "Pod",
-            [alive, _in(phase, "Running"), _in(is_ready, "True"), _in(kept, "false")],
+            [alive, _in(phase, "Running"), _in(is_ready, "True"), _in(retained, "false")],
             {"statusTemplate": becomes[False]},
         ),
         _stage("pod-goes", "Pod", [{"key": ".metadata.deletionTimestamp", "operator": "Exists"}], {"delete": True}),
@@ -149,11 +149,11 @@ def _absent(key: str) -> dict[str, Any]:
 
 def _usage() -> dict[str, Any]:
     """Define container usage: CPU from the annotations and 64 MiB of memory."""
-    told = [
+    reported = [
         f'"{USES_CPU}" in {of}.metadata.annotations ? Quantity({of}.metadata.annotations["{USES_CPU}"])'
         for of in ("pod", "node")
     ]
-    cpu = " : ".join([*told, 'Quantity("1m")'])
+    cpu = " : ".join([*reported, 'Quantity("1m")'])
     usage = {"cpu": {"expression": cpu}, "memory": {"value": "64Mi"}}
     return {
         "apiVersion": _API_VERSION,

@@ -21,15 +21,15 @@ class Load:
         self._total_milli = total_milli
         self._pods: Sequence[Mapping[str, Any]] = ()
 
-    def seen(self, pods: Sequence[Mapping[str, Any]]) -> None:
+    def set_pods(self, pods: Sequence[Mapping[str, Any]]) -> None:
         """Redistribute the load over the current pods."""
         self._pods = pods
         self._publish(pods, self._total_milli)
 
-    def change(self, total_milli: int) -> None:
+    def set_total(self, total_milli: int) -> None:
         """Set the total load."""
         self._total_milli = total_milli
-        self.seen(self._pods)
+        self.set_pods(self._pods)
 
 
 def usage(values: MetricsValues, namespace: str, resource: str, idle: Mapping[str, str] | None = None) -> Publish:
@@ -110,7 +110,7 @@ def all_of(*publishers: Publish) -> Publish:
     """Publish the same load through several metrics."""
 
     def publish(pods: Sequence[Mapping[str, Any]], total_milli: int) -> None:
-        for one in publishers:
-            one(pods, total_milli)
+        for item in publishers:
+            item(pods, total_milli)
 
     return publish

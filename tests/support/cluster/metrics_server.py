@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from aiohttp import web
 
-from tests.support.cluster import metrics_responses as answers
+from tests.support.cluster import metrics_responses as responses
 from tests.support.cluster.commands import FRONT_PROXY_NAME
 from tests.support.cluster.forwarding import server_context, serving
 from tests.support.cluster.label_selector import LabelSelector, SelectorError
@@ -82,7 +82,7 @@ class MetricsServer:
         self.request_counts: Counter[str] = Counter()
         self.port = 0
         self._faults: dict[tuple[MetricsApi, str | None], Fault] = {}
-        self._then: dict[str, Callable[[], None]] = {}
+        self._callbacks: dict[str, Callable[[], None]] = {}
         self._faults_changed = asyncio.Event()
 
     @classmethod
@@ -118,12 +118,12 @@ class MetricsServer:
         """Clear a namespace's faults and values."""
         for api in MetricsApi:
             self.recover(api, namespace)
-        self._then.pop(namespace, None)
+        self._callbacks.pop(namespace, None)
         self.values.clear(namespace)
 
     def after_next_response(self, namespace: str, then: Callable[[], None]) -> None:
         """Run a callback once, right after the next successful response for the namespace is built."""
-        self._then[namespace] = then
+        self._callbacks[namespace] = then
 
     @contextmanager
     def failing(self, api: MetricsApi, fault: Fault, namespace: str | None = None) -> Iterator[None]:
@@ -157,33 +157,33 @@ class MetricsServer:
                 await self._faults_changed.wait()
         match self._fault(api, namespace):
             case Fault.INTERNAL_ERROR:
-                return _refusal(500, "InternalError", "injected internal error")
+                return _error_response(500, "InternalError", "injected internal error")
             case Fault.FORBIDDEN:
-                return _refusal(403, "Forbidden", "injected authorization error")
+                return _error_response(403, "Forbidden", "injected authorization error")
             case Fault.NOT_FOUND:
-                return _refusal(404, "NotFound", "injected not-found error")
+                return _error_response(404, "NotFound", "injected not-found error")
             case Fault.GARBAGE:
                 return web.Response(text='{"kind": "PodMetricsList", "items": [', content_type=_JSON)
             case fault:
                 if {"watch", "fieldSelector"} & request.query.keys():
-                    return _refusal(400, "BadRequest", "watch and fieldSelector are not supported")
+                    return _error_response(400, "BadRequest", "watch and fieldSelector are not supported")
                 try:
                     content = compose(request, self.values)
                 except SelectorError as error:
-                    return _refusal(400, "BadRequest", str(error))
+                    return _error_response(400, "BadRequest", str(error))
                 if fault is Fault.EMPTY:
                     content = {**content, "items": []}
-                answer = _json(content)
-                if (then := self._then.pop(namespace or "", None)) is not None:
+                response = _json(content)
+                if (then := self._callbacks.pop(namespace or "", None)) is not None:
                     then()
-                return answer
+                return response
 
 
 # --- routes ---
 
 
 def _application(server: MetricsServer) -> web.Application:
-    application = web.Application(middlewares=[_identify])
+    application = web.Application(middlewares=[_authenticate])
 
     def values(api: MetricsApi, path: str, compose: Callable[[web.Request, MetricsValues], Any]) -> None:
         async def handle(request: web.Request) -> web.Response:
@@ -210,38 +210,38 @@ def _application(server: MetricsServer) -> web.Application:
 
 
 @web.middleware
-async def _identify(
+async def _authenticate(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
     """Require the front-proxy client certificate and read the user from X-Remote-User."""
     certificate = (request.transport and request.transport.get_extra_info("peercert")) or {}
     names = [value for part in certificate.get("subject", ()) for key, value in part if key == "commonName"]
     if names != [FRONT_PROXY_NAME]:
-        return _refusal(401, "Unauthorized", "front-proxy client certificate required")
+        return _error_response(401, "Unauthorized", "front-proxy client certificate required")
     request[_USER] = request.headers.get("X-Remote-User", "")
     try:
         return await handler(request)
     except web.HTTPNotFound:
-        return _refusal(404, "NotFound", f"{request.path} not found")
+        return _error_response(404, "NotFound", f"{request.path} not found")
 
 
 def _discover_resource(group_version: str, _values: MetricsValues) -> Any:
-    return answers.resource_list(group_version, [("pods", "PodMetrics", ["get", "list"])])
+    return responses.resource_list(group_version, [("pods", "PodMetrics", ["get", "list"])])
 
 
 def _discover_custom(group_version: str, values: MetricsValues) -> Any:
     resources = [(name, "MetricValueList", ["get"]) for name in values.custom_names()]
-    return answers.resource_list(group_version, resources)
+    return responses.resource_list(group_version, resources)
 
 
 def _discover_external(group_version: str, values: MetricsValues) -> Any:
     resources = [(name, "ExternalMetricValueList", ["get"]) for name in values.external_names()]
-    return answers.resource_list(group_version, resources)
+    return responses.resource_list(group_version, resources)
 
 
 def _pods(request: web.Request, values: MetricsValues) -> Any:
     selector = LabelSelector(request.query.get("labelSelector", ""))
-    return answers.pod_metrics_list(values.pods(request.match_info.get("namespace"), selector))
+    return responses.pod_metrics_list(values.pods(request.match_info.get("namespace"), selector))
 
 
 def _custom(request: web.Request, values: MetricsValues) -> Any:
@@ -250,18 +250,18 @@ def _custom(request: web.Request, values: MetricsValues) -> Any:
     selector = LabelSelector(request.query.get("labelSelector", ""))
     metric_selector = LabelSelector(request.query.get("metricLabelSelector", ""))
     found = values.custom(at["namespace"], resource, name, at["metric"], (selector, metric_selector))
-    return answers.custom_metrics_list(at["version"], at["metric"], found, metric_selector)
+    return responses.custom_metrics_list(at["version"], at["metric"], found, metric_selector)
 
 
 def _external(request: web.Request, values: MetricsValues) -> Any:
     at = request.match_info
     selector = LabelSelector(request.query.get("labelSelector", ""))
     found = values.external(at["namespace"], at["metric"], selector)
-    return answers.external_metrics_list(at["metric"], found)
+    return responses.external_metrics_list(at["metric"], found)
 
 
-def _refusal(code: int, reason: str, message: str) -> web.Response:
-    return _json(answers.failure(code, reason, message), code)
+def _error_response(code: int, reason: str, message: str) -> web.Response:
+    return _json(responses.failure(code, reason, message), code)
 
 
 def _json(content: Any, status: int = 200) -> web.Response:

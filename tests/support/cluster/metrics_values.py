@@ -131,17 +131,17 @@ class MetricsValues:
         """
         object_selector, metric_selector = selectors
         return [
-            (described, one)
+            (described, item)
             for (at, kind, of, what), (described, series) in self._custom.items()
             if (at, kind, what) == (namespace, resource, metric)
             and (of == name or (name == "*" and object_selector.matches(described.labels)))
-            for one in series
-            if metric_selector.matches(one.labels)
+            for item in series
+            if metric_selector.matches(item.labels)
         ]
 
     def external(self, namespace: str, metric: str, selector: LabelSelector) -> list[Series]:
         """Return the matching series of an external metric."""
-        return [one for one in self._external.get((namespace, metric), ()) if selector.matches(one.labels)]
+        return [item for item in self._external.get((namespace, metric), ()) if selector.matches(item.labels)]
 
     def custom_names(self) -> list[str]:
         """Return the `<resource>/<metric>` names for discovery."""

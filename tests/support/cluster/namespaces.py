@@ -19,8 +19,8 @@ _NOT_FOUND = 404
 
 async def create_namespace(admin: ApiClient, prefix: str) -> str:
     """Create a namespace with a `default` ServiceAccount and return its generated name."""
-    made = await admin.create(_NAMESPACES, {"metadata": {"generateName": f"{prefix}-"}})
-    name = str(made["metadata"]["name"])
+    created = await admin.create(_NAMESPACES, {"metadata": {"generateName": f"{prefix}-"}})
+    name = str(created["metadata"]["name"])
     await create_service_account(admin, name, "default")
     return name
 
@@ -37,10 +37,10 @@ async def create_service_account(admin: ApiClient, namespace: str, name: str) ->
 async def delete_namespace(admin: ApiClient, name: str) -> None:
     """Delete and finalize a namespace and its contents, like the namespace controller."""
     # Mark the namespace Terminating first, which blocks new objects.
-    await _unless_gone(admin.delete(f"{_NAMESPACES}/{name}"))
+    await _ignore_not_found(admin.delete(f"{_NAMESPACES}/{name}"))
     collections = [path async for path in _deletable_collections(admin, name)]
     query = {"gracePeriodSeconds": "0", "propagationPolicy": "Background"}
-    await asyncio.gather(*(_unless_gone(admin.delete(path, query)) for path in collections))
+    await asyncio.gather(*(_ignore_not_found(admin.delete(path, query)) for path in collections))
 
     async def finalized() -> bool:
         try:
@@ -69,7 +69,7 @@ async def _deletable_collections(admin: ApiClient, namespace: str) -> AsyncItera
                     yield f"{prefix}/{version['version']}/namespaces/{namespace}/{resource['resource']}"
 
 
-async def _unless_gone(request: Awaitable[Any]) -> None:
+async def _ignore_not_found(request: Awaitable[Any]) -> None:
     try:
         await request
     except ApiError as error:

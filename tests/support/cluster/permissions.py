@@ -12,10 +12,10 @@ PERMISSIONS: dict[str, list[dict[str, Any]]] = yaml.safe_load(_FILE.read_text())
 """RBAC rules by section."""
 
 
-def rules(section: str, *holding: str) -> list[dict[str, Any]]:
+def rules(section: str, *enabled: str) -> list[dict[str, Any]]:
     """Return the PolicyRules of a section whose `when` conditions are all in `enabled`."""
     return [
         {key: rule[key] for key in ("apiGroups", "resources", "verbs")}
         for rule in PERMISSIONS[section]
-        if set(rule["when"]) <= set(holding)
+        if set(rule["when"]) <= set(enabled)
     ]

@@ -37,7 +37,7 @@ _VERSION_VARIABLES: dict[str, dict[str, str]] = {
 }
 
 # Go test binaries with sources in this repository, and the module that each one exercises.
-_OUR_OWN = {"hpa-reference": "k8s.io/kubernetes"}
+_LOCAL_TOOLS = {"hpa-reference": "k8s.io/kubernetes"}
 
 # KEDA links every cloud SDK and is slow to build. `make e2e` does not need it.
 _ON_DEMAND = {"keda-metrics-apiserver", "keda-operator"}
@@ -58,7 +58,7 @@ class ProgramError(Exception):
 class Tool:
     """A binary pinned by a Go module under `tools/`."""
 
-    folder: Path
+    directory: Path
     """The directory with go.mod and go.sum, named after the binary."""
     package: str
     """The import path of the main package, or `.` for a local tool."""
@@ -72,7 +72,7 @@ class Tool:
     @property
     def name(self) -> str:
         """The binary's file name."""
-        return self.folder.name
+        return self.directory.name
 
     @property
     def on_demand(self) -> bool:
@@ -82,7 +82,7 @@ class Tool:
     @property
     def is_local(self) -> bool:
         """Whether the sources are in this repository."""
-        return self.name in _OUR_OWN
+        return self.name in _LOCAL_TOOLS
 
     def link_flags(self) -> str:
         """Return the linker flags that strip debug information and set the version."""
@@ -96,8 +96,8 @@ class Tool:
 
     def digest(self) -> str:
         """Hash the build inputs: go.mod, go.sum, local sources, linker flags and tags."""
-        parts = [(self.folder / name).read_bytes() for name in ("go.mod", "go.sum")]
-        parts += [path.read_bytes() for path in sorted(self.folder.glob("*.go"))]
+        parts = [(self.directory / name).read_bytes() for name in ("go.mod", "go.sum")]
+        parts += [path.read_bytes() for path in sorted(self.directory.glob("*.go"))]
         parts += [self.link_flags().encode(), BUILD_TAGS.encode()]
         return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
@@ -110,18 +110,18 @@ class DebianPackage:
     programs: tuple[str, ...]
     """Names of the files in its ``/usr/bin``."""
 
-    def why_unusable(self, folder: Path) -> str | None:
+    def why_unusable(self, directory: Path) -> str | None:
         """Return why one of the cached binaries is unusable, or None."""
-        return next(filter(None, (_why_no_program(folder / program) for program in self.programs)), None)
+        return next(filter(None, (_why_no_program(directory / program) for program in self.programs)), None)
 
-    def version(self, folder: Path) -> str:
+    def version(self, directory: Path) -> str:
         """Return the downloaded version, or a placeholder for binaries supplied by the user."""
-        note = self.note_path(folder)
+        note = self.note_path(directory)
         return note.read_text().strip() if note.is_file() else "of unknown version"
 
-    def note_path(self, folder: Path) -> Path:
+    def note_path(self, directory: Path) -> Path:
         """Return the file that records the downloaded version."""
-        return folder / f".{self.name}.debian"
+        return directory / f".{self.name}.debian"
 
 
 # Prometheus is very slow to build, and no test depends on its version. mmdebstrap lets the image tests run without a
@@ -137,8 +137,8 @@ def pinned_tools() -> dict[str, Tool]:
 
 def cache_directory() -> Path:
     """Return $LAB_BIN, or `hpa-controller/bin` in the user's cache directory."""
-    if chosen := os.environ.get("LAB_BIN"):
-        return Path(chosen).expanduser().absolute()
+    if selected := os.environ.get("LAB_BIN"):
+        return Path(selected).expanduser().absolute()
     cache = os.environ.get("XDG_CACHE_HOME") or "~/.cache"
     return Path(cache).expanduser().absolute() / "hpa-controller" / "bin"
 
@@ -193,7 +193,7 @@ def _why_no_program(path: Path) -> str | None:
 def _why_other_version(tool: Tool, path: Path) -> str | None:
     command = [str(path), *_VERSION_ARGUMENTS.get(tool.name, ("--version",))]
     try:
-        answer = subprocess.run(  # noqa: S603  # a binary supplied by the user
+        response = subprocess.run(  # noqa: S603  # a binary supplied by the user
             command,
             capture_output=True,
             text=True,
@@ -203,11 +203,11 @@ def _why_other_version(tool: Tool, path: Path) -> str | None:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return f"unable to report its version: {error}"
-    wanted = re.escape(tool.version.removeprefix("v"))
-    if re.search(rf"(?<![\d.])v?{wanted}(?![\w.+-])", answer.stdout):
+    expected = re.escape(tool.version.removeprefix("v"))
+    if re.search(rf"(?<![\d.])v?{expected}(?![\w.+-])", response.stdout):
         return None
-    told = (answer.stdout or answer.stderr).strip().splitlines()[:1]
-    return f"not {tool.version} (it printed {repr(told[0]) if told else 'nothing'})"
+    reported = (response.stdout or response.stderr).strip().splitlines()[:1]
+    return f"not {tool.version} (it printed {repr(reported[0]) if reported else 'nothing'})"
 
 
 def _read_pins(path: Path) -> Tool:
@@ -215,13 +215,13 @@ def _read_pins(path: Path) -> Tool:
     name = path.parent.name
     tool_lines = re.findall(r"^tool (\S+)$", text, re.MULTILINE)
     go_line = re.search(r"^go (\d+)\.(\d+)", text, re.MULTILINE)
-    if name in _OUR_OWN:
+    if name in _LOCAL_TOOLS:
         if tool_lines or go_line is None:
             raise ProgramError(f"{path}: a local tool needs a `go` directive and no `tool` directive")
     elif len(tool_lines) != 1 or go_line is None:
         raise ProgramError(f"{path}: expected one `tool` directive and one `go` directive")
-    package = "." if name in _OUR_OWN else tool_lines[0]
-    about = _OUR_OWN.get(name, package)
+    package = "." if name in _LOCAL_TOOLS else tool_lines[0]
+    about = _LOCAL_TOOLS.get(name, package)
     # Match both single-line and block requirements.
     required = dict(re.findall(r"^(?:require |\t)(\S+) (v\S+)(?: // indirect)?$", text, re.MULTILINE))
     holders = [module for module in required if about == module or about.startswith(f"{module}/")]

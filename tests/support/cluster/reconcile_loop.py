@@ -26,12 +26,12 @@ class ReconcileLoop:
     """
 
     def __init__(
-        self, client: ApiClient, watched: Mapping[str, Mapping[str, str]], play: Callable[[], Awaitable[None]]
+        self, client: ApiClient, watched: Mapping[str, Mapping[str, str]], reconcile: Callable[[], Awaitable[None]]
     ) -> None:
         self.last_failure: Exception | None = None
         self._client = client
         self._watched = watched
-        self._play = play
+        self._reconcile = reconcile
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
@@ -56,7 +56,7 @@ class ReconcileLoop:
         async with asyncio.TaskGroup() as group:
             for path, query in self._watched.items():
                 group.create_task(self._watch(path, query))
-            group.create_task(self._play_when_woken())
+            group.create_task(self._reconcile_forever())
 
     async def _watch(self, path: str, query: Mapping[str, str]) -> None:
         while True:
@@ -66,11 +66,11 @@ class ReconcileLoop:
                         self._wake.set()
             await asyncio.sleep(_RETRY_PERIOD_S)
 
-    async def _play_when_woken(self) -> None:
+    async def _reconcile_forever(self) -> None:
         while True:
             self._wake.clear()
             try:
-                await self._play()
+                await self._reconcile()
             except EXPECTED_ERRORS as error:
                 self.last_failure = error
                 await asyncio.sleep(_RETRY_PERIOD_S)

@@ -24,7 +24,7 @@ SHADOWS = "e2e:shadows"
 SHADOW_ROLE = "e2e:shadow"
 
 _RBAC = "/apis/rbac.authorization.k8s.io/v1"
-_BY = "?fieldManager=e2e&force=true"
+_APPLY_QUERY = "?fieldManager=e2e&force=true"
 _METRICS_APIS = ("resourceMetricsApi", "customMetricsApi", "externalMetricsApi")
 _SHADOW_RULES = rules("scaling", "scaleCaches", *_METRICS_APIS)
 _SCALE_WATCH_RULES = [rule for rule in _SHADOW_RULES if rule not in rules("scaling", *_METRICS_APIS)]
@@ -48,8 +48,8 @@ def service_account(namespace: str, name: str) -> dict[str, str]:
 
 async def install_controller_rbac(admin: ApiClient) -> None:
     """Create the controller's roles, bind them to CONTROLLERS and wait until they take effect."""
-    await _define(admin, "ClusterRole", SCALE_WATCH_ROLE, {"rules": _SCALE_WATCH_RULES})
-    await _define(admin, "ClusterRole", LEASE_ROLE, {"rules": _LEASE_RULES})
+    await _apply(admin, "ClusterRole", SCALE_WATCH_ROLE, {"rules": _SCALE_WATCH_RULES})
+    await _apply(admin, "ClusterRole", LEASE_ROLE, {"rules": _LEASE_RULES})
     subject = group(CONTROLLERS)
     await allow_control(admin, subject)
     await bind_cluster_role(admin, SCALE_WATCH_ROLE, subject)
@@ -59,7 +59,7 @@ async def install_controller_rbac(admin: ApiClient) -> None:
 
 async def install_shadow_rbac(admin: ApiClient) -> None:
     """Create the read-only role, bind it to SHADOWS and wait until it takes effect."""
-    await _define(admin, "ClusterRole", SHADOW_ROLE, {"rules": _SHADOW_RULES})
+    await _apply(admin, "ClusterRole", SHADOW_ROLE, {"rules": _SHADOW_RULES})
     subject = group(SHADOWS)
     await bind_cluster_role(admin, SHADOW_ROLE, subject)
     for verb, resource in (("watch", "pods"), ("watch", "deployments.apps"), ("list", "pods.metrics.k8s.io")):
@@ -80,19 +80,19 @@ async def allow_control(admin: ApiClient, subject: Mapping[str, str]) -> None:
 
 async def define_cluster_role(admin: ApiClient, name: str, rules: Sequence[Mapping[str, Any]]) -> None:
     """Create or update a ClusterRole."""
-    await _define(admin, "ClusterRole", name, {"rules": list(rules)})
+    await _apply(admin, "ClusterRole", name, {"rules": list(rules)})
 
 
 async def bind_cluster_role(admin: ApiClient, role: str, subject: Mapping[str, str]) -> None:
     """Bind a ClusterRole in all namespaces."""
     binding = {"roleRef": _reference(role), "subjects": [dict(subject)]}
-    await _define(admin, "ClusterRoleBinding", _name(role, subject), binding)
+    await _apply(admin, "ClusterRoleBinding", _name(role, subject), binding)
 
 
 async def bind_role(admin: ApiClient, namespace: str, role: str, subject: Mapping[str, str]) -> None:
     """Bind a ClusterRole in one namespace."""
     binding = {"roleRef": _reference(role), "subjects": [dict(subject)]}
-    await _define(admin, "RoleBinding", _name(role, subject), binding, namespace)
+    await _apply(admin, "RoleBinding", _name(role, subject), binding, namespace)
 
 
 async def wait_allowed(
@@ -104,8 +104,8 @@ async def wait_allowed(
 
     async def allowed() -> bool:
         review = {"spec": {"resourceAttributes": attributes, **_identity(subject)}}
-        answer = await admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-        return bool(answer["status"]["allowed"])
+        response = await admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
+        return bool(response["status"]["allowed"])
 
     await wait_until(allowed, f"{subject['name']} to be allowed to {verb} {resource}", ignoring=(ApiError,))
 
@@ -128,9 +128,7 @@ def _name(role: str, subject: Mapping[str, str]) -> str:
     return f"{role}:{subject.get('namespace', '')}:{subject['name']}"
 
 
-async def _define(
-    admin: ApiClient, kind: str, name: str, body: Mapping[str, Any], namespace: str | None = None
-) -> None:
+async def _apply(admin: ApiClient, kind: str, name: str, body: Mapping[str, Any], namespace: str | None = None) -> None:
     manifest = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind, "metadata": {"name": name}, **body}
     place = f"{_RBAC}/namespaces/{namespace}" if namespace else _RBAC
-    await admin.patch(f"{place}/{kind.lower()}s/{name}{_BY}", manifest, APPLY_PATCH)
+    await admin.patch(f"{place}/{kind.lower()}s/{name}{_APPLY_QUERY}", manifest, APPLY_PATCH)

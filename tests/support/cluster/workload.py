@@ -54,7 +54,7 @@ class WorkloadSimulator:
         self._started: set[str] = set()
         self._permits = asyncio.Semaphore(_CONCURRENCY)
         mine = {"fieldSelector": f"metadata.name={name}"}
-        self._rounds = ReconcileLoop(client, {self._collection: mine, self._pods_path: {}}, self._reconcile)
+        self._loop = ReconcileLoop(client, {self._collection: mine, self._pods_path: {}}, self._reconcile)
 
     async def __aenter__(self) -> Self:
         self.start()
@@ -65,16 +65,16 @@ class WorkloadSimulator:
 
     def start(self) -> None:
         """Start reconciling in the background."""
-        self._rounds.start()
+        self._loop.start()
 
     async def stop(self) -> None:
         """Stop reconciling and leave the pods in place."""
-        await self._rounds.stop()
+        await self._loop.stop()
 
     @property
     def last_failure(self) -> Exception | None:
         """The most recent retried error."""
-        return self._rounds.last_failure
+        return self._loop.last_failure
 
     async def pods(self) -> list[dict[str, Any]]:
         """Return the workload's active pods."""
@@ -84,8 +84,8 @@ class WorkloadSimulator:
     async def wait_for_replicas(self, replicas: int, timeout_s: float = 60.0) -> None:
         """Wait until spec.replicas, status.replicas and the pod count all equal `replicas`."""
 
-        async def in_step() -> bool:
-            self._rounds.check()
+        async def has_replicas() -> bool:
+            self._loop.check()
             owner = await self._client.get(self._path)
             reported = owner.get("status", {}).get("replicas", 0)
             pods = len(await self._active_pods(owner))
@@ -93,7 +93,7 @@ class WorkloadSimulator:
 
         try:
             await wait_until(
-                in_step,
+                has_replicas,
                 f"{self._path} to have {replicas} replicas",
                 timeout_s=timeout_s,
                 ignoring=EXPECTED_ERRORS,
@@ -109,27 +109,27 @@ class WorkloadSimulator:
                 return
             raise
         pods = await self._active_pods(owner)
-        wanted = owner["spec"].get("replicas", 0)
-        missing = self._missing_names(pods, wanted)
-        pods += await self._together(self._create_pod(owner, name) for name in missing)
-        surplus = self._surplus(pods, len(pods) - wanted)
-        await self._together(self._delete_pod(pod) for pod in surplus)
-        kept = [pod for pod in pods if pod not in surplus]
-        kept = await self._together(self._start_pod(pod) for pod in kept)
+        expected = owner["spec"].get("replicas", 0)
+        missing = self._missing_names(pods, expected)
+        pods += await self._gather(self._create_pod(owner, name) for name in missing)
+        surplus = self._surplus(pods, len(pods) - expected)
+        await self._gather(self._delete_pod(pod) for pod in surplus)
+        retained = [pod for pod in pods if pod not in surplus]
+        retained = await self._gather(self._start_pod(pod) for pod in retained)
         if self._pods_seen is not None:
-            self._pods_seen(kept)
-        status = self._kind.status(owner, len(kept), sum(map(is_ready, kept)))
+            self._pods_seen(retained)
+        status = self._kind.status(owner, len(retained), sum(map(is_ready, retained)))
         present = owner.get("status", {})
         # The API server omits zero counts.
         if any(present.get(name, 0) != value for name, value in status.items()):
             await self._client.patch(f"{self._path}/status", {"status": status})
 
-    def _missing_names(self, pods: list[dict[str, Any]], wanted: int) -> list[str | None]:
+    def _missing_names(self, pods: list[dict[str, Any]], expected: int) -> list[str | None]:
         """Return the names of the pods to create. None requests a generated name."""
         if self._kind != STATEFUL_SET:
-            return [None] * max(wanted - len(pods), 0)
+            return [None] * max(expected - len(pods), 0)
         names = {pod["metadata"]["name"] for pod in pods}
-        return [name for index in range(wanted) if (name := f"{self._name}-{index}") not in names]
+        return [name for index in range(expected) if (name := f"{self._name}-{index}") not in names]
 
     def _surplus(self, pods: list[dict[str, Any]], count: int) -> list[dict[str, Any]]:
         if self._kind == STATEFUL_SET:
@@ -170,5 +170,5 @@ class WorkloadSimulator:
                 await self._client.delete(f"{self._pods_path}/{name}", {"gracePeriodSeconds": "0"})
 
     @staticmethod
-    async def _together(requests: Iterable[Awaitable[Any]]) -> list[Any]:
+    async def _gather(requests: Iterable[Awaitable[Any]]) -> list[Any]:
         return list(await asyncio.gather(*requests))

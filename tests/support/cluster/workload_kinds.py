@@ -44,7 +44,7 @@ class WorkloadKind:
         labels: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
         """Build a workload. `requests` applies to every container, and `labels` defaults to `app=<name>`."""
-        chosen = dict(labels or {"app": name})
+        selected = dict(labels or {"app": name})
         # The image is never pulled.
         pod_spec = {
             "containers": [
@@ -54,8 +54,8 @@ class WorkloadKind:
         }
         spec: dict[str, Any] = {
             "replicas": replicas,
-            "selector": chosen if self == REPLICATION_CONTROLLER else {"matchLabels": chosen},
-            "template": {"metadata": {"labels": chosen}, "spec": pod_spec},
+            "selector": selected if self == REPLICATION_CONTROLLER else {"matchLabels": selected},
+            "template": {"metadata": {"labels": selected}, "spec": pod_spec},
         }
         if self == STATEFUL_SET:
             spec["serviceName"] = name

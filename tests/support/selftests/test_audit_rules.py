@@ -46,7 +46,7 @@ def entry(verb: str, resource: str, subresource: str | None = None, **values: An
         entry("create", "leases", requestObject={"metadata": {"name": "web"}}),
         entry("update", "leases", requestObject=STATUS),
     ],
-    ids=lambda each: f"{each['verb']}-{each['objectRef']['resource']}",
+    ids=lambda item: f"{item['verb']}-{item['objectRef']['resource']}",
 )
 def test_normal_request_is_allowed(allowed: dict[str, Any]) -> None:
     check_rules([AuditedRequest.from_entry(allowed)])

@@ -29,7 +29,7 @@ chmod +x "$output"
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     """Return the directory to use as LAB_BIN."""
     return tmp_path / "bin"
 
@@ -40,12 +40,12 @@ def write_program(path: Path, content: str) -> None:
     path.chmod(0o755)
 
 
-def run(folder: Path, *arguments: str, path: str = "/nowhere") -> subprocess.CompletedProcess[str]:
+def run(directory: Path, *arguments: str, path: str = "/nowhere") -> subprocess.CompletedProcess[str]:
     """Run the builder with the given LAB_BIN and PATH."""
     return subprocess.run(  # noqa: S603  # the builder itself
         [sys.executable, "-m", "tests.support.cluster.build", *arguments],
         cwd=PROJECT,
-        env={**os.environ, "LAB_BIN": str(folder), "PATH": path},
+        env={**os.environ, "LAB_BIN": str(directory), "PATH": path},
         capture_output=True,
         text=True,
         check=False,
@@ -58,57 +58,57 @@ def write_go(tmp_path: Path, version: str = "go1.99.0", end: str = "") -> str:
     return f"{tmp_path / 'go'}:/usr/bin:/bin"
 
 
-def test_missing_or_old_go_is_reported(folder: Path, tmp_path: Path) -> None:
+def test_missing_or_old_go_is_reported(directory: Path, tmp_path: Path) -> None:
     for path in ("/nowhere", write_go(tmp_path, "go1.25.9")):
-        result = run(folder, "kubectl", path=path)
+        result = run(directory, "kubectl", path=path)
         assert result.returncode == 1
         assert "or newer" in result.stderr
 
 
-def test_failed_build_shows_output_and_leaves_no_binary(folder: Path, tmp_path: Path) -> None:
-    failed = run(folder, "kubectl", path=write_go(tmp_path, end="echo 'missing go.sum entry' >&2; exit 3"))
+def test_failed_build_shows_output_and_leaves_no_binary(directory: Path, tmp_path: Path) -> None:
+    failed = run(directory, "kubectl", path=write_go(tmp_path, end="echo 'missing go.sum entry' >&2; exit 3"))
     assert failed.returncode == 1
     assert "ended with status 3:\n  missing go.sum entry\n" in failed.stderr
     assert "Traceback" not in failed.stderr
-    assert not (folder / "kubectl").exists()
-    assert not (folder / ".kubectl.unfinished").exists()
+    assert not (directory / "kubectl").exists()
+    assert not (directory / ".kubectl.unfinished").exists()
 
 
-def test_binary_is_cached_until_pins_change(folder: Path, tmp_path: Path) -> None:
+def test_binary_is_cached_until_pins_change(directory: Path, tmp_path: Path) -> None:
     path = write_go(tmp_path)
-    built = run(folder, "kubectl", path=path)
+    built = run(directory, "kubectl", path=path)
     assert built.returncode == 0, built.stderr
-    calls = folder / "calls"
+    calls = directory / "calls"
     (call,) = calls.read_text().splitlines()
     tool = pinned_tools()["kubectl"]
-    assert call.startswith(f"0 -mod=readonly local {tool.folder} build ")
+    assert call.startswith(f"0 -mod=readonly local {tool.directory} build ")
     assert call.endswith(" k8s.io/kubernetes/cmd/kubectl")
     assert "-trimpath" in call
     assert f"-X=k8s.io/component-base/version.gitVersion={tool.version}" in call
 
-    assert run(folder, "kubectl", path=path).returncode == 0
+    assert run(directory, "kubectl", path=path).returncode == 0
     assert len(calls.read_text().splitlines()) == 1
 
-    stamp = folder / ".kubectl.stamp"
+    stamp = directory / ".kubectl.stamp"
     stamp.write_text(stamp.read_text().replace(tool.digest(), "0" * 64))
-    rebuilt = run(folder, "kubectl", path=path)
+    rebuilt = run(directory, "kubectl", path=path)
     assert "out of date" in rebuilt.stdout
     assert len(calls.read_text().splitlines()) == 2
-    assert run(folder, "kubectl", "--list").stdout.endswith(": ready\n")
+    assert run(directory, "kubectl", "--list").stdout.endswith(": ready\n")
 
 
 def test_digest_covers_local_sources(tmp_path: Path) -> None:
     tool = pinned_tools()["hpa-reference"]
     assert tool.version == pinned_tools()["kube-controller-manager"].version
-    copied = shutil.copytree(tool.folder, tmp_path / "tools" / tool.name)
+    copied = shutil.copytree(tool.directory, tmp_path / "tools" / tool.name)
     (copied / "world.go").write_text("package reference\n")
-    assert dataclasses.replace(tool, folder=copied).digest() != tool.digest()
+    assert dataclasses.replace(tool, directory=copied).digest() != tool.digest()
 
 
 @pytest.mark.parametrize(("suffix", "is_usable"), [("", True), ("0", False), ("-rc.0", False)])
-def test_user_supplied_binary_must_report_pinned_version(folder: Path, suffix: str, *, is_usable: bool) -> None:
-    write_program(folder / "etcd", f"#!/bin/sh\necho 'etcd {pinned_tools()['etcd'].version}{suffix}'\n")
-    assert run(folder, "etcd", "--list").stdout.endswith(": ready\n") is is_usable
+def test_user_supplied_binary_must_report_pinned_version(directory: Path, suffix: str, *, is_usable: bool) -> None:
+    write_program(directory / "etcd", f"#!/bin/sh\necho 'etcd {pinned_tools()['etcd'].version}{suffix}'\n")
+    assert run(directory, "etcd", "--list").stdout.endswith(": ready\n") is is_usable
 
 
 # Fake apt-get and dpkg-deb. `split_off` lists binaries that have their own package.
@@ -145,32 +145,32 @@ def write_apt(
     return f"{tmp_path / 'apt'}:/usr/bin:/bin"
 
 
-def test_debian_package_is_downloaded_once(folder: Path, tmp_path: Path) -> None:
+def test_debian_package_is_downloaded_once(directory: Path, tmp_path: Path) -> None:
     path = write_apt(tmp_path)
-    fetched = run(folder, "prometheus", path=path)
+    fetched = run(directory, "prometheus", path=path)
     assert fetched.returncode == 0, fetched.stderr
-    line = f"prometheus 2.42.0+ds-5: {folder / 'prometheus'}, {folder / 'promtool'}\n"
+    line = f"prometheus 2.42.0+ds-5: {directory / 'prometheus'}, {directory / 'promtool'}\n"
     assert fetched.stdout == line
-    assert run(folder, "prometheus", path=path).stdout == line
-    (scratch,) = (folder / "calls").read_text().splitlines()
+    assert run(directory, "prometheus", path=path).stdout == line
+    (scratch,) = (directory / "calls").read_text().splitlines()
     assert not Path(scratch).exists()
-    assert run(folder, "prometheus", "--list").stdout.endswith(": ready, 2.42.0+ds-5\n")
+    assert run(directory, "prometheus", "--list").stdout.endswith(": ready, 2.42.0+ds-5\n")
 
-    (folder / "promtool").unlink()
-    assert run(folder, "prometheus", "--list").stdout.endswith(": missing\n")
+    (directory / "promtool").unlink()
+    assert run(directory, "prometheus", "--list").stdout.endswith(": missing\n")
 
 
-def test_promtool_is_downloaded_from_separate_package(folder: Path, tmp_path: Path) -> None:
-    fetched = run(folder, "prometheus", path=write_apt(tmp_path, programs="prometheus", split_off="promtool"))
+def test_promtool_is_downloaded_from_separate_package(directory: Path, tmp_path: Path) -> None:
+    fetched = run(directory, "prometheus", path=write_apt(tmp_path, programs="prometheus", split_off="promtool"))
     assert fetched.returncode == 0, fetched.stderr
-    assert fetched.stdout == f"prometheus 2.42.0+ds-5: {folder / 'prometheus'}, {folder / 'promtool'}\n"
+    assert fetched.stdout == f"prometheus 2.42.0+ds-5: {directory / 'prometheus'}, {directory / 'promtool'}\n"
 
 
 NO_PACKAGES = "echo 'E: No packages found' >&2; exit 100"
 
 
 @pytest.mark.parametrize(
-    ("download", "update", "programs", "told"),
+    ("download", "update", "programs", "message"),
     [
         (NO_PACKAGES, ":", "prometheus", "--quiet prometheus` ended with status 100:\n  E: No packages found"),
         (NO_PACKAGES, NO_PACKAGES, "prometheus", "--quiet update` ended with status 100:\n  E: No packages found"),
@@ -178,18 +178,18 @@ NO_PACKAGES = "echo 'E: No packages found' >&2; exit 100"
     ],
 )
 def test_failed_download_is_reported(
-    folder: Path, tmp_path: Path, download: str, update: str, programs: str, told: str
+    directory: Path, tmp_path: Path, download: str, update: str, programs: str, message: str
 ) -> None:
-    failed = run(folder, "prometheus", path=write_apt(tmp_path, download, update, programs))
+    failed = run(directory, "prometheus", path=write_apt(tmp_path, download, update, programs))
     assert failed.returncode == 1
-    assert told in failed.stderr
+    assert message in failed.stderr
     assert "Traceback" not in failed.stderr
-    assert not (folder / ".prometheus.debian").exists()
+    assert not (directory / ".prometheus.debian").exists()
 
 
-def test_download_retries_with_private_index(folder: Path, tmp_path: Path) -> None:
+def test_download_retries_with_private_index(directory: Path, tmp_path: Path) -> None:
     path = write_apt(tmp_path, download=f'[ -e "$LAB_BIN/updated" ] || {{ {NO_PACKAGES}; }}')
-    fetched = run(folder, "prometheus", path=path)
+    fetched = run(directory, "prometheus", path=path)
     assert fetched.returncode == 0, fetched.stderr
-    assert (folder / "updated").exists()
-    assert (folder / ".prometheus.debian").exists()
+    assert (directory / "updated").exists()
+    assert (directory / ".prometheus.debian").exists()

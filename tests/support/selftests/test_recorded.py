@@ -6,7 +6,7 @@ import gzip
 import json
 from typing import TYPE_CHECKING, Any
 
-from tests.e2e.chaos.faults.recorded import held, judged, ticks
+from tests.e2e.chaos.faults.recorded import check_directory, check_scale_downs, read_syncs
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,17 +26,17 @@ def tick(replicas: int, scaled_to: int | None, *readings: dict[str, str]) -> dic
 
 
 def test_scale_down_with_failed_metric_is_detected() -> None:
-    [found] = held([tick(5, 4, GOOD, GOOD), tick(5, 3, GOOD, FAILED)])
+    [found] = check_scale_downs([tick(5, 4, GOOD, GOOD), tick(5, 3, GOOD, FAILED)])
     assert str(found) == "held: faults/shop went from 5 to 3 at 2026-01-01T00:00:00Z, on: timeout"
 
 
 def test_scale_up_or_no_change_with_failed_metric_is_allowed() -> None:
-    assert held([tick(3, 5, GOOD, FAILED), tick(3, None, FAILED), tick(3, 3, FAILED)]) == []
+    assert check_scale_downs([tick(3, 5, GOOD, FAILED), tick(3, None, FAILED), tick(3, 3, FAILED)]) == []
 
 
 def test_sync_without_scale_or_outcome_is_allowed() -> None:
     failure = {"type": "ScaleFailure", "message": "gone"}
-    assert held([tick(3, None) | {"scale": failure}, {**tick(3, 2, FAILED), "outcome": None}]) == []
+    assert check_scale_downs([tick(3, None) | {"scale": failure}, {**tick(3, 2, FAILED), "outcome": None}]) == []
 
 
 def test_truncated_recording_is_read(tmp_path: Path) -> None:
@@ -44,12 +44,12 @@ def test_truncated_recording_is_read(tmp_path: Path) -> None:
     texts = [json.dumps(line).encode() + b"\n" for line in lines]
     for unfinished in (b"".join(texts), b"".join(texts) + texts[-1][:20]):
         path.write_bytes(gzip.compress(unfinished))
-        assert [one["outcome"] for one in ticks(path)] == [{"scaledTo": 3}, {"scaledTo": 3}]
+        assert [item["outcome"] for item in read_syncs(path)] == [{"scaledTo": 3}, {"scaledTo": 3}]
     path.write_bytes(gzip.compress(b"".join(texts[:2])) + gzip.compress(texts[2])[:-8])
-    assert [one["outcome"] for one in ticks(path)][:1] == [{"scaledTo": 3}]
+    assert [item["outcome"] for item in read_syncs(path)][:1] == [{"scaledTo": 3}]
 
 
 def test_empty_recording_is_allowed(tmp_path: Path) -> None:
-    assert judged(tmp_path) == []
+    assert check_directory(tmp_path) == []
     (tmp_path / "hpa-0.jsonl.gz").write_bytes(b"")
-    assert judged(tmp_path) == []
+    assert check_directory(tmp_path) == []

@@ -18,6 +18,6 @@ def test_selection_is_deterministic() -> None:
 
 def test_seeds_cover_all_short_faults_and_replica_counts() -> None:
     drawn = [selection(seed) for seed in SEEDS]
-    assert {fault.name for one in drawn for fault in one.faults} == {fault.name for fault in FAULTS}
-    assert {one.replicas for one in drawn} == {2, 3}
-    assert len({tuple(fault.group for fault in one.faults) for one in drawn}) > len(SEEDS) // 2
+    assert {fault.name for item in drawn for fault in item.faults} == {fault.name for fault in FAULTS}
+    assert {item.replicas for item in drawn} == {2, 3}
+    assert len({tuple(fault.group for fault in item.faults) for item in drawn}) > len(SEEDS) // 2

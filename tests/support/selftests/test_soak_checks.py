@@ -4,28 +4,36 @@ from __future__ import annotations
 
 import pytest
 
-from tests.e2e.chaos.soak.checks import MIB, POOLED_MAX, Sample, grown, growth_mib, lost, lost_for_good
+from tests.e2e.chaos.soak.checks import (
+    MIB,
+    POOLED_MAX,
+    Sample,
+    find_leaks,
+    find_lost_hpas,
+    growth_mib,
+    retry_until_empty,
+)
 
 
 def samples(per_ten_minutes_mib: float = 0.0, wobble_mib: float = 0.0, **last: float) -> list[Sample]:
     """Build 30 minutes of samples. `last` overrides values in the final quarter."""
-    made = []
+    created = []
     for index in range(40):
         at_s = 45.0 * index
         memory = (100 + per_ten_minutes_mib * at_s / 600 + wobble_mib * (index % 2)) * MIB
         late = last if index >= 30 else {}
         sockets, files = late.get("sockets", 60.0) + index % 3, late.get("files", 20.0) + index % 4
-        made.append(Sample(at_s, memory, sockets, files, late.get("tasks", 12.0) + index % 2))
-    return made
+        created.append(Sample(at_s, memory, sockets, files, late.get("tasks", 12.0) + index % 2))
+    return created
 
 
 def test_stable_usage_passes() -> None:
-    assert grown(samples(0.5, wobble_mib=4.0)) == []
+    assert find_leaks(samples(0.5, wobble_mib=4.0)) == []
 
 
 def test_memory_growth_is_detected_despite_noise() -> None:
     assert growth_mib(samples(1.5)) == pytest.approx(1.5)
-    (found,) = grown(samples(3.0, wobble_mib=4.0))
+    (found,) = find_leaks(samples(3.0, wobble_mib=4.0))
     assert found.startswith("memory grows by ")
 
 
@@ -33,28 +41,28 @@ def test_memory_growth_is_detected_despite_noise() -> None:
     ("name", "before", "after"), [("tasks", 12, 13), ("files", 20, 21), ("sockets", 60, 60 + POOLED_MAX + 1)]
 )
 def test_leaked_tasks_and_descriptors_are_detected(name: str, before: int, after: int) -> None:
-    assert grown(samples(**{name: after})) == [f"{name} went from {before} to {after}"]
-    assert grown(samples(**{name: before - 1})) == []
+    assert find_leaks(samples(**{name: after})) == [f"{name} went from {before} to {after}"]
+    assert find_leaks(samples(**{name: before - 1})) == []
 
 
 def test_full_connection_pool_is_not_a_leak() -> None:
-    assert grown(samples(sockets=60.0 + POOLED_MAX)) == []
+    assert find_leaks(samples(sockets=60.0 + POOLED_MAX)) == []
 
 
 def test_too_few_samples_fail() -> None:
-    assert len(grown(samples()[:7])) == 1
+    assert len(find_leaks(samples()[:7])) == 1
 
 
 def test_lost_hpas_are_reported() -> None:
     ages_s = {"a": 0.5, "b": 11.0, "c": None, "old": 99.0}
     rows: list[dict[str, object]] = [{"name": name, "syncedS": age_s} for name, age_s in ages_s.items()]
-    assert lost(rows, {"a", "b", "c", "d"}, 10.0) == [
+    assert find_lost_hpas(rows, {"a", "b", "c", "d"}, 10.0) == [
         "d is not known",
         "old is gone and still known",
         "b was synced 11.0 s ago",
         "c was synced never",
     ]
-    assert lost(rows[:1], {"a"}, 10.0) == []
+    assert find_lost_hpas(rows[:1], {"a"}, 10.0) == []
 
 
 @pytest.mark.parametrize(
@@ -75,5 +83,5 @@ async def test_lost_hpa_check_retries(seen: list[list[str]], expected: list[str]
     async def pause() -> None:
         next(paused)
 
-    assert await lost_for_good(look, pause, 3) == expected
+    assert await retry_until_empty(look, pause, 3) == expected
     assert (list(left), next(paused)) == ([], pauses)

@@ -36,7 +36,7 @@ class Build:
     name: str
     module: ModuleType
     function: str
-    instead: Callable[..., Any]
+    replacement: Callable[..., Any]
     scenarios: tuple[str, ...]
     """At least one of these scenarios must expose the bug."""
     namespace_at: int | None = None
@@ -44,7 +44,7 @@ class Build:
 
 
 def _forget_recommendations(original: Callable[..., Any], desired: int, *arguments: Any) -> Any:
-    forgetful = [replace(one, recommendations=()) if hasattr(one, "recommendations") else one for one in arguments]
+    forgetful = [replace(item, recommendations=()) if hasattr(item, "recommendations") else item for item in arguments]
     return original(desired, *forgetful)
 
 
@@ -99,8 +99,8 @@ def _a_second_longer(original: Callable[..., Any], desired: int, current: int, h
 
 def _unversioned(original: Callable[..., Any], *arguments: Any) -> Any:
     """Omit the resourceVersion, which makes the scale update unconditional."""
-    *target, read, wanted = arguments
-    return original(*target, replace(read, version=""), wanted)
+    *target, read, expected = arguments
+    return original(*target, replace(read, version=""), expected)
 
 
 BUILDS: tuple[Build, ...] = (
@@ -133,7 +133,7 @@ BUILDS: tuple[Build, ...] = (
     Build("last-metric-wins", decision, "compute_replicas_for_metrics", _last_wins, ("largest-wins",)),
     Build("shrinks-on-failure", decision, "compute_replicas_for_metrics", _shrink_on_failure, ("partial-failure",)),
     Build(
-        "rivals-ignored",
+        "overlap-ignored",
         decision,
         "validate_selector",
         lambda original, scale, _overlapping: original(scale, ()),
@@ -174,7 +174,7 @@ class _Switch:
     def __init__(self) -> None:
         self.namespace = ""
 
-    def entering(self, original: Callable[..., Any]) -> Callable[..., Any]:
+    def track_namespace(self, original: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a function to record the namespace of its first argument, an HPA, during the call."""
 
         def switched(autoscaler: Any, *arguments: Any) -> Any:
@@ -192,7 +192,7 @@ class _Switch:
         def chosen(*arguments: Any, **keywords: Any) -> Any:
             namespace = self.namespace if build.namespace_at is None else arguments[build.namespace_at]
             if namespace.startswith(f"{build.name}-"):
-                return build.instead(original, *arguments, **keywords)
+                return build.replacement(original, *arguments, **keywords)
             return original(*arguments, **keywords)
 
         return chosen
@@ -204,4 +204,4 @@ def install() -> None:
     for build in BUILDS:
         setattr(build.module, build.function, switch.broken(build, getattr(build.module, build.function)))
     for module, name in itertools.product((reconcile, judgement), ("decide", "conclude")):
-        setattr(module, name, switch.entering(getattr(module, name)))
+        setattr(module, name, switch.track_namespace(getattr(module, name)))

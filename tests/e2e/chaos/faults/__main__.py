@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.e2e.chaos.faults.catalogue import ALL, BY_NAME
-from tests.e2e.chaos.faults.invariants import Violation, flat
-from tests.e2e.chaos.faults.kills import Tally, kill_again_and_again, moments
-from tests.e2e.chaos.faults.testbed import Scene
-from tests.e2e.chaos.faults.timing import BRISK
+from tests.e2e.chaos.faults.invariants import Violation, check_leaks
+from tests.e2e.chaos.faults.kills import KillStats, kill_points, kill_repeatedly
+from tests.e2e.chaos.faults.testbed import FaultTestbed
+from tests.e2e.chaos.faults.timing import FAST
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.audit_rules import ForbiddenRequestError
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping, Sequence
 
     from tests.e2e.chaos.faults.catalogue import Fault
-    from tests.e2e.chaos.faults.invariants import Costs
+    from tests.e2e.chaos.faults.invariants import ResourceUsage
 
 _HPAS = 51
-_TELL_EVERY = 30
+_PROGRESS_EVERY = 30
 _MEGA = 1e6
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
@@ -46,84 +46,88 @@ async def _kills(
     plane: ControlPlane, server: MetricsServer, count: int, cells: int, limit_s: float, seed: int
 ) -> list[Violation]:
     """Kill several independent controllers in parallel, each with its own HPAs."""
-    began, done = time.monotonic(), itertools.count(1)
+    started_s, done = time.monotonic(), itertools.count(1)
 
     def killed() -> None:
-        if (number := next(done)) % _TELL_EVERY == 0:
-            _say(f"  {number} kills, {time.monotonic() - began:.0f} s")
+        if (number := next(done)) % _PROGRESS_EVERY == 0:
+            _print(f"  {number} kills, {time.monotonic() - started_s:.0f} s")
 
-    tallies: list[Tally] = []
+    all_stats: list[KillStats] = []
     scaled: list[int] = []
     # Start one at a time to avoid startup timeouts on small machines.
     starting = asyncio.Lock()
     # Parsing the audit log blocks the proxies and the metrics server, so wait until all kills are done.
-    all_lived = asyncio.Barrier(cells)
+    all_done = asyncio.Barrier(cells)
 
     async def cell(number: int, violations: list[Violation]) -> None:
         name, own = f"killed-{number}", seed + number
-        start = Scene.start(plane, server, name, hpas=-(-_HPAS // cells), replicas=1, seed=own, pace=BRISK)
+        start = FaultTestbed.start(plane, server, name, hpas=-(-_HPAS // cells), replicas=1, seed=own, timing=FAST)
         async with AsyncExitStack() as stack:
             async with starting:
-                scene = await stack.enter_async_context(start)
+                testbed = await stack.enter_async_context(start)
             try:
-                lives = -(-count // cells)
-                tallies.append(await kill_again_and_again(scene, moments(name), lives, own, limit_s, killed))
-                await scene.world.converges(timeout_s=60.0)
-                await all_lived.wait()
+                runs = -(-count // cells)
+                all_stats.append(await kill_repeatedly(testbed, kill_points(name), runs, own, limit_s, killed))
+                await testbed.workloads.wait_converged(timeout_s=60.0)
+                await all_done.wait()
             except BaseException:
-                await all_lived.abort()
+                await all_done.abort()
                 raise
-            scaled.append(scene.scaled())
-            violations += await scene.violations()
+            scaled.append(testbed.count_scale_updates())
+            violations += await testbed.violations()
 
     found: list[Violation] = []
-    await asyncio.gather(*(_to_its_end(f"controller {number}", cell(number, found), found) for number in range(cells)))
-    total = sum(tally.total for tally in tallies)
-    _say(f"{total} kills in {time.monotonic() - began:.0f} s, {sum(scaled)} scale writes")
-    for name in (moment.name for moment in moments("")):
-        _say(f"  {sum(tally.kills.get(name, 0) for tally in tallies):5}  {name}")
-    _say(f"  {sum(tally.missed for tally in tallies):5}  after the kill point timed out")
-    _say(f"  {sum(tally.judged for tally in tallies):5}  restarts were checked for recovery")
+    await asyncio.gather(*(_run_phase(f"controller {number}", cell(number, found), found) for number in range(cells)))
+    total = sum(stats.total for stats in all_stats)
+    _print(f"{total} kills in {time.monotonic() - started_s:.0f} s, {sum(scaled)} scale writes")
+    for name in (moment.name for moment in kill_points("")):
+        _print(f"  {sum(stats.kills.get(name, 0) for stats in all_stats):5}  {name}")
+    _print(f"  {sum(stats.missed for stats in all_stats):5}  after the kill point timed out")
+    _print(f"  {sum(stats.checked for stats in all_stats):5}  restarts were checked for recovery")
     return found
 
 
 async def _rounds(
-    plane: ControlPlane, server: MetricsServer, chosen: Sequence[Fault], rounds: int, replicas: int, seed: int
+    plane: ControlPlane, server: MetricsServer, selected: Sequence[Fault], rounds: int, replicas: int, seed: int
 ) -> list[Violation]:
     """Inject the faults into one replicated controller, in a new random order each round."""
-    began, dice = time.monotonic(), random.Random(seed)  # noqa: S311  # not cryptographic
-    start = Scene.start(plane, server, f"faults-{replicas}", hpas=_HPAS, replicas=replicas, seed=seed)
+    started_s, rng = time.monotonic(), random.Random(seed)  # noqa: S311  # not cryptographic
+    start = FaultTestbed.start(plane, server, f"faults-{replicas}", hpas=_HPAS, replicas=replicas, seed=seed)
     found: list[Violation] = []
 
     async def all_rounds() -> None:
-        async with start as scene:
-            costs = [await scene.costs()]
+        async with start as testbed:
+            usage = [await testbed.sample_usage()]
             for number in range(rounds):
-                for fault in dice.sample(chosen, len(chosen)):
-                    await fault.befall(scene)
-                    costs.append(await scene.costs())
-                    _say(f"  round {number + 1}, {time.monotonic() - began:5.0f} s: {fault.name}, {_told(costs[-1])}")
-            await scene.world.converges(timeout_s=60.0)
-            costs.append(await scene.costs())
+                for fault in rng.sample(selected, len(selected)):
+                    await fault.inject(testbed)
+                    usage.append(await testbed.sample_usage())
+                    _print(
+                        f"  round {number + 1}, {time.monotonic() - started_s:5.0f} s: {fault.name}, "
+                        f"{_describe(usage[-1])}"
+                    )
+            await testbed.workloads.wait_converged(timeout_s=60.0)
+            usage.append(await testbed.sample_usage())
             # With several rounds, the first is a warm-up for the leak check.
-            found.extend([*await scene.violations(), *flat(costs[len(chosen) :] if rounds > 1 else costs)])
-            _say(
-                f"{rounds} × {len(chosen)} faults under {replicas} controllers in {time.monotonic() - began:.0f} s, "
-                f"{scene.scaled()} scale writes; {_told(costs[-1])}"
+            found.extend([*await testbed.violations(), *check_leaks(usage[len(selected) :] if rounds > 1 else usage)])
+            _print(
+                f"{rounds} × {len(selected)} faults under {replicas} controllers "
+                f"in {time.monotonic() - started_s:.0f} s, "
+                f"{testbed.count_scale_updates()} scale writes; {_describe(usage[-1])}"
             )
 
-    await _to_its_end(f"{replicas} controllers", all_rounds(), found)
+    await _run_phase(f"{replicas} controllers", all_rounds(), found)
     return found
 
 
-def _told(taken: Mapping[str, Costs]) -> str:
+def _describe(taken: Mapping[str, ResourceUsage]) -> str:
     return "; ".join(
         f"{cost.memory_bytes / _MEGA:.0f} MB, {cost.descriptors:.0f} descriptors, {cost.tasks:.0f} tasks of {process}"
         for process, cost in taken.items()
     )
 
 
-async def _to_its_end(name: str, part: Awaitable[None], found: list[Violation]) -> None:
+async def _run_phase(name: str, part: Awaitable[None], found: list[Violation]) -> None:
     """Run one phase and record a failure as a violation, so that later phases still run."""
     try:
         await part
@@ -136,31 +140,31 @@ async def _to_its_end(name: str, part: Awaitable[None], found: list[Violation]) 
         *CONNECTION_ERRORS,
     ) as error:
         found.append(Violation("completed", f"{name}: {type(error).__name__}: {error}"))
-        _say(f"  {name} failed with {type(error).__name__}; continuing")
+        _print(f"  {name} failed with {type(error).__name__}; continuing")
 
 
 async def _run(arguments: argparse.Namespace) -> int:
-    folder = Path(tempfile.mkdtemp(prefix="hpa-controller-faults-"))
-    _say(f"logs: {folder / 'logs'}")
-    async with ControlPlane.start(folder) as plane, MetricsServer.start(plane.files) as server:
+    directory = Path(tempfile.mkdtemp(prefix="hpa-controller-faults-"))
+    _print(f"logs: {directory / 'logs'}")
+    async with ControlPlane.start(directory) as plane, MetricsServer.start(plane.files) as server:
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
         await install_controller_rbac(plane.admin)
         violations = []
-        chosen = [BY_NAME[name] for name in arguments.faults.split(",")] if arguments.faults else ALL
+        selected = [BY_NAME[name] for name in arguments.faults.split(",")] if arguments.faults else ALL
         if arguments.kills:
-            violations += _told_of(
+            violations += _report(
                 await _kills(plane, server, arguments.kills, arguments.cells, arguments.minutes * 60, arguments.seed)
             )
         for replicas in range(2, arguments.replicas + 1) if arguments.rounds else ():
-            violations += _told_of(await _rounds(plane, server, chosen, arguments.rounds, replicas, arguments.seed))
+            violations += _report(await _rounds(plane, server, selected, arguments.rounds, replicas, arguments.seed))
     return 1 if violations else 0
 
 
-def _told_of(violations: list[Violation]) -> list[Violation]:
+def _report(violations: list[Violation]) -> list[Violation]:
     """Print a phase's violations and return them."""
     for violation in violations[:50]:
-        _say(f"VIOLATION {violation}")
-    _say(f"{len(violations)} violations")
+        _print(f"VIOLATION {violation}")
+    _print(f"{len(violations)} violations")
     return violations
 
 

@@ -8,10 +8,10 @@ import random
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
-from tests.e2e.chaos.faults.faulty_proxy import Trouble
+from tests.e2e.chaos.faults.faulty_proxy import ProxyFaults
 from tests.e2e.chaos.faults.invariants import Violation
-from tests.e2e.chaos.faults.testbed import Scene, now, pause, restarted, resume
-from tests.e2e.chaos.faults.timing import STEADY
+from tests.e2e.chaos.faults.testbed import FaultTestbed, now, pause, restart, resume
+from tests.e2e.chaos.faults.timing import NORMAL
 from tests.support.cluster.api_client import CONNECTION_ERRORS, ApiError
 from tests.support.cluster.metrics_server import Fault as MetricsFault
 from tests.support.cluster.metrics_server import MetricsApi
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from contextlib import AbstractAsyncContextManager
 
-HOLD_S = 3 * STEADY.period_s
-PAST_LEASE_S = STEADY.lease_s + 3.0
+HOLD_S = 3 * NORMAL.period_s
+PAST_LEASE_S = NORMAL.lease_s + 3.0
 _DOWN_S = 2.0
 _JUMP_S = 3600.0
 
@@ -34,33 +34,33 @@ class Fault:
     name: str
     group: str
     """The fault's category. A short run picks one fault per group."""
-    happens: Callable[[Scene], AbstractAsyncContextManager[None]]
+    activate: Callable[[FaultTestbed], AbstractAsyncContextManager[None]]
     hold_s: float = HOLD_S
 
-    async def befall(self, scene: Scene) -> None:
+    async def inject(self, testbed: FaultTestbed) -> None:
         """Inject the fault, remove it and check that the controllers recover."""
-        async with self.happens(scene):
+        async with self.activate(testbed):
             await asyncio.sleep(self.hold_s)
-        await scene.over()
+        await testbed.check_recovery()
 
 
-def _trouble(group: str, name: str, trouble: Trouble) -> Fault:
+def _proxy_fault(group: str, name: str, faults: ProxyFaults) -> Fault:
     @asynccontextmanager
-    async def happens(scene: Scene) -> AsyncIterator[None]:
+    async def activate(testbed: FaultTestbed) -> AsyncIterator[None]:
         async with AsyncExitStack() as stack:
-            for replica in scene.replicas:
-                stack.enter_context(replica.proxy.troubled(trouble))
+            for replica in testbed.replicas:
+                stack.enter_context(replica.proxy.injecting(faults))
             yield
 
-    return Fault(name, group, happens)
+    return Fault(name, group, activate)
 
 
 def _metrics(name: str, fault: MetricsFault, *apis: MetricsApi) -> Fault:
     @asynccontextmanager
-    async def happens(scene: Scene) -> AsyncIterator[None]:
+    async def activate(testbed: FaultTestbed) -> AsyncIterator[None]:
         async with AsyncExitStack() as stack:
             for api in apis:
-                stack.enter_context(scene.server.failing(api, fault, scene.world.namespace))
+                stack.enter_context(testbed.server.failing(api, fault, testbed.workloads.namespace))
             # Earlier requests may have received valid responses.
             since = now()
             try:
@@ -68,46 +68,46 @@ def _metrics(name: str, fault: MetricsFault, *apis: MetricsApi) -> Fault:
             finally:
                 # The audit log shows these responses as successful, so record the interval.
                 if fault in (MetricsFault.EMPTY, MetricsFault.GARBAGE) and MetricsApi.CUSTOM in apis:
-                    scene.lies.append((since, now()))
+                    testbed.corrupt_intervals.append((since, now()))
 
-    return Fault(name, "metrics", happens)
+    return Fault(name, "metrics", activate)
 
 
 @asynccontextmanager
-async def _api_server_killed(scene: Scene) -> AsyncIterator[None]:
-    scene.plane.api_server.kill()
-    scene.kills.append(now())
+async def _api_server_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
+    testbed.plane.api_server.kill()
+    testbed.kills.append(now())
     try:
         await asyncio.sleep(_DOWN_S)
     finally:
-        await scene.plane.start_api_server()
+        await testbed.plane.start_api_server()
     yield
 
 
 @asynccontextmanager
-async def _etcd_killed(scene: Scene) -> AsyncIterator[None]:
-    scene.plane.etcd.kill()
+async def _etcd_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
+    testbed.plane.etcd.kill()
     try:
         await asyncio.sleep(_DOWN_S)
     finally:
-        await scene.plane.start_etcd()
-        await scene.plane.wait_ready()
+        await testbed.plane.start_etcd()
+        await testbed.plane.wait_ready()
     yield
 
 
 @asynccontextmanager
-async def _leader_killed(scene: Scene) -> AsyncIterator[None]:
-    leader = await scene.leader()
+async def _leader_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
+    leader = await testbed.leader()
     leader.controller.process.kill()
     try:
         yield
     finally:
-        await restarted(leader)
+        await restart(leader)
 
 
 @asynccontextmanager
-async def _leader_paused(scene: Scene) -> AsyncIterator[None]:
-    leader = await scene.leader()
+async def _leader_paused(testbed: FaultTestbed) -> AsyncIterator[None]:
+    leader = await testbed.leader()
     pause(leader)
     try:
         yield
@@ -116,38 +116,38 @@ async def _leader_paused(scene: Scene) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _leader_partitioned(scene: Scene) -> AsyncIterator[None]:
-    leader = await scene.leader()
-    with leader.proxy.troubled(Trouble(partitioned=True)):
+async def _leader_partitioned(testbed: FaultTestbed) -> AsyncIterator[None]:
+    leader = await testbed.leader()
+    with leader.proxy.injecting(ProxyFaults(partitioned=True)):
         yield
 
 
 @asynccontextmanager
-async def _clock_jumps(scene: Scene) -> AsyncIterator[None]:
-    scene.clock.write_text(str(_JUMP_S))
+async def _clock_jumps(testbed: FaultTestbed) -> AsyncIterator[None]:
+    testbed.clock.write_text(str(_JUMP_S))
     try:
-        await asyncio.sleep(scene.pace.period_s)
-        scene.clock.write_text(str(-_JUMP_S))
+        await asyncio.sleep(testbed.timing.period_s)
+        testbed.clock.write_text(str(-_JUMP_S))
         yield
     finally:
-        scene.clock.write_text("0")
+        testbed.clock.write_text("0")
 
 
 @asynccontextmanager
-async def _conflicts(scene: Scene) -> AsyncIterator[None]:
+async def _conflicts(testbed: FaultTestbed) -> AsyncIterator[None]:
     """Update the targets continuously to cause write conflicts."""
 
-    async def meddle() -> None:
+    async def update_targets() -> None:
         count = 0
         while True:
-            for target in scene.world.targets:
+            for target in testbed.workloads.targets:
                 count += 1
                 body = {"metadata": {"annotations": {"meddled": str(count)}}}
                 with suppress(ApiError, *CONNECTION_ERRORS):
-                    await scene.plane.admin.patch(STATEFUL_SET.path(scene.world.namespace, target), body)
+                    await testbed.plane.admin.patch(STATEFUL_SET.path(testbed.workloads.namespace, target), body)
             await asyncio.sleep(0.05)
 
-    task = asyncio.create_task(meddle())
+    task = asyncio.create_task(update_targets())
     try:
         yield
     finally:
@@ -156,13 +156,13 @@ async def _conflicts(scene: Scene) -> AsyncIterator[None]:
 
 
 FAULTS: tuple[Fault, ...] = (
-    _trouble("connection", "delays", Trouble(delay_s=0.4)),
-    _trouble("connection", "cut-connections", Trouble(cut=0.1)),
-    _trouble("connection", "doubled-requests", Trouble(doubled=0.3)),
-    _trouble("connection", "too-many-requests", Trouble(refused=0.2)),
-    _trouble("connection", "server-errors", Trouble(failed=0.2)),
-    _trouble("watches", "watches-refused", Trouble(no_watches=True)),
-    _trouble("watches", "watch-cache-too-old", Trouble(expired=True)),
+    _proxy_fault("connection", "delays", ProxyFaults(delay_s=0.4)),
+    _proxy_fault("connection", "cut-connections", ProxyFaults(reset_rate=0.1)),
+    _proxy_fault("connection", "doubled-requests", ProxyFaults(duplicate_rate=0.3)),
+    _proxy_fault("connection", "too-many-requests", ProxyFaults(throttle_rate=0.2)),
+    _proxy_fault("connection", "server-errors", ProxyFaults(error_rate=0.2)),
+    _proxy_fault("watches", "watches-refused", ProxyFaults(no_watches=True)),
+    _proxy_fault("watches", "watch-cache-too-old", ProxyFaults(expired=True)),
     _metrics("guard-down", MetricsFault.INTERNAL_ERROR, MetricsApi.CUSTOM),
     _metrics("guard-hangs", MetricsFault.HANG, MetricsApi.CUSTOM),
     _metrics("guard-lies", MetricsFault.GARBAGE, MetricsApi.CUSTOM),
@@ -179,15 +179,15 @@ FAULTS: tuple[Fault, ...] = (
 
 
 @asynccontextmanager
-async def _half_open(scene: Scene) -> AsyncIterator[None]:
+async def _half_open(testbed: FaultTestbed) -> AsyncIterator[None]:
     """Drop all data on the open watches, which only an idle timeout can detect. New watches work."""
-    before = [await one.watch_restarts() for one in scene.replicas]
-    for replica in scene.replicas:
+    before = [await item.watch_restarts() for item in testbed.replicas]
+    for replica in testbed.replicas:
         replica.proxy.silence_watches()
     yield
-    for replica, restarts in zip(scene.replicas, before, strict=True):
+    for replica, restarts in zip(testbed.replicas, before, strict=True):
         if await replica.watch_restarts() <= restarts:
-            scene.note(Violation("half-open", f"{replica.user} did not restart its silent watches"))
+            testbed.add_violation(Violation("half-open", f"{replica.user} did not restart its silent watches"))
 
 
 # The reflector restarts a watch after 150 s without data.
@@ -209,7 +209,7 @@ class Selection:
 
 def selection(seed: int) -> Selection:
     """Pick one short fault from each group."""
-    dice = random.Random(seed)  # noqa: S311  # not cryptographic
-    chosen = [dice.choice([fault for fault in FAULTS if fault.group == group]) for group in GROUPS]
-    dice.shuffle(chosen)
-    return Selection(dice.choice((2, 3)), tuple(chosen))
+    rng = random.Random(seed)  # noqa: S311  # not cryptographic
+    selected = [rng.choice([fault for fault in FAULTS if fault.group == group]) for group in GROUPS]
+    rng.shuffle(selected)
+    return Selection(rng.choice((2, 3)), tuple(selected))

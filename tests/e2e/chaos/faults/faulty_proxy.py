@@ -21,18 +21,18 @@ if TYPE_CHECKING:
 
 
 @dataclasses.dataclass
-class Trouble:
+class ProxyFaults:
     """The faults to inject. Rates are probabilities per request, from 0 to 1."""
 
     delay_s: float = 0.0
     """The maximum random delay. Keep it below the Lease duration minus the renew deadline."""
-    cut: float = 0.0
+    reset_rate: float = 0.0
     """The rate of connection resets. Half of them happen after the server has processed the request."""
-    doubled: float = 0.0
+    duplicate_rate: float = 0.0
     """The rate of requests that are sent twice. The client receives the second response."""
-    refused: float = 0.0
+    throttle_rate: float = 0.0
     """The rate of 429 responses with Retry-After."""
-    failed: float = 0.0
+    error_rate: float = 0.0
     """The rate of 500 and 503 responses."""
     no_watches: bool = False
     """Whether to close open watches and reject new ones."""
@@ -45,20 +45,20 @@ class Trouble:
 class Trap:
     """A one-shot callback that fires `before` or `after` the first matching request is forwarded."""
 
-    def __init__(self, method: str, path_end: str, moment: str, spring: Callable[[], None]) -> None:
+    def __init__(self, method: str, path_end: str, moment: str, callback: Callable[[], None]) -> None:
         self.method = method
         self.path_end = path_end
         self.moment = moment
-        self.sprung = asyncio.Event()
-        self._spring = spring
+        self.fired = asyncio.Event()
+        self._callback = callback
 
-    def meets(self, request: web.BaseRequest, moment: str) -> bool:
+    def fire_if_matches(self, request: web.BaseRequest, moment: str) -> bool:
         """Run the callback if the request matches, and return whether it ran."""
         fits = request.method == self.method and request.path.endswith(self.path_end) and moment == self.moment
-        if not fits or self.sprung.is_set():
+        if not fits or self.fired.is_set():
             return False
-        self._spring()
-        self.sprung.set()
+        self._callback()
+        self.fired.set()
         return True
 
 
@@ -67,9 +67,9 @@ class FaultyProxy:
 
     def __init__(self, plane: ControlPlane, seed: int) -> None:
         self.url = ""
-        self.trouble = Trouble()
+        self.faults = ProxyFaults()
         self.trap: Trap | None = None
-        self._dice = random.Random(seed)  # noqa: S311  # not cryptographic
+        self._rng = random.Random(seed)  # noqa: S311  # not cryptographic
         self._watches: dict[asyncio.Task[web.StreamResponse], asyncio.Event] = {}
         self._forwarder = Forwarder.to_api_server(plane)
 
@@ -79,19 +79,19 @@ class FaultyProxy:
         """Start a proxy with no faults. `name` is a unique file name for its certificate."""
         proxy = cls(plane, seed)
         context = server_context(plane.files.authority, name)
-        async with aclosing(proxy._forwarder), serving(proxy._answer, context) as proxy.url:
+        async with aclosing(proxy._forwarder), serving(proxy._handle, context) as proxy.url:
             yield proxy
 
     @contextmanager
-    def troubled(self, trouble: Trouble) -> Iterator[None]:
+    def injecting(self, faults: ProxyFaults) -> Iterator[None]:
         """Inject faults for the duration of the context, including into open watches."""
-        self.trouble = trouble
-        if trouble.no_watches or trouble.partitioned or trouble.expired:
+        self.faults = faults
+        if faults.no_watches or faults.partitioned or faults.expired:
             self.cut_watches()
         try:
             yield
         finally:
-            self.trouble = Trouble()
+            self.faults = ProxyFaults()
 
     def silence_watches(self) -> None:
         """Drop all further data on the currently open watches without closing them."""
@@ -103,53 +103,53 @@ class FaultyProxy:
         for task in self._watches:
             task.cancel()
 
-    async def _answer(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
-            return await self._troubled(request, await request.read())
-        except (CutError, aiohttp.ClientError, ConnectionError):
+            return await self._apply_faults(request, await request.read())
+        except (ResetError, aiohttp.ClientError, ConnectionError):
             # The client sees a reset and never receives the 502.
             if request.transport is not None:
                 request.transport.abort()
             return web.Response(status=502)
 
-    async def _troubled(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
-        trouble = self.trouble
-        if trouble.partitioned:
-            raise CutError
+    async def _apply_faults(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
+        faults = self.faults
+        if faults.partitioned:
+            raise ResetError
         if request.query.get("watch") == "true":
             return await self._watch(request, body)
-        if trouble.delay_s:
-            await asyncio.sleep(self._dice.uniform(0.0, trouble.delay_s))
-        if self._happens(trouble.refused):
-            return _refusal(429, "TooManyRequests", {"Retry-After": "1"})
-        if self._happens(trouble.failed):
-            return _refusal(self._dice.choice((500, 503)), "InternalError")
-        if self._happens(trouble.cut):
-            if self._dice.random() < 0.5:
-                await self._quietly(request, body)
-            raise CutError
-        if self._happens(trouble.doubled):
-            await self._quietly(request, body)
+        if faults.delay_s:
+            await asyncio.sleep(self._rng.uniform(0.0, faults.delay_s))
+        if self._should_inject(faults.throttle_rate):
+            return _error_response(429, "TooManyRequests", {"Retry-After": "1"})
+        if self._should_inject(faults.error_rate):
+            return _error_response(self._rng.choice((500, 503)), "InternalError")
+        if self._should_inject(faults.reset_rate):
+            if self._rng.random() < 0.5:
+                await self._forward_and_discard(request, body)
+            raise ResetError
+        if self._should_inject(faults.duplicate_rate):
+            await self._forward_and_discard(request, body)
         return await self._trapped(request, body)
 
     async def _trapped(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
         trap = self.trap
         if trap is None:
             return await self._forwarder.forward(request, body)
-        if trap.meets(request, "before"):
-            raise CutError
+        if trap.fire_if_matches(request, "before"):
+            raise ResetError
         if trap.moment == "after" and trap.method == request.method and request.path.endswith(trap.path_end):
-            await self._quietly(request, body)
-            trap.meets(request, "after")
-            raise CutError
+            await self._forward_and_discard(request, body)
+            trap.fire_if_matches(request, "after")
+            raise ResetError
         return await self._forwarder.forward(request, body)
 
     async def _watch(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
-        trouble = self.trouble
-        if trouble.no_watches:
-            return _refusal(503, "ServiceUnavailable")
-        if trouble.expired and "sendInitialEvents" not in request.query:
-            return _refusal(410, "Expired")
+        faults = self.faults
+        if faults.no_watches:
+            return _error_response(503, "ServiceUnavailable")
+        if faults.expired and "sendInitialEvents" not in request.query:
+            return _error_response(410, "Expired")
         silenced = asyncio.Event()
         task = asyncio.create_task(self._forwarder.forward(request, body, muted=silenced.is_set))
         self._watches[task] = silenced
@@ -160,23 +160,23 @@ class FaultyProxy:
             current = asyncio.current_task()
             if current is not None and current.cancelling():
                 raise
-            raise CutError from None
+            raise ResetError from None
         finally:
             task.cancel()
 
-    async def _quietly(self, request: web.BaseRequest, body: bytes) -> None:
+    async def _forward_and_discard(self, request: web.BaseRequest, body: bytes) -> None:
         """Forward the request and discard the response."""
         await self._forwarder.forward_and_discard(request, body)
 
-    def _happens(self, share: float) -> bool:
-        return share > 0 and self._dice.random() < share
+    def _should_inject(self, share: float) -> bool:
+        return share > 0 and self._rng.random() < share
 
 
-class CutError(Exception):
+class ResetError(Exception):
     """Raised to reset the client's connection."""
 
 
-def _refusal(code: int, reason: str, headers: dict[str, str] | None = None) -> web.Response:
+def _error_response(code: int, reason: str, headers: dict[str, str] | None = None) -> web.Response:
     status = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code}
     status["message"] = "injected fault"
     return web.Response(status=code, text=json.dumps(status), content_type="application/json", headers=headers)

@@ -33,11 +33,11 @@ SCALED = "statefulsets/scale"
 STATUS = "horizontalpodautoscalers/status"
 LEASES = "leases"
 GRACE_S = 2.0
-"""How long in-flight writes may arrive after a watch has closed."""
+"""The grace period for in-flight writes after a watch has closed."""
 
 
 @dataclasses.dataclass(frozen=True)
-class Seen:
+class UserRequest:
     """A request and the user that sent it."""
 
     user: str
@@ -45,7 +45,7 @@ class Seen:
 
 
 @dataclasses.dataclass(frozen=True)
-class Opened:
+class WatchSpan:
     """The lifetime of a watch. `until` is None while it is open."""
 
     user: str
@@ -55,7 +55,7 @@ class Opened:
 
 
 @dataclasses.dataclass(frozen=True)
-class Costs:
+class ResourceUsage:
     """A sample of a controller's resource usage."""
 
     memory_bytes: float
@@ -74,43 +74,43 @@ class Violation:
         return f"{self.rule}: {self.evidence}"
 
 
-def decided_writes(seen: Iterable[Seen]) -> list[Seen]:
+def decided_writes(seen: Iterable[UserRequest]) -> list[UserRequest]:
     """Return the accepted scale and status updates, oldest first."""
-    chosen = (one for one in seen if one.request.accepted and one.request.verb == "update")
+    selected = (item for item in seen if item.request.accepted and item.request.verb == "update")
     return sorted(
-        (one for one in chosen if one.request.resource in (SCALED, STATUS)), key=lambda one: one.request.received
+        (item for item in selected if item.request.resource in (SCALED, STATUS)), key=lambda item: item.request.received
     )
 
 
-def fenced(seen: Sequence[Seen]) -> list[Violation]:
+def check_fencing(seen: Sequence[UserRequest]) -> list[Violation]:
     """Find writes by a former leader after its successor's first write."""
     terms = _terms(seen)
     starts = [since for since, _ in terms]
     first_write: dict[int, dt.datetime] = {}
     found = []
-    for one in decided_writes(seen):
-        index = bisect_left(starts, one.request.received) - 1
+    for item in decided_writes(seen):
+        index = bisect_left(starts, item.request.received) - 1
         if index < 0:
-            found.append(Violation("fenced", f"{_told(one)} before the Lease was acquired"))
+            found.append(Violation("fenced", f"{_describe(item)} before the Lease was acquired"))
             continue
         since, holder = terms[index]
-        if holder == one.user:
-            first_write.setdefault(index, one.request.completed)
-        elif index in first_write and first_write[index] < one.request.received:
+        if holder == item.user:
+            first_write.setdefault(index, item.request.completed)
+        elif index in first_write and first_write[index] < item.request.received:
             found.append(
                 Violation(
-                    "fenced", f"{_told(one)}, but {holder} has led since {since:%X.%f} and has written since then"
+                    "fenced", f"{_describe(item)}, but {holder} has led since {since:%X.%f} and has written since then"
                 )
             )
     return found
 
 
-def fresh(seen: Sequence[Seen]) -> list[Violation]:
+def check_fresh_reads(seen: Sequence[UserRequest]) -> list[Violation]:
     """Find scale updates without a live read in the same leader term."""
     read: set[tuple[str, str]] = set()
     identity, found = "", []
-    for one in sorted(seen, key=lambda one: one.request.received):
-        request = one.request
+    for item in sorted(seen, key=lambda item: item.request.received):
+        request = item.request
         if not request.accepted:
             continue
         if request.resource == LEASES and request.is_write:
@@ -118,27 +118,29 @@ def fresh(seen: Sequence[Seen]) -> list[Violation]:
             if new != identity:
                 identity = new
                 # Keep the former leader's reads. `check_fencing` covers its late writes.
-                read = {(user, name) for user, name in read if user != one.user}
+                read = {(user, name) for user, name in read if user != item.user}
         elif request.resource == SCALED and request.verb == "get":
-            read.add((one.user, request.name))
-        elif request.resource == SCALED and request.verb == "update" and (one.user, request.name) not in read:
-            found.append(Violation("fresh", f"{_told(one)}, which it has not read as leader"))
+            read.add((item.user, request.name))
+        elif request.resource == SCALED and request.verb == "update" and (item.user, request.name) not in read:
+            found.append(Violation("fresh", f"{_describe(item)}, which it has not read as leader"))
     return found
 
 
-def watched(seen: Sequence[Seen], watches: Sequence[Opened]) -> list[Violation]:
+def check_watches(seen: Sequence[UserRequest], watches: Sequence[WatchSpan]) -> list[Violation]:
     """Find writes made without an open HPA or pod watch."""
     found = []
-    for one, resource in itertools.product(decided_writes(seen), ("horizontalpodautoscalers", "pods")):
-        at = one.request.received
-        own = [watch for watch in watches if (watch.user, watch.resource) == (one.user, resource)]
+    for item, resource in itertools.product(decided_writes(seen), ("horizontalpodautoscalers", "pods")):
+        at = item.request.received
+        own = [watch for watch in watches if (watch.user, watch.resource) == (item.user, resource)]
         if not any(_open_at(watch, at) for watch in own):
-            found.append(Violation("watched", f"{_told(one)} without a watch of {resource}"))
+            found.append(Violation("watched", f"{_describe(item)} without a watch of {resource}"))
     return found
 
 
-def held(
-    seen: Sequence[Seen], replicas: Mapping[str, int], lies: Sequence[tuple[dt.datetime, dt.datetime]]
+def check_scale_downs(
+    seen: Sequence[UserRequest],
+    replicas: Mapping[str, int],
+    corrupt_intervals: Sequence[tuple[dt.datetime, dt.datetime]],
 ) -> list[Violation]:
     """Find scale-downs after a failed read of the target's `guard-<name>` metric.
 
@@ -150,32 +152,34 @@ def held(
     known = dict(replicas)
     reads: dict[tuple[str, str], AuditedRequest] = {}
     found = []
-    for one in sorted(seen, key=lambda one: one.request.received):
-        request = one.request
+    for item in sorted(seen, key=lambda item: item.request.received):
+        request = item.request
         metric = _metric(request)
         if metric is not None:
-            reads[one.user, metric] = request
+            reads[item.user, metric] = request
         elif request.resource == SCALED and request.verb == "update" and request.accepted:
-            wanted = int(request.request_object.get("spec", {}).get("replicas", 0))
-            read = reads.get((one.user, f"guard-{request.name}"))
-            if wanted < known.get(request.name, wanted) and (read is None or _failed(read, lies)):
+            expected = int(request.request_object.get("spec", {}).get("replicas", 0))
+            read = reads.get((item.user, f"guard-{request.name}"))
+            if expected < known.get(request.name, expected) and (read is None or _failed(read, corrupt_intervals)):
                 why = "guard metric was not read" if read is None else f"guard metric failed (HTTP {read.code})"
-                found.append(Violation("held", f"{_told(one)} from {known[request.name]} to {wanted}: {why}"))
-            known[request.name] = wanted
+                found.append(Violation("held", f"{_describe(item)} from {known[request.name]} to {expected}: {why}"))
+            known[request.name] = expected
     return found
 
 
-def resumed(seen: Sequence[Seen], targets: Iterable[str], since: dt.datetime, within_s: float) -> list[Violation]:
+def check_recovery(
+    seen: Sequence[UserRequest], targets: Iterable[str], since: dt.datetime, within_s: float
+) -> list[Violation]:
     """Find HPAs whose metric was not read within `within_s` seconds after `since`."""
     until = since + dt.timedelta(seconds=within_s)
-    read = {_metric(one.request) for one in seen if since <= one.request.received <= until}
+    read = {_metric(item.request) for item in seen if since <= item.request.received <= until}
     late = [target for target in targets if f"load-{target}" not in read]
     if not late:
         return []
     return [Violation("resumed", f"{len(late)} HPAs were not synced within {within_s:.1f} s: {', '.join(late[:5])}")]
 
 
-def flat(taken: Sequence[Mapping[str, Costs]]) -> list[Violation]:
+def check_leaks(taken: Sequence[Mapping[str, ResourceUsage]]) -> list[Violation]:
     """Find resource growth in chronological samples, keyed by process.
 
     The minimum of the first third is compared with the minimum of the last third, which ignores in-flight work.
@@ -185,22 +189,22 @@ def flat(taken: Sequence[Mapping[str, Costs]]) -> list[Violation]:
     return [
         violation
         for process in processes
-        for violation in _grown(process, [moment[process] for moment in taken if process in moment])
+        for violation in _find_growth(process, [moment[process] for moment in taken if process in moment])
     ]
 
 
-def least(costs: Sequence[Costs]) -> Costs:
+def min_usage(usage: Sequence[ResourceUsage]) -> ResourceUsage:
     """Return the minimum of each field."""
-    return Costs(
-        min(one.memory_bytes for one in costs),
-        min(one.descriptors for one in costs),
-        min(one.tasks for one in costs),
+    return ResourceUsage(
+        min(item.memory_bytes for item in usage),
+        min(item.descriptors for item in usage),
+        min(item.tasks for item in usage),
     )
 
 
-def _grown(process: str, costs: Sequence[Costs]) -> list[Violation]:
-    third = -(-len(costs) // 3)
-    first, last = least(costs[:third]), least(costs[-third:])
+def _find_growth(process: str, usage: Sequence[ResourceUsage]) -> list[Violation]:
+    third = -(-len(usage) // 3)
+    first, last = min_usage(usage[:third]), min_usage(usage[-third:])
     bounds = (
         ("memory_bytes", first.memory_bytes, last.memory_bytes, 1.25 * first.memory_bytes + 32e6),
         ("descriptors", first.descriptors, last.descriptors, first.descriptors + 32),
@@ -213,13 +217,13 @@ def _grown(process: str, costs: Sequence[Costs]) -> list[Violation]:
     ]
 
 
-def intervals_s(seen: Sequence[Seen]) -> list[float]:
+def intervals_s(seen: Sequence[UserRequest]) -> list[float]:
     """Return the sorted intervals between consecutive syncs of the same HPA."""
     moments: dict[str, list[dt.datetime]] = {}
-    for one in seen:
-        metric = _metric(one.request)
+    for item in seen:
+        metric = _metric(item.request)
         if metric is not None and metric.startswith("load-"):
-            moments.setdefault(metric, []).append(one.request.received)
+            moments.setdefault(metric, []).append(item.request.received)
     return sorted(
         (later - earlier).total_seconds()
         for times in moments.values()
@@ -227,18 +231,20 @@ def intervals_s(seen: Sequence[Seen]) -> list[float]:
     )
 
 
-def _terms(seen: Sequence[Seen]) -> list[tuple[dt.datetime, str]]:
+def _terms(seen: Sequence[UserRequest]) -> list[tuple[dt.datetime, str]]:
     """Return (start time, user) for each Lease term. The user is empty after a release."""
     terms: list[tuple[dt.datetime, str]] = []
-    writes = (one for one in seen if one.request.resource == LEASES and one.request.is_write and one.request.accepted)
-    for one in sorted(writes, key=lambda one: one.request.received):
-        holder = one.user if one.request.request_object.get("spec", {}).get("holderIdentity") else ""
+    writes = (
+        item for item in seen if item.request.resource == LEASES and item.request.is_write and item.request.accepted
+    )
+    for item in sorted(writes, key=lambda item: item.request.received):
+        holder = item.user if item.request.request_object.get("spec", {}).get("holderIdentity") else ""
         if not terms or terms[-1][1] != holder:
-            terms.append((one.request.received, holder))
+            terms.append((item.request.received, holder))
     return terms
 
 
-def _open_at(watch: Opened, at: dt.datetime) -> bool:
+def _open_at(watch: WatchSpan, at: dt.datetime) -> bool:
     return watch.since <= at and (watch.until is None or at <= watch.until + dt.timedelta(seconds=GRACE_S))
 
 
@@ -249,11 +255,13 @@ def _metric(request: AuditedRequest) -> str | None:
     return request.resource.rpartition("/")[2]
 
 
-def _failed(read: AuditedRequest, lies: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
+def _failed(read: AuditedRequest, corrupt_intervals: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
     # A response that completed after the interval may be valid.
-    return not read.accepted or any(since <= read.received and read.completed <= until for since, until in lies)
+    return not read.accepted or any(
+        since <= read.received and read.completed <= until for since, until in corrupt_intervals
+    )
 
 
-def _told(one: Seen) -> str:
-    request = one.request
-    return f"{one.user} wrote {request.resource} of {request.name} at {request.received:%X.%f}"
+def _describe(item: UserRequest) -> str:
+    request = item.request
+    return f"{item.user} wrote {request.resource} of {request.name} at {request.received:%X.%f}"

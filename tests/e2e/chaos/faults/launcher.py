@@ -88,7 +88,7 @@ def _shrink_on_failure() -> None:
     """A failing metric does not keep the others from scaling down."""
     build = next(build for build in BUILDS if build.name == "shrinks-on-failure")
     original = getattr(build.module, build.function)
-    setattr(build.module, build.function, functools.partial(build.instead, original))
+    setattr(build.module, build.function, functools.partial(build.replacement, original))
 
 
 def _trust_the_scale_cache() -> None:
@@ -148,11 +148,11 @@ BROKEN: dict[str, Callable[[], None]] = {
 }
 
 
-async def _run(chosen: settings.Options, clock: OffClock) -> None:
+async def _run(selected: settings.Options, clock: OffClock) -> None:
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    await Manager(Components(chosen, load(chosen.kubeconfig, environment=os.environ), clock=clock)).run(stop)
+    await Manager(Components(selected, load(selected.kubeconfig, environment=os.environ), clock=clock)).run(stop)
 
 
 def main() -> int:
@@ -161,11 +161,11 @@ def main() -> int:
         BROKEN[broken]()
     parser = Parser(allow_abbrev=False)
     run_flags.add_flags(parser)
-    chosen = settings.from_arguments(parser.parse_args(sys.argv[2:]))
-    log.configure(chosen.log_level, chosen.log_format)
+    selected = settings.from_arguments(parser.parse_args(sys.argv[2:]))
+    log.configure(selected.log_level, selected.log_format)
     path = os.environ.get("FAULTS_CLOCK")
     try:
-        asyncio.run(_run(chosen, OffClock(Path(path) if path else None)))
+        asyncio.run(_run(selected, OffClock(Path(path) if path else None)))
     except (ConfigurationError, BindError, NotRecordableError, ClusterUnreachable) as error:
         structlog.get_logger(__name__).error(NOT_STARTED, error=str(error))
         return EXIT_UNREACHABLE if isinstance(error, ClusterUnreachable) else EXIT_USAGE

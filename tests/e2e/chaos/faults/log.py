@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from typing import TYPE_CHECKING
 
-from tests.e2e.chaos.faults.invariants import Opened, Seen
+from tests.e2e.chaos.faults.invariants import UserRequest, WatchSpan
 from tests.support.cluster.audit_rules import AuditedRequest
 
 if TYPE_CHECKING:
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 
 def read(
     plane: ControlPlane, users: Collection[str], start: int, kills: Sequence[dt.datetime] = ()
-) -> tuple[list[Seen], list[Opened]]:
+) -> tuple[list[UserRequest], list[WatchSpan]]:
     """Return the users' requests and watches from an audit log offset.
 
     `kills` lists when the API server was killed, which closes watches without an audit entry.
     """
-    seen: dict[str, Seen] = {}
-    opened: dict[str, Opened] = {}
+    seen: dict[str, UserRequest] = {}
+    opened: dict[str, WatchSpan] = {}
     for entry in plane.audit_entries(start):
         user = entry["user"].get("username", "")
         if user not in users:
@@ -30,14 +30,14 @@ def read(
         request = AuditedRequest.from_entry(entry)
         identity = entry["auditID"]
         if request.verb != "watch":
-            seen.setdefault(identity, Seen(user, request))
+            seen.setdefault(identity, UserRequest(user, request))
             continue
         if not request.accepted:
             continue
         known = opened.get(identity)
         ended = request.completed if entry["stage"] == "ResponseComplete" else None
         since = request.received if known is None else known.since
-        opened[identity] = Opened(user, request.resource, since, ended or _killed(since, kills))
+        opened[identity] = WatchSpan(user, request.resource, since, ended or _killed(since, kills))
     return list(seen.values()), list(opened.values())
 
 

@@ -14,32 +14,34 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def judged(folder: Path) -> list[Violation]:
+def check_directory(directory: Path) -> list[Violation]:
     """Find unsafe scale-downs and replay differences in a recording directory. Truncated files are allowed."""
-    files = {path: list(ticks(path)) for path in sorted(folder.glob("*.jsonl.gz"))}
-    found = [violation for ticks in files.values() for violation in held(ticks)]
+    files = {path: list(read_syncs(path)) for path in sorted(directory.glob("*.jsonl.gz"))}
+    found = [violation for ticks in files.values() for violation in check_scale_downs(ticks)]
     if any(files.values()):
         try:
-            check_recordings(folder)
+            check_recordings(directory)
         except ReplayDiffersError as error:
             found.append(Violation("replayed", str(error)))
     return found
 
 
-def held(ticks: Iterable[Mapping[str, Any]]) -> list[Violation]:
+def check_scale_downs(ticks: Iterable[Mapping[str, Any]]) -> list[Violation]:
     """Find scale-downs in syncs with a failed metric."""
     found = []
     for tick in ticks:
-        failed = [one["message"] for one in tick.get("readings") or () if one["type"] == "ReadFailure"]
-        wanted, replicas = (tick.get("outcome") or {}).get("scaledTo"), tick["scale"].get("replicas")
-        if failed and None not in (wanted, replicas) and wanted < replicas:
+        failed = [item["message"] for item in tick.get("readings") or () if item["type"] == "ReadFailure"]
+        expected, replicas = (tick.get("outcome") or {}).get("scaledTo"), tick["scale"].get("replicas")
+        if failed and None not in (expected, replicas) and expected < replicas:
             found.append(
-                Violation("held", f"{tick['hpa']} went from {replicas} to {wanted} at {tick['time']}, on: {failed[0]}")
+                Violation(
+                    "held", f"{tick['hpa']} went from {replicas} to {expected} at {tick['time']}, on: {failed[0]}"
+                )
             )
     return found
 
 
-def ticks(path: Path) -> Iterator[dict[str, Any]]:
+def read_syncs(path: Path) -> Iterator[dict[str, Any]]:
     """Yield a recording's syncs up to any truncation."""
     try:
         for number, line in read_lines(path):

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.e2e.chaos.faults.catalogue import BY_NAME
-from tests.e2e.chaos.faults.invariants import flat
-from tests.e2e.chaos.faults.kills import AT_ANY_MOMENT, kill_again_and_again
-from tests.e2e.chaos.faults.testbed import Scene
-from tests.e2e.chaos.faults.timing import BRISK
+from tests.e2e.chaos.faults.invariants import check_leaks
+from tests.e2e.chaos.faults.kills import RANDOM_TIME, kill_repeatedly
+from tests.e2e.chaos.faults.testbed import FaultTestbed
+from tests.e2e.chaos.faults.timing import FAST
 
 if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
@@ -40,9 +40,9 @@ async def test_broken_build_violates_invariant(
     rules: set[str],
 ) -> None:
     await control_plane.ensure_running()
-    async with _broken(control_plane, registered_metrics_server, broken, replicas) as scene:
-        await BY_NAME[fault].befall(scene)
-        found = await scene.violations()
+    async with _broken(control_plane, registered_metrics_server, broken, replicas) as testbed:
+        await BY_NAME[fault].inject(testbed)
+        found = await testbed.violations()
     assert rules <= {violation.rule for violation in found}
 
 
@@ -50,23 +50,23 @@ async def test_slow_recovery_after_kill_is_detected(
     control_plane: ControlPlane, registered_metrics_server: MetricsServer
 ) -> None:
     await control_plane.ensure_running()
-    async with _broken(control_plane, registered_metrics_server, "begins-late") as scene:
-        await kill_again_and_again(scene, [AT_ANY_MOMENT], 1, seed=1)
-        found = await scene.violations()
+    async with _broken(control_plane, registered_metrics_server, "begins-late") as testbed:
+        await kill_repeatedly(testbed, [RANDOM_TIME], 1, seed=1)
+        found = await testbed.violations()
     assert {violation.rule for violation in found} == {"resumed"}
 
 
 async def test_leaks_are_detected(control_plane: ControlPlane, registered_metrics_server: MetricsServer) -> None:
     await control_plane.ensure_running()
-    async with _broken(control_plane, registered_metrics_server, "leaks-with-every-sync") as scene:
-        costs = [await scene.costs()]
-        await BY_NAME["too-many-requests"].befall(scene)
-        costs.append(await scene.costs())
-    grown = [violation.evidence.split()[0] for violation in flat(costs)]
+    async with _broken(control_plane, registered_metrics_server, "leaks-with-every-sync") as testbed:
+        usage = [await testbed.sample_usage()]
+        await BY_NAME["too-many-requests"].inject(testbed)
+        usage.append(await testbed.sample_usage())
+    grown = [violation.evidence.split()[0] for violation in check_leaks(usage)]
     assert grown == ["memory_bytes", "descriptors", "tasks"]
 
 
 def _broken(
     plane: ControlPlane, server: MetricsServer, build: str, replicas: int = 1
-) -> AbstractAsyncContextManager[Scene]:
-    return Scene.start(plane, server, build, hpas=20, replicas=replicas, seed=1, broken=build, pace=BRISK)
+) -> AbstractAsyncContextManager[FaultTestbed]:
+    return FaultTestbed.start(plane, server, build, hpas=20, replicas=replicas, seed=1, broken=build, timing=FAST)

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 
 from tests.e2e.chaos.faults import invariants, log, recorded
 from tests.e2e.chaos.faults.faulty_proxy import FaultyProxy
-from tests.e2e.chaos.faults.invariants import Costs, Violation
-from tests.e2e.chaos.faults.timing import STEADY, Pace
-from tests.e2e.chaos.faults.workloads import REPLICAS, World
+from tests.e2e.chaos.faults.invariants import ResourceUsage, Violation
+from tests.e2e.chaos.faults.timing import NORMAL, Timing
+from tests.e2e.chaos.faults.workloads import REPLICAS, Workloads
 from tests.support.cluster.accounts import controller_account
 from tests.support.cluster.api_client import CONNECTION_ERRORS
 from tests.support.cluster.controller_process import ControllerProcess
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.metrics_server import MetricsServer
 
 _ROOT = Path(__file__).parents[4]
-_LOOK_EVERY_S = 0.5
+_POLL_S = 0.5
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,55 +40,55 @@ class Replica:
     proxy: FaultyProxy
     controller: ControllerProcess
 
-    async def leading(self) -> bool:
+    async def is_leading(self) -> bool:
         """Return whether the replica reports that it is the leader."""
         try:
             return (await self.controller.metrics()).total("hpa_controller_leading") == 1
         except CONNECTION_ERRORS:
             return False
 
-    async def costs(self) -> Costs:
+    async def sample_usage(self) -> ResourceUsage:
         """Return the minimum of several usage samples, sampling for longer while the task count falls."""
-        taken: list[Costs] = []
-        while len(taken) < 4 or (len(taken) < 20 and taken[-1].tasks < min(one.tasks for one in taken[:-3])):
+        taken: list[ResourceUsage] = []
+        while len(taken) < 4 or (len(taken) < 20 and taken[-1].tasks < min(item.tasks for item in taken[:-3])):
             metrics = await self.controller.metrics()
             taken.append(
-                Costs(
+                ResourceUsage(
                     metrics.total("process_resident_memory_bytes"),
                     metrics.total("process_open_fds"),
                     metrics.total("hpa_controller_tasks"),
                 )
             )
             await asyncio.sleep(0.3)
-        return invariants.least(taken)
+        return invariants.min_usage(taken)
 
     async def watch_restarts(self) -> float:
         """Return the number of watches that have failed."""
         return (await self.controller.metrics()).total("hpa_controller_watch_restarts_total")
 
 
-class Scene:
+class FaultTestbed:
     """The system under test. Inject faults, then call `violations`."""
 
     def __init__(
         self,
         plane: ControlPlane,
         server: MetricsServer,
-        world: World,
+        workloads: Workloads,
         replicas: Sequence[Replica],
-        pace: Pace,
+        timing: Timing,
         start: int,
     ) -> None:
         self.plane = plane
         self.server = server
-        self.world = world
+        self.workloads = workloads
         self.replicas = replicas
-        self.pace = pace
+        self.timing = timing
         self.kills: list[dt.datetime] = []
-        self.lies: list[tuple[dt.datetime, dt.datetime]] = []
-        self.clock = _clock_file(plane, world.namespace)
+        self.corrupt_intervals: list[tuple[dt.datetime, dt.datetime]] = []
+        self.clock = _clock_file(plane, workloads.namespace)
         self._start = start
-        self._calm_s = pace.period_s
+        self._baseline_s = timing.period_s
         self._late: list[Violation] = []
 
     @classmethod
@@ -103,12 +103,12 @@ class Scene:
         replicas: int,
         seed: int,
         broken: str = "",
-        pace: Pace = STEADY,
-    ) -> AsyncIterator[Scene]:
+        timing: Timing = NORMAL,
+    ) -> AsyncIterator[FaultTestbed]:
         """Start the workloads and replicas and wait for a leader. `broken` names a bug in launcher.py."""
         async with AsyncExitStack() as stack:
-            world = await stack.enter_async_context(World.start(plane, server, hpas, seed))
-            mark, made = plane.audit_log.position(), []
+            workloads = await stack.enter_async_context(Workloads.start(plane, server, hpas, seed))
+            mark, created = plane.audit_log.position(), []
             for index in range(replicas):
                 own = f"{name}-{index}"
                 proxy = await stack.enter_async_context(FaultyProxy.start(plane, own, seed + index))
@@ -119,29 +119,29 @@ class Scene:
                         own,
                         "--concurrent-horizontal-pod-autoscaler-syncs=20",
                         f"--leader-elect-resource-name={name}",
-                        f"--namespaces={world.namespace}",
-                        *pace.flags,
+                        f"--namespaces={workloads.namespace}",
+                        *timing.flags,
                         kubeconfig=account.kubeconfig,
                         user=account.user,
                         program=(sys.executable, "-m", "tests.e2e.chaos.faults.launcher"),
                         environment={
                             "PYTHONPATH": str(_ROOT),
                             "FAULTS_BROKEN": broken,
-                            "FAULTS_CLOCK": str(_clock_file(plane, world.namespace)),
+                            "FAULTS_CLOCK": str(_clock_file(plane, workloads.namespace)),
                         },
                     )
                 )
-                made.append(Replica(account.user, proxy, controller))
-            scene = cls(plane, server, world, made, pace, mark)
-            await scene._calm()
-            yield scene
+                created.append(Replica(account.user, proxy, controller))
+            testbed = cls(plane, server, workloads, created, timing, mark)
+            await testbed._measure_baseline()
+            yield testbed
 
     async def leader(self, timeout_s: float = 30.0) -> Replica:
         """Wait for a leader and return it."""
 
         async def found() -> Replica | None:
             for replica in self.replicas:
-                if await replica.leading():
+                if await replica.is_leading():
                     return replica
             return None
 
@@ -149,67 +149,69 @@ class Scene:
         assert leader is not None
         return leader
 
-    async def over(self) -> None:
+    async def check_recovery(self) -> None:
         """Record a violation unless a leader is elected and syncs every HPA in time."""
         try:
-            await self.leader(self.pace.led_within_s)
+            await self.leader(self.timing.election_deadline_s)
         except TimeoutError:
-            self.note(Violation("resumed", f"no leader within {self.pace.led_within_s:.1f} s"))
+            self.add_violation(Violation("resumed", f"no leader within {self.timing.election_deadline_s:.1f} s"))
             return
         since, start = now(), self.plane.audit_log.position()
-        allowed_s = self.pace.synced_within_s(self._calm_s)
+        allowed_s = self.timing.sync_deadline_s(self._baseline_s)
         late: list[Violation] = []
-        for _ in range(round(allowed_s / _LOOK_EVERY_S) + 1):
-            await asyncio.sleep(_LOOK_EVERY_S)
+        for _ in range(round(allowed_s / _POLL_S) + 1):
+            await asyncio.sleep(_POLL_S)
             seen, _ = self._read(start)
-            late = invariants.resumed(seen, self.world.targets, since, allowed_s)
+            late = invariants.check_recovery(seen, self.workloads.targets, since, allowed_s)
             if not late:
                 break
         self._late += late
 
-    def note(self, violation: Violation) -> None:
+    def add_violation(self, violation: Violation) -> None:
         """Record a violation."""
         self._late.append(violation)
 
     async def violations(self) -> list[Violation]:
         """Return all violations so far, from the audit log and the recordings."""
         seen, watches = self._read(self._start)
-        replicas = dict.fromkeys(self.world.targets, REPLICAS)
+        replicas = dict.fromkeys(self.workloads.targets, REPLICAS)
         return [
-            *invariants.fenced(seen),
-            *invariants.fresh(seen),
-            *invariants.watched(seen, watches),
-            *invariants.held(seen, replicas, self.lies),
+            *invariants.check_fencing(seen),
+            *invariants.check_fresh_reads(seen),
+            *invariants.check_watches(seen, watches),
+            *invariants.check_scale_downs(seen, replicas, self.corrupt_intervals),
             *self._late,
             # Replay in a thread to keep the proxies responsive.
             *await asyncio.to_thread(self._recorded),
         ]
 
     def _recorded(self) -> list[Violation]:
-        return [violation for one in self.replicas for violation in recorded.judged(one.controller.recordings)]
+        return [
+            violation for item in self.replicas for violation in recorded.check_directory(item.controller.recordings)
+        ]
 
-    def scaled(self) -> int:
+    def count_scale_updates(self) -> int:
         """Count the accepted scale updates."""
         seen, _ = self._read(self._start)
-        return sum(one.request.resource == invariants.SCALED for one in invariants.decided_writes(seen))
+        return sum(item.request.resource == invariants.SCALED for item in invariants.decided_writes(seen))
 
-    async def costs(self) -> dict[str, Costs]:
+    async def sample_usage(self) -> dict[str, ResourceUsage]:
         """Sample the leader's usage, keyed by user and process ID. Standbys use less and are not comparable."""
         leader = await self.leader()
-        return {f"{leader.user} ({leader.controller.process.pid})": await leader.costs()}
+        return {f"{leader.user} ({leader.controller.process.pid})": await leader.sample_usage()}
 
-    async def _calm(self) -> None:
+    async def _measure_baseline(self) -> None:
         """Measure the p99 sync interval on this machine without faults."""
         await self.leader()
         start = self.plane.audit_log.position()
-        await asyncio.sleep(4 * self.pace.period_s)
+        await asyncio.sleep(4 * self.timing.period_s)
         seen, _ = self._read(start)
         intervals = invariants.intervals_s(seen)
         if intervals:
-            self._calm_s = intervals[int(0.99 * (len(intervals) - 1))]
+            self._baseline_s = intervals[int(0.99 * (len(intervals) - 1))]
 
-    def _read(self, start: int) -> tuple[list[invariants.Seen], list[invariants.Opened]]:
-        return log.read(self.plane, {one.user for one in self.replicas}, start, self.kills)
+    def _read(self, start: int) -> tuple[list[invariants.UserRequest], list[invariants.WatchSpan]]:
+        return log.read(self.plane, {item.user for item in self.replicas}, start, self.kills)
 
 
 def now() -> dt.datetime:
@@ -227,13 +229,13 @@ def resume(replica: Replica) -> None:
     replica.controller.process.signal(signal.SIGCONT)
 
 
-async def restarted(replica: Replica) -> None:
+async def restart(replica: Replica) -> None:
     """Restart a killed controller and wait until it is ready."""
     replica.controller.process.start()
-    await ready(replica)
+    await wait_ready(replica)
 
 
-async def ready(replica: Replica) -> None:
+async def wait_ready(replica: Replica) -> None:
     """Wait until /readyz succeeds. The replica may still be a standby."""
     await wait_until(partial(_ready, replica), f"{replica.user} to be ready", timeout_s=30.0)
 

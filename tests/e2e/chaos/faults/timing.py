@@ -5,11 +5,11 @@ from __future__ import annotations
 import dataclasses
 
 # Slack for a busy machine.
-MACHINE_S = 8.0
+SLACK_S = 8.0
 
 
 @dataclasses.dataclass(frozen=True)
-class Pace:
+class Timing:
     """The sync period and the leader election durations."""
 
     period_s: float
@@ -28,15 +28,15 @@ class Pace:
         )
 
     @property
-    def led_within_s(self) -> float:
+    def election_deadline_s(self) -> float:
         """The deadline for electing a leader after a fault: Lease expiry, two retries and slack."""
-        return self.lease_s + 2 * self.retry_s + MACHINE_S
+        return self.lease_s + 2 * self.retry_s + SLACK_S
 
-    def synced_within_s(self, calm_s: float) -> float:
+    def sync_deadline_s(self, baseline_s: float) -> float:
         """Return the deadline for syncing every HPA, given the sync interval measured without faults."""
-        return 2 * max(self.period_s, calm_s) + MACHINE_S
+        return 2 * max(self.period_s, baseline_s) + SLACK_S
 
 
-STEADY = Pace(period_s=2.0, lease_s=4.0, renew_s=3.0, retry_s=0.5)
+NORMAL = Timing(period_s=2.0, lease_s=4.0, renew_s=3.0, retry_s=0.5)
 # A short Lease, for tests that restart the controller often.
-BRISK = Pace(period_s=1.0, lease_s=2.0, renew_s=1.5, retry_s=0.3)
+FAST = Timing(period_s=1.0, lease_s=2.0, renew_s=1.5, retry_s=0.3)

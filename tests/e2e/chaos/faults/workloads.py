@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 REPLICAS = 2
 PER_REPLICA = 10
-LEAST, MOST = 1, 30
+MIN_REPLICAS, MAX_REPLICAS = 1, 30
 TOLERANCE = 0.1 + 1e-9
 _CHANGE_EVERY_S = 0.4
 _FOLLOW_EVERY_S = 0.3
 
 
-class World:
+class Workloads:
     """A set of HPAs and StatefulSets. Each pair shares a name from `targets`."""
 
     def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, count: int, seed: int) -> None:
@@ -36,7 +36,7 @@ class World:
         self.targets = [f"shop-{index:02}" for index in range(count)]
         self._plane = plane
         self._server = server
-        self._dice = random.Random(seed)  # noqa: S311  # not cryptographic
+        self._rng = random.Random(seed)  # noqa: S311  # not cryptographic
         self._needed: dict[str, int] = {}
         self._moving = asyncio.Event()
 
@@ -45,14 +45,14 @@ class World:
     async def start(cls, plane: ControlPlane, server: MetricsServer, count: int, seed: int) -> AsyncIterator[Self]:
         """Create the workloads in a temporary namespace and start changing their load."""
         namespace = await create_namespace(plane.admin, "faults")
-        world = cls(plane, server, namespace, count, seed)
-        for target in world.targets:
-            world._need(target, REPLICAS)
-            await world._create(target)
-        world._moving.set()
-        tasks = [asyncio.create_task(world._move()), asyncio.create_task(world._follow())]
+        workloads = cls(plane, server, namespace, count, seed)
+        for target in workloads.targets:
+            workloads._set_load(target, REPLICAS)
+            await workloads._create(target)
+        workloads._moving.set()
+        tasks = [asyncio.create_task(workloads._move()), asyncio.create_task(workloads._follow())]
         try:
-            yield world
+            yield workloads
         finally:
             for task in tasks:
                 task.cancel()
@@ -64,26 +64,26 @@ class World:
             if not task.cancelled():
                 task.result()
 
-    async def converges(self, timeout_s: float) -> None:
+    async def wait_converged(self, timeout_s: float) -> None:
         """Hold the load constant until every target has the required replicas. Raise TimeoutError otherwise."""
         self._moving.clear()
         try:
 
-            async def right() -> bool:
+            async def has_converged() -> bool:
                 sizes = await self._sizes()
-                wrong = {
+                problems = {
                     name: (sizes[name], size) for name, size in self._needed.items() if not _fits(sizes[name], size)
                 }
-                if wrong:
-                    raise _NotYetError(f"(actual, expected) replicas: {wrong}")
+                if problems:
+                    raise _NotConvergedError(f"(actual, expected) replicas: {problems}")
                 return True
 
-            ignoring = (_NotYetError, ApiError, *CONNECTION_ERRORS)
-            await wait_until(right, "all targets to fit their load", timeout_s=timeout_s, ignoring=ignoring)
+            ignoring = (_NotConvergedError, ApiError, *CONNECTION_ERRORS)
+            await wait_until(has_converged, "all targets to fit their load", timeout_s=timeout_s, ignoring=ignoring)
         finally:
             self._moving.set()
 
-    def _need(self, target: str, replicas: int) -> None:
+    def _set_load(self, target: str, replicas: int) -> None:
         values, namespace = self._server.values, self.namespace
         self._needed[target] = replicas
         values.set_external(namespace, f"load-{target}", Series(str(replicas * PER_REPLICA)))
@@ -99,18 +99,18 @@ class World:
             autoscalers.reference(STATEFUL_SET, target),
             [
                 autoscalers.external(f"load-{target}", averageValue=str(PER_REPLICA)),
-                autoscalers.of_object(service, f"guard-{target}", averageValue="1"),
+                autoscalers.object_metric(service, f"guard-{target}", averageValue="1"),
             ],
-            minimum=LEAST,
-            maximum=MOST,
+            minimum=MIN_REPLICAS,
+            maximum=MAX_REPLICAS,
         )
         await admin.create(autoscalers.path(namespace), manifest)
 
     async def _move(self) -> None:
         while True:
             await self._moving.wait()
-            for target in self._dice.sample(self.targets, max(1, len(self.targets) // 10)):
-                self._need(target, self._dice.randint(LEAST, MOST))
+            for target in self._rng.sample(self.targets, max(1, len(self.targets) // 10)):
+                self._set_load(target, self._rng.randint(MIN_REPLICAS, MAX_REPLICAS))
             await asyncio.sleep(_CHANGE_EVERY_S)
 
     async def _follow(self) -> None:
@@ -120,10 +120,10 @@ class World:
             try:
                 listed = await self._plane.admin.get(STATEFUL_SET.path(self.namespace), timeout_s=5.0)
                 for item in listed["items"]:
-                    wanted = item["spec"].get("replicas", 1)
-                    if item.get("status", {}).get("replicas") != wanted:
+                    expected = item["spec"].get("replicas", 1)
+                    if item.get("status", {}).get("replicas") != expected:
                         path = STATEFUL_SET.path(self.namespace, item["metadata"]["name"], "status")
-                        await self._plane.admin.patch(path, {"status": STATEFUL_SET.status(item, wanted, wanted)})
+                        await self._plane.admin.patch(path, {"status": STATEFUL_SET.status(item, expected, expected)})
             except (ApiError, *CONNECTION_ERRORS):
                 continue  # some faults stop the API server
 
@@ -137,5 +137,5 @@ def _fits(replicas: int, needed: int) -> bool:
     return replicas == needed or abs(needed / replicas - 1.0) <= TOLERANCE
 
 
-class _NotYetError(Exception):
+class _NotConvergedError(Exception):
     """Some targets have not converged."""

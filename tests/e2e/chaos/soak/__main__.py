@@ -12,9 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.e2e.chaos.faults.faulty_proxy import FaultyProxy, Trouble
-from tests.e2e.chaos.soak.checks import MIB, Sample, grown, growth_mib, lost, lost_for_good
-from tests.e2e.chaos.soak.workloads import World
+from tests.e2e.chaos.faults.faulty_proxy import FaultyProxy, ProxyFaults
+from tests.e2e.chaos.soak.checks import MIB, Sample, find_leaks, find_lost_hpas, growth_mib, retry_until_empty
+from tests.e2e.chaos.soak.workloads import Workloads
 from tests.support.cluster.accounts import controller_account
 from tests.support.cluster.aggregation import register_metrics_apis
 from tests.support.cluster.control_plane import ControlPlane
@@ -29,25 +29,25 @@ _CHECKED_EVERY_S = 20.0
 _REST_S = 4.0
 _SYNCED_MAX_S = 10.0
 """Ten sync periods, which distinguishes a lost HPA from a slow machine."""
-_LOOKED_AGAIN = 10
+_RETRIES = 10
 """Retries, one second apart, before an HPA counts as lost."""
 _RECORDED_MAX = "64Mi"
-_SLOW = Trouble(delay_s=1.0)
+_SLOW = ProxyFaults(delay_s=1.0)
 _SLOW_EVERY = 6
 """Delay requests in every sixth cycle, so that the connection pools reach their full size during the warm-up."""
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
-async def _sample(controller: ControllerProcess, began: float) -> Sample:
+async def _sample(controller: ControllerProcess, started_s: float) -> Sample:
     metrics = await controller.metrics()
     links = _descriptors(controller.process.pid)
     sockets = sum(link.startswith("socket:") for link in links)
     return Sample(
-        time.monotonic() - began,
+        time.monotonic() - started_s,
         metrics.total("process_resident_memory_bytes"),
         sockets,
         len(links) - sockets,
@@ -55,16 +55,16 @@ async def _sample(controller: ControllerProcess, began: float) -> Sample:
     )
 
 
-async def _lost(world: World, controller: ControllerProcess, at_s: float) -> list[str]:
+async def _lost(workloads: Workloads, controller: ControllerProcess, at_s: float) -> list[str]:
     """Return the HPAs that remain lost after retries, and print intermediate results."""
 
     async def look() -> list[str]:
-        found = lost(await controller.rows(), world.needed, _SYNCED_MAX_S)
+        found = find_lost_hpas(await controller.rows(), workloads.needed, _SYNCED_MAX_S)
         if found:
-            _say(f"{at_s:6.0f} s  {len(found)} pending: {', '.join(found[:3])}")
+            _print(f"{at_s:6.0f} s  {len(found)} pending: {', '.join(found[:3])}")
         return found
 
-    return await lost_for_good(look, lambda: asyncio.sleep(1.0), _LOOKED_AGAIN)
+    return await retry_until_empty(look, lambda: asyncio.sleep(1.0), _RETRIES)
 
 
 def _descriptors(pid: int) -> list[str]:
@@ -77,7 +77,7 @@ def _descriptors(pid: int) -> list[str]:
 
 
 async def _soak(
-    world: World,
+    workloads: Workloads,
     server: MetricsServer,
     proxy: FaultyProxy,
     controller: ControllerProcess,
@@ -85,60 +85,62 @@ async def _soak(
     warm_up: float,
 ) -> list[str]:
     """Run the soak test and return the lost HPAs and leaks."""
-    began, wrong, samples = time.monotonic(), [], []
+    started_s, problems, samples = time.monotonic(), [], []
     for look in itertools.count(1):
-        if (passed_s := time.monotonic() - began) >= minutes * 60:
+        if (passed_s := time.monotonic() - started_s) >= minutes * 60:
             break
-        with proxy.troubled(Trouble() if look % _SLOW_EVERY else _SLOW):
+        with proxy.injecting(ProxyFaults() if look % _SLOW_EVERY else _SLOW):
             await asyncio.sleep(_CHECKED_EVERY_S - _REST_S)
-        async with world.at_rest():
+        async with workloads.paused():
             await asyncio.sleep(_REST_S)
-            sample = await _sample(controller, began)
-            wrong += [f"{sample.at_s:.0f} s: {what}" for what in await _lost(world, controller, sample.at_s)]
+            sample = await _sample(controller, started_s)
+            problems += [f"{sample.at_s:.0f} s: {what}" for what in await _lost(workloads, controller, sample.at_s)]
         proxy.cut_watches()
         server.requests.clear()
         if passed_s >= warm_up * 60:
             samples.append(sample)
-        counts = world.counts
-        _say(
+        counts = workloads.counts
+        _print(
             f"{sample.at_s:6.0f} s  {sample.memory_bytes / MIB:6.1f} MiB  {sample.files:3.0f} files, "
             f"{sample.sockets:3.0f} sockets  {sample.tasks:3.0f} tasks  "
             f"{counts.created} created, {counts.changed} changed, {counts.deleted} deleted"
         )
-    async with world.at_rest():
-        await world.fits(timeout_s=120.0)
+    async with workloads.paused():
+        await workloads.wait_converged(timeout_s=120.0)
     if len(samples) > 1:
-        _say(f"memory grows by {growth_mib(samples):.2f} MiB in ten minutes")
-    return [*wrong, *grown(samples)]
+        _print(f"memory grows by {growth_mib(samples):.2f} MiB in ten minutes")
+    return [*problems, *find_leaks(samples)]
 
 
 async def _run(arguments: argparse.Namespace) -> int:
-    folder = Path(tempfile.mkdtemp(prefix="hpa-controller-soak-"))
-    _say(f"logs: {folder / 'logs'}")
+    directory = Path(tempfile.mkdtemp(prefix="hpa-controller-soak-"))
+    _print(f"logs: {directory / 'logs'}")
     # The audit log is not used here and would fill the disk.
     unaudited = ("--audit-log-path=", "--audit-policy-file=")
     async with (
-        ControlPlane.start(folder, api_server_flags=unaudited) as plane,
+        ControlPlane.start(directory, api_server_flags=unaudited) as plane,
         MetricsServer.start(plane.files) as server,
-        World.start(plane, server, hpas=arguments.hpas, per_s=arguments.per_second, seed=arguments.seed) as world,
+        Workloads.start(
+            plane, server, hpas=arguments.hpas, per_s=arguments.per_second, seed=arguments.seed
+        ) as workloads,
         FaultyProxy.start(plane, "soak", arguments.seed) as proxy,
     ):
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
         await install_controller_rbac(plane.admin)
         account = await controller_account(plane, "soak", proxy.url)
-        flags = (f"--namespaces={world.namespace}", f"--record-max-bytes={_RECORDED_MAX}")
+        flags = (f"--namespaces={workloads.namespace}", f"--record-max-bytes={_RECORDED_MAX}")
         async with ControllerProcess.start(
             plane, "soak", *flags, kubeconfig=account.kubeconfig, user=account.user
         ) as controller:
-            wrong = await _soak(world, server, proxy, controller, arguments.minutes, arguments.warm_up)
-            _tell(wrong)
-    return 1 if wrong else 0
+            problems = await _soak(workloads, server, proxy, controller, arguments.minutes, arguments.warm_up)
+            _report(problems)
+    return 1 if problems else 0
 
 
-def _tell(wrong: Sequence[str]) -> None:
-    for what in wrong[:50]:
-        _say(f"FAILED {what}")
-    _say(f"{len(wrong)} failures")
+def _report(problems: Sequence[str]) -> None:
+    for what in problems[:50]:
+        _print(f"FAILED {what}")
+    _print(f"{len(problems)} failures")
 
 
 def main() -> int:

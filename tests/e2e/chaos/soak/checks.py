@@ -30,11 +30,11 @@ class Sample:
 
 def growth_mib(samples: Sequence[Sample]) -> float:
     """Return the memory growth in MiB per ten minutes, by linear regression."""
-    times, sizes = [one.at_s for one in samples], [one.memory_bytes for one in samples]
+    times, sizes = [item.at_s for item in samples], [item.memory_bytes for item in samples]
     return statistics.linear_regression(times, sizes).slope * TEN_MINUTES_S / MIB
 
 
-def grown(samples: Sequence[Sample]) -> list[str]:
+def find_leaks(samples: Sequence[Sample]) -> list[str]:
     """Describe the leaks in idle samples taken after the warm-up.
 
     Counts are compared by their minimum in the first and last quarter, which ignores in-flight work.
@@ -47,13 +47,13 @@ def grown(samples: Sequence[Sample]) -> list[str]:
         found.append(f"memory grows by {growth:.2f} MiB in ten minutes")
     quarter = len(samples) // 4
     for name, spread in (("sockets", POOLED_MAX), ("files", 0), ("tasks", 0)):
-        first, last = (min(getattr(one, name) for one in part) for part in (samples[:quarter], samples[-quarter:]))
+        first, last = (min(getattr(item, name) for item in part) for part in (samples[:quarter], samples[-quarter:]))
         if last > first + spread:
             found.append(f"{name} went from {first:.0f} to {last:.0f}")
     return found
 
 
-def lost(rows: Sequence[Mapping[str, Any]], there: Collection[str], oldest_s: float) -> list[str]:
+def find_lost_hpas(rows: Sequence[Mapping[str, Any]], there: Collection[str], oldest_s: float) -> list[str]:
     """Describe HPAs that are missing from the /top rows, remain there after deletion or are overdue for a sync."""
     known = {str(row["name"]): row.get("syncedS") for row in rows}
     found = [f"{name} is not known" for name in there if name not in known]
@@ -64,7 +64,7 @@ def lost(rows: Sequence[Mapping[str, Any]], there: Collection[str], oldest_s: fl
     return found
 
 
-async def lost_for_good(
+async def retry_until_empty(
     look: Callable[[], Awaitable[list[str]]], pause: Callable[[], Awaitable[object]], pauses: int
 ) -> list[str]:
     """Retry a check until it finds nothing, and return the last result. New HPAs take a moment to appear."""

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tests.support.cluster.metrics_server import MetricsServer
 
 PODS = 2
-LEAST, MOST = 3, 12
+MIN_REPLICAS, MAX_REPLICAS = 3, 12
 """The range of required replicas. It exceeds PODS by more than the tolerance, so each load has one correct result."""
 PER_REPLICA = 10
 _REQUEST_MILLI = 100
@@ -42,7 +42,7 @@ class Counts:
     deleted: int = 0
 
 
-class World:
+class Workloads:
     """A changing set of workloads. `needed` maps each HPA to its expected replica count."""
 
     def __init__(self, plane: ControlPlane, server: MetricsServer, namespace: str, seed: int) -> None:
@@ -51,10 +51,10 @@ class World:
         self.counts = Counts()
         self._plane = plane
         self._server = server
-        self._dice = random.Random(seed)  # noqa: S311  # not cryptographic
+        self._rng = random.Random(seed)  # noqa: S311  # not cryptographic
         self._numbers = itertools.count()
-        self._calm = asyncio.Event()
-        self._calm.set()
+        self._running = asyncio.Event()
+        self._running.set()
 
     @classmethod
     @asynccontextmanager
@@ -63,12 +63,14 @@ class World:
     ) -> AsyncIterator[Self]:
         """Create `hpas` HPAs, then replace and edit `per_s` of them per second."""
         namespace = await create_namespace(plane.admin, "soak")
-        world = cls(plane, server, namespace, seed)
+        workloads = cls(plane, server, namespace, seed)
         for _ in range(0, hpas, _CREATED_AT_ONCE):
-            await asyncio.gather(*(world._create() for _ in range(min(_CREATED_AT_ONCE, hpas - len(world.needed)))))
-        tasks = [asyncio.create_task(world._load()), asyncio.create_task(world._churn(per_s))]
+            await asyncio.gather(
+                *(workloads._create() for _ in range(min(_CREATED_AT_ONCE, hpas - len(workloads.needed))))
+            )
+        tasks = [asyncio.create_task(workloads._load()), asyncio.create_task(workloads._churn(per_s))]
         try:
-            yield world
+            yield workloads
         finally:
             for task in tasks:
                 task.cancel()
@@ -80,44 +82,46 @@ class World:
                 task.result()
 
     @asynccontextmanager
-    async def at_rest(self) -> AsyncIterator[None]:
+    async def paused(self) -> AsyncIterator[None]:
         """Pause all object and load changes."""
-        self._calm.clear()
+        self._running.clear()
         try:
             yield
         finally:
-            self._calm.set()
+            self._running.set()
 
-    async def fits(self, timeout_s: float) -> None:
+    async def wait_converged(self, timeout_s: float) -> None:
         """Wait until every target has its expected replica count."""
 
-        async def right() -> bool:
+        async def has_converged() -> bool:
             listed = await self._plane.admin.get(STATEFUL_SET.path(self.namespace))
             sizes = {item["metadata"]["name"]: int(item["spec"]["replicas"]) for item in listed["items"]}
-            wrong = {name: (sizes.get(name), size) for name, size in self.needed.items() if sizes.get(name) != size}
-            if wrong:
-                raise _NotYetError(f"(actual, expected) replicas: {wrong}")
+            problems = {name: (sizes.get(name), size) for name, size in self.needed.items() if sizes.get(name) != size}
+            if problems:
+                raise _NotConvergedError(f"(actual, expected) replicas: {problems}")
             return True
 
-        await wait_until(right, "all targets to fit their load", timeout_s=timeout_s, ignoring=(_NotYetError,))
+        await wait_until(
+            has_converged, "all targets to fit their load", timeout_s=timeout_s, ignoring=(_NotConvergedError,)
+        )
 
     async def _load(self) -> None:
         while True:
             await asyncio.sleep(_LOAD_EVERY_S)
-            await self._calm.wait()
-            for name in self._dice.sample(sorted(self.needed), round(_LOAD_SHARE * len(self.needed))):
-                self._need(name)
+            await self._running.wait()
+            for name in self._rng.sample(sorted(self.needed), round(_LOAD_SHARE * len(self.needed))):
+                self._set_load(name)
 
     async def _churn(self, per_s: float) -> None:
         while True:
             await asyncio.sleep(1.0 / per_s)
-            await self._calm.wait()
-            gone, changed = self._dice.sample(sorted(self.needed), 2)
+            await self._running.wait()
+            gone, changed = self._rng.sample(sorted(self.needed), 2)
             await asyncio.gather(self._delete(gone), self._change(changed), self._create())
 
-    def _need(self, name: str) -> None:
+    def _set_load(self, name: str) -> None:
         values, namespace = self._server.values, self.namespace
-        self.needed[name] = replicas = self._dice.randint(LEAST, MOST)
+        self.needed[name] = replicas = self._rng.randint(MIN_REPLICAS, MAX_REPLICAS)
         total = str(replicas * PER_REPLICA)
         match _kind(name):
             case "external":
@@ -136,10 +140,10 @@ class World:
         manifest = STATEFUL_SET.manifest(name, PODS, requests={"cpu": f"{_REQUEST_MILLI}m"})
         target = await admin.create(STATEFUL_SET.path(namespace), manifest)
         for pod in _pods(name) if _kind(name) == "cpu" else ():
-            made = await admin.create(f"/api/v1/namespaces/{namespace}/pods", pod_of(target, pod))
+            created = await admin.create(f"/api/v1/namespaces/{namespace}/pods", pod_of(target, pod))
             path = f"/api/v1/namespaces/{namespace}/pods/{pod}/status"
-            await admin.patch(path, {"status": running_status(made)})
-        self._need(name)
+            await admin.patch(path, {"status": running_status(created)})
+        self._set_load(name)
         await admin.create(autoscalers.path(namespace), self._manifest(name))
         self.counts.created += 1
 
@@ -148,13 +152,16 @@ class World:
         metric = {
             "cpu": autoscalers.resource("cpu", averageUtilization=50),
             "external": autoscalers.external(name, averageValue=str(PER_REPLICA)),
-            "object": autoscalers.of_object(service, "load", averageValue=str(PER_REPLICA)),
+            "object": autoscalers.object_metric(service, "load", averageValue=str(PER_REPLICA)),
         }[_kind(name)]
         reference = autoscalers.reference(STATEFUL_SET, name)
-        return autoscalers.manifest(name, reference, [metric], minimum=1, maximum=2 * MOST)
+        return autoscalers.manifest(name, reference, [metric], minimum=1, maximum=2 * MAX_REPLICAS)
 
     async def _change(self, name: str) -> None:
-        change = {"maxReplicas": self._dice.randint(MOST, 3 * MOST), "minReplicas": self._dice.randint(1, LEAST)}
+        change = {
+            "maxReplicas": self._rng.randint(MAX_REPLICAS, 3 * MAX_REPLICAS),
+            "minReplicas": self._rng.randint(1, MIN_REPLICAS),
+        }
         await self._plane.admin.patch(autoscalers.path(self.namespace, name), {"spec": change})
         self.counts.changed += 1
 
@@ -187,5 +194,5 @@ def _service(namespace: str, name: str) -> DescribedObject:
     return DescribedObject(namespace, "services", name, "Service", "v1")
 
 
-class _NotYetError(Exception):
+class _NotConvergedError(Exception):
     """Some targets have not converged."""
