@@ -116,7 +116,7 @@ class Manager:
             workers.cancel()
             await asyncio.wait([workers], timeout=CANCEL_S)
             if components.checkpointer is not None:
-                await components.checkpointer.hand_over(whole=bool(drained))
+                await components.checkpointer.flush(complete=bool(drained))
         with suppress(TimeoutError):
             async with asyncio.timeout(EVENTS_DRAIN_S):
                 await components.event_recorder.drained()

@@ -28,9 +28,8 @@ from controller.manager.options import Options, check_lease
 from controller.manager.version import VersionTracker
 from controller.metrics.registry import Dependencies, combine
 from controller.metrics.router import MetricsRouter
-from controller.reconciler.checkpoint import monitor as histories
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
-from controller.reconciler.checkpoint.store import KubeHistories
+from controller.reconciler.checkpoint.store import ConfigMapStore
 from controller.reconciler.controller import HorizontalController, SyncSteps
 from controller.reconciler.fetch import Fetcher, MetricsReader
 from controller.reconciler.foreign_writers import ForeignWriterDetector
@@ -208,7 +207,7 @@ class Components:
         if options.keep_history_interval_s is None:
             return None
         checkpointer = Checkpointer(
-            KubeHistories(self.client, self._lease_namespace, options.lease_name),
+            ConfigMapStore(self.client, self._lease_namespace, options.lease_name),
             self.autoscalers,
             self._leadership,
             self._clock,
@@ -253,7 +252,8 @@ class Components:
         modes = Counter(map(self._get_mode, self.autoscalers))
         yield gauge(f"{OURS}_hpas", "Number of HPAs by mode.", [((mode,), modes[mode]) for mode in MODES], ("mode",))
         yield from self.informers.families()
-        yield from histories.families(self.checkpointer)
+        if self.checkpointer is not None:
+            yield from self.checkpointer.collect()
         yield from self.observers.families(syncing=is_syncing)
         if is_syncing:
             yield from self.monitor.desired_families()

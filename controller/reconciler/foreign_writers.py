@@ -18,7 +18,7 @@ from controller.api.objects import EventSink, HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.kube.errors import NotLeading
 from controller.kube.leaderelection.leadership import Leadership
-from controller.reconciler.checkpoint.records import PERIOD_LONGEST_NS
+from controller.reconciler.checkpoint.records import POLICY_PERIOD_MAX_NS
 from controller.reconciler.modes import ModeStore
 from controller.util.aio import notify
 from controller.util.clock import Clock
@@ -171,7 +171,7 @@ class ForeignWriterDetector:
         write = state.last_write = ForeignWrite(manager, old.status, new.status, now.monotonic_ns)
         if write.change:
             # A standby never acknowledges rescales, so drop those that no scaling policy can still count.
-            recent = (rescale for rescale in state.rescales if now.monotonic_ns - rescale.at_ns < PERIOD_LONGEST_NS)
+            recent = (rescale for rescale in state.rescales if now.monotonic_ns - rescale.at_ns < POLICY_PERIOD_MAX_NS)
             state.rescales = (*recent, Rescale(write.change, _last_scale_monotonic_ns(new.status, now)))
         notify(self._listeners, new.key, new, write)
 

@@ -1,1 +1,5 @@
-"""Histories that outlive a process: what of them is kept, how it is written, and how it is taken up again (pure)."""
+"""Checkpoints of scaling history in ConfigMaps (`--keep-history`).
+
+There is no upstream counterpart: kube-controller-manager loses its recommendations and scale events when it restarts.
+`checkpointer` is the entry point. It saves one record per HPA, grouped into chunks of one ConfigMap each.
+"""

@@ -1,17 +1,17 @@
-"""Keeps the histories of all HPAs beyond this process, and takes up what earlier leaders have left (`--keep-history`).
+"""Periodic saving of HPA histories, and their restoration in a new leader term.
 
-Saving delays no sync: it takes what syncs have left behind, and writes one object at a time, evenly over the interval.
-Every write names the version that it replaces; on a conflict the object is read, and only then is it asked whether we
-still lead. So whoever has lost the Lease never overwrites its successor.
+Saves run in the background, one chunk at a time, and never delay a sync. Each write carries a resourceVersion that
+was read before the leadership check, so a former leader cannot overwrite its successor's checkpoint.
 """
 
 import asyncio
 import secrets
 from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import structlog
+from prometheus_client.core import Metric
 
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncRecord
@@ -22,23 +22,24 @@ from controller.informer.store import Store
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
 from controller.kube.leaderelection.leadership import Tenured
 from controller.kube.retry import Random
-from controller.reconciler.checkpoint.chunks import Chunk, digest, encoding
-from controller.reconciler.checkpoint.interfaces import HistoryStore
-from controller.reconciler.checkpoint.loader import CheckpointLoader, in_steps
-from controller.reconciler.checkpoint.records import WINDOW_LONGEST_NS, fresh, resumed, unrecorded
-from controller.reconciler.checkpoint.state import ChunkState, ChunkStates, Latest
+from controller.reconciler.checkpoint.chunks import Chunk, digest, encode_chunk
+from controller.reconciler.checkpoint.loader import CheckpointLoader
+from controller.reconciler.checkpoint.records import WINDOW_MAX_NS, infer_history, is_fresh, restore_history
+from controller.reconciler.checkpoint.state import ChunkState, ChunkStates, LastSync
+from controller.reconciler.checkpoint.store import CheckpointStore
+from controller.telemetry.families import counter, gauge
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 
-HAND_OVER_MAX_S: Final = 5.0
+FLUSH_TIMEOUT_S: Final = 5.0
 TICK_S: Final = 1.0
-"""How often it is looked whether a term has begun, and which object is to be saved."""
+"""Time between checks for a new leader term and for chunks to save."""
 
-UNCHANGED_EVERY_S: Final = 60.0
-"""How often an object is saved in which nothing but time has passed."""
+REFRESH_INTERVAL_S: Final = 60.0
+"""Save interval for unchanged chunks. Old timestamps would look like missed syncs to the next leader."""
 
 HPAS_PER_ITERATION: Final = 20
-COMPLAIN_S: Final = 60.0
+WARNING_INTERVAL_S: Final = 60.0
 SAVE_ATTEMPTS: Final = 3
 _JITTER: Final = 0.2
 
@@ -46,17 +47,16 @@ _log = structlog.get_logger(__name__)
 
 
 class Checkpointer:
-    """The port `Past`; an observer of syncs and of the cache of HPAs. `run` saves until cancelled.
+    """Sync observer and HPA event handler that saves and restores scaling histories.
 
     Attributes:
-        saves: how often objects were saved, by result: `saved`, `conflict`, `error`.
-        taken_up: HPAs that went on with a history of an earlier term.
-        size_bytes: of all objects together, as last saved.
+        saves: Number of chunk writes by result: `saved`, `conflict` or `error`.
+        restored_count: Number of HPAs that continued with a history from an earlier term.
     """
 
     def __init__(
         self,
-        store: HistoryStore,
+        store: CheckpointStore,
         autoscalers: Store[HorizontalPodAutoscaler],
         leadership: Tenured,
         clock: Clock,
@@ -67,243 +67,248 @@ class Checkpointer:
         *,
         all_listed: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`interval_s`: how often every object is saved at most. `all_listed`: no HPA is missing in `autoscalers`."""
+        """Create a checkpointer that saves each chunk at most once per `interval_s`.
+
+        `all_listed` returns whether `autoscalers` is complete. Only then are records of unknown HPAs dropped.
+        """
         self._store = store
-        self._takeover = CheckpointLoader(store, clock, random)
+        self._loader = CheckpointLoader(store, clock, random)
         self._autoscalers = autoscalers
         self._leadership = leadership
         self._clock = clock
         self._random = random
         self._settings = settings
         self._period_ns = round(period_s * NANOSECONDS)
-        self._window_ns = max(WINDOW_LONGEST_NS, settings.downscale_stabilization_ns)
+        self._window_ns = max(WINDOW_MAX_NS, settings.downscale_stabilization_ns)
         self._interval_s = interval_s
         self._all_listed = all_listed
         self._run = secrets.token_hex(8)
-        self._parts = ChunkStates()
-        self._saving: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self._term = self._said_term = 0
-        self._since_ns = 0
-        self._held_tenure: int | None = None
-        self._taking_over = asyncio.Lock()
+        self._states = ChunkStates()
+        self._save_locks: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._term = self._saved_term = 0
+        self._term_start_ns = 0
+        self._lease_epoch: int | None = None
+        self._load_lock = asyncio.Lock()
         self._sizes: dict[int, int] = {}
-        self._complained_s = float("-inf")
-        self._whole: bool | None = None
+        self._last_warning_s = float("-inf")
+        self._final_save_complete: bool | None = None
         self.saves: Counter[str] = Counter(saved=0, conflict=0, error=0)
-        self.taken_up = 0
+        self.restored_count = 0
 
-    @property
-    def size_bytes(self) -> int:
-        """See the class."""
-        return sum(self._sizes.values())
+    def collect(self) -> Iterable[Metric]:
+        """Yield the checkpoint metrics."""
+        saves = [((result,), count) for result, count in self.saves.items()]
+        yield counter("hpa_controller_history_saves", "Writes of checkpoint ConfigMaps.", saves, ("result",))
+        yield gauge("hpa_controller_history_bytes", "Total size of the checkpoints.", [((), sum(self._sizes.values()))])
+        yield counter(
+            "hpa_controller_histories_taken_up",
+            "Histories restored from an earlier leader term.",
+            [((), self.restored_count)],
+        )
 
-    # --- what syncs see of it ---
+    async def restore(self, hpa: HorizontalPodAutoscaler, scale: Scale, initial: History) -> History:
+        """Return the history for an HPA's first sync of this term, loading the checkpoint if necessary.
 
-    async def resumed(self, watched: HorizontalPodAutoscaler, scale: Scale, begun: History) -> History:
-        """See ports.Past."""
-        await self._take_over()
-        key = digest(watched.uid)
-        record = self._parts.of(key).left.get(key)
-        autoscaler = Autoscaler(watched.namespace, watched.name, watched.spec, self._settings)
-        status, now = watched.status, self._clock.now()
+        `initial` holds the scale events seen from other controllers. Load errors are logged, not raised.
+        """
+        await self._ensure_loaded()
+        key = digest(hpa.uid)
+        record = self._states.for_key(key).inherited.get(key)
+        autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, self._settings)
+        status, now = hpa.status, self._clock.now()
         if record is None:
-            return unrecorded(autoscaler, status, scale.replicas, begun, now)
-        return resumed(
+            return infer_history(autoscaler, status, scale.replicas, initial, now)
+        return restore_history(
             record,
             autoscaler=autoscaler,
             status=status,
             replicas=scale.replicas,
-            begun=begun,
+            initial=initial,
             now=now,
             period_ns=self._period_ns,
         )
 
     def __call__(self, sync: SyncRecord) -> None:
-        """Keep what a sync has left; see ports.SyncObserver."""
+        """Remember the history after a sync, for the next save."""
         history, scale = sync.result.history, sync.observation.scale
         if history.recommendations is None or not isinstance(scale, Scale):
             return
-        if sync.now.monotonic_ns < self._since_ns:
-            return  # it began in an earlier term, and somebody else may have decided since
+        if sync.now.monotonic_ns < self._term_start_ns:
+            return  # The sync started in an earlier term. Another leader may have scaled since.
         if not sync.autoscaler.same_uid(self._autoscalers.get(sync.autoscaler.key)):
-            return  # it went, or was made anew, while the sync was in hand: nobody would forget it again
+            return  # The HPA was deleted or recreated during the sync, so its entry would leak.
         scaled_to = sync.result.scaled_to
         replicas = scale.replicas if scaled_to is None else scaled_to
         stabilization = sync.decision.stabilization
-        asked = None if stabilization is None else stabilization.desired
+        recommendation = None if stabilization is None else stabilization.desired
         key = digest(sync.autoscaler.uid)
-        latest = Latest(history, replicas, sync.concluded.monotonic_ns, asked)
-        part = self._parts.of(key)
-        self.taken_up += part.put(key, latest)
-        part.changed |= scaled_to is not None
+        latest = LastSync(history, replicas, sync.concluded.monotonic_ns, recommendation)
+        state = self._states.for_key(key)
+        self.restored_count += state.put(key, latest)
+        state.dirty |= scaled_to is not None
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """Forget an HPA that is gone, and one that was made anew; see cache.Observer."""
+        """Drop the history of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
-            self._parts.of(digest(old.uid)).forget(old.uid)
+            self._states.for_key(digest(old.uid)).forget(old.uid)
 
-    # --- taking over ---
-
-    async def _take_over(self) -> None:
-        """Once per term of leadership: what was left. Others wait for the one that does it."""
-        async with self._taking_over:
+    async def _ensure_loaded(self) -> None:
+        """Load the checkpoint once per leader term. Concurrent callers wait for the first."""
+        async with self._load_lock:
             term = self._leadership.term
             if term == self._term:
                 return
-            tenure = self._leadership.tenure
-            if self._term and tenure is not None and tenure == self._held_tenure:
-                # Nobody has led since: what we remember is newer than what we have saved.
-                self._parts.begin_term(self._clock.now(), self._window_ns)
+            lease_epoch = self._leadership.tenure
+            if self._term and lease_epoch is not None and lease_epoch == self._lease_epoch:
+                # No other instance led in between, so memory is newer than the checkpoint.
+                self._states.begin_term(self._clock.now(), self._window_ns)
             else:
-                self._parts = await self._load(tenure)
-            self._term, self._held_tenure = term, tenure
-            self._since_ns = self._clock.now().monotonic_ns
+                self._states = await self._load(lease_epoch)
+            self._term, self._lease_epoch = term, lease_epoch
+            self._term_start_ns = self._clock.now().monotonic_ns
 
-    async def _load(self, tenure: int | None) -> ChunkStates:
-        """What the objects hold, as far as they can be read now."""
-        parts, shards = await self._takeover.read(lambda: len(self._autoscalers))
-        known, now = self._known(), self._clock.now()
-        for shard in shards:
-            parts.take(shard, known, tenure=tenure, now=now, window_ns=self._window_ns)
-        _log.info("kept histories are read", hpas=parts.left, objects=len(shards))
-        return parts
+    async def _load(self, lease_epoch: int | None) -> ChunkStates:
+        """Read all available chunks and return their usable records."""
+        states, chunks = await self._loader.read(lambda: len(self._autoscalers))
+        known, now = self._existing_keys(), self._clock.now()
+        for chunk in chunks:
+            states.merge(chunk, known, lease_epoch=lease_epoch, now=now, window_ns=self._window_ns)
+        _log.info("loaded checkpoint", hpas=states.inherited_count, chunks=len(chunks))
+        return states
 
-    def _known(self) -> set[bytes] | None:
-        """All HPAs that there are; None where not all could be listed."""
-        return {digest(watched.uid) for watched in self._autoscalers} if self._all_listed() else None
+    def _existing_keys(self) -> set[bytes] | None:
+        """Return the UID digests of all HPAs, or None if the cache is incomplete."""
+        return {digest(hpa.uid) for hpa in self._autoscalers} if self._all_listed() else None
 
-    async def _take_late(self, number: int) -> None:
-        """What could not be read when the term began: HPAs that have not been synced since go on with it.
-
-        Failures are counted and said, and met again the next time.
-        """
+    async def _retry_load(self, number: int) -> None:
+        """Retry a chunk that was unreadable at the start of the term. Only HPAs not yet synced use its records."""
         try:
-            shard = await self._takeover.load(self._parts[number], number)
+            chunk = await self._loader.load(self._states[number], number)
         except ApiError as error:
-            self._complain(number, error)
+            self._report_error(number, error)
             return
-        if shard is not None:
+        if chunk is not None:
             now, window_ns = self._clock.now(), self._window_ns
-            self._parts.extend(shard.shards)
-            self._parts.take(shard, self._known(), tenure=self._held_tenure, now=now, window_ns=window_ns)
-            _log.info("a kept history is read at last", object=number, hpas=self._parts.left)
-
-    # --- saving ---
+            self._states.extend(chunk.chunk_count)
+            self._states.merge(
+                chunk, self._existing_keys(), lease_epoch=self._lease_epoch, now=now, window_ns=window_ns
+            )
+            _log.info("loaded checkpoint chunk after retry", chunk=number, hpas=self._states.inherited_count)
 
     async def run(self) -> None:
-        """Save what has changed, each object at most once per interval; all of them at the beginning of a term."""
+        """Save all chunks when a term starts, then save changed chunks in rotation until cancelled."""
         loop = asyncio.get_running_loop()
         number, next_s = 0, loop.time()
         while True:
             await asyncio.sleep(TICK_S * (1.0 + _JITTER * (self._random() - 0.5)))
             try:
                 self._leadership.check()
-                if self._said_term != self._leadership.term:
-                    await self._take_over()
-                    # At once, so that nobody takes for our last word what others said before us.
+                if self._saved_term != self._leadership.term:
+                    await self._ensure_loaded()
+                    # Clear the previous leader's `complete` flag before it becomes outdated.
                     await self._save_all()
-                    self._said_term = self._term
-                self._parts.grow(len(self._autoscalers))
+                    self._saved_term = self._term
+                self._states.grow(len(self._autoscalers))
                 while next_s <= loop.time():
-                    next_s = max(next_s, loop.time() - self._interval_s) + self._interval_s / len(self._parts)
-                    # The first object says how many there are: it comes last.
-                    number = (min(number, len(self._parts)) or len(self._parts)) - 1
-                    if self._parts[number].unread:
-                        # Replaced the next time: by then the others have been saved with what it holds of theirs.
-                        await self._take_late(number)
-                    elif self._due(self._parts[number]):
-                        await self._saved(number)
+                    next_s = max(next_s, loop.time() - self._interval_s) + self._interval_s / len(self._states)
+                    # Count down, because chunk 0 announces the number of chunks and must be saved last.
+                    number = (min(number, len(self._states)) or len(self._states)) - 1
+                    if self._states[number].unread:
+                        # Overwrite it in the next rotation, after its records were saved in their new chunks.
+                        await self._retry_load(number)
+                    elif self._needs_save(self._states[number]):
+                        await self._save(number)
             except NotLeading:
                 pass
-            except Exception:  # noqa: BLE001 - HPAs are scaled whether their histories can be kept or not
-                _log.exception("histories could not be saved")
+            except Exception:  # noqa: BLE001 - a checkpoint failure must not stop autoscaling
+                _log.exception("failed to save checkpoint")
                 self.saves["error"] += 1
 
-    async def hand_over(self, *, whole: bool) -> None:
-        """Save everything, within five seconds, for whoever leads next.
+    async def flush(self, *, complete: bool) -> None:
+        """Save all chunks at shutdown, giving up after `FLUSH_TIMEOUT_S`.
 
-        `whole`: every sync that was begun has been concluded.
+        `complete` must be True only if every started sync has finished.
         """
-        self._whole = whole
+        self._final_save_complete = complete
         if not self._term or self._term != self._leadership.term:
             return
         try:
-            async with asyncio.timeout(HAND_OVER_MAX_S):
+            async with asyncio.timeout(FLUSH_TIMEOUT_S):
                 await self._save_all()
         except (NotLeading, TimeoutError):
             pass
-        except Exception:  # noqa: BLE001 - what comes after it, the Lease above all, must be given back all the same
-            _log.exception("histories could not be saved")
+        except Exception:  # noqa: BLE001 - shutdown must continue and release the Lease
+            _log.exception("failed to save checkpoint")
             self.saves["error"] += 1
 
     async def _save_all(self) -> None:
-        self._parts.grow(len(self._autoscalers))
-        unread = [number for number in range(len(self._parts)) if self._parts[number].unread]
-        await asyncio.gather(*map(self._take_late, unread))
-        await asyncio.gather(*(self._saved(number) for number in range(1, len(self._parts))))
-        await self._saved(0)
+        self._states.grow(len(self._autoscalers))
+        unread = [number for number in range(len(self._states)) if self._states[number].unread]
+        await asyncio.gather(*map(self._retry_load, unread))
+        await asyncio.gather(*(self._save(number) for number in range(1, len(self._states))))
+        await self._save(0)
 
-    def _due(self, part: ChunkState) -> bool:
+    def _needs_save(self, state: ChunkState) -> bool:
         now_s = asyncio.get_running_loop().time()
-        return self._whole is None and (part.changed or now_s - part.saved_s >= UNCHANGED_EVERY_S)
+        return self._final_save_complete is None and (state.dirty or now_s - state.saved_s >= REFRESH_INTERVAL_S)
 
-    async def _saved(self, number: int) -> None:
-        """Save one object; failures are counted and said, and met again the next time."""
-        part = self._parts[number]
-        if part.unread:
-            return  # what it holds would be lost
-        if number == 0 and not all(self._parts[each].exists for each in range(1, len(self._parts))):
-            return  # it would promise objects that do not exist yet
-        async with self._saving[number]:
-            part.changed = False
+    async def _save(self, number: int) -> None:
+        """Save one chunk. After an API error, the chunk stays dirty and is retried in the next rotation."""
+        state = self._states[number]
+        if state.unread:
+            return  # Overwriting an unread chunk would lose its records.
+        if number == 0 and not all(self._states[each].exists for each in range(1, len(self._states))):
+            return  # Chunk 0 must not announce chunks that do not exist yet.
+        async with self._save_locks[number]:
+            state.dirty = False
             try:
-                part.version = await self._written(number, part)
+                state.version = await self._write(number, state)
             except ApiError as error:
-                part.changed = True
-                part.version = None
-                self._complain(number, error)
+                state.dirty = True
+                state.version = None
+                self._report_error(number, error)
             except NotLeading:
-                part.changed = True
+                state.dirty = True
                 raise
             else:
-                part.exists = True
+                state.exists = True
                 self.saves["saved"] += 1
-                part.saved_s = asyncio.get_running_loop().time()
+                state.saved_s = asyncio.get_running_loop().time()
 
-    async def _written(self, number: int, part: ChunkState) -> str:
-        """The version after writing. Raises ApiError or NotLeading."""
+    async def _write(self, number: int, state: ChunkState) -> str:
+        """Write a chunk, retrying conflicts, and return its new resourceVersion. Raises ApiError or NotLeading."""
         term = self._term
-        body = await self._encoded(part)
+        body = await self._encode(state)
         self._sizes[number] = len(body)
         for _ in range(SAVE_ATTEMPTS):
-            if part.version is None:
-                part.version = (await self._store.load(number)).version
-            # In this order: what was read is older than this moment, at which nobody else leads.
+            if state.version is None:
+                state.version = (await self._store.load(number)).version
+            # Checking after the read proves that the version does not come from a successor's write.
             self._leadership.check()
             if term != self._leadership.term:
-                raise NotLeading("another term has begun")
+                raise NotLeading("the leader term changed during the save")
             try:
-                return await self._store.save(number, body, part.version)
+                return await self._store.save(number, body, state.version)
             except (Conflict, NotFound):
                 self.saves["conflict"] += 1
-                part.version = None
-        raise Conflict("it is written by another controller, too", 409)
+                state.version = None
+        raise Conflict("another controller keeps updating the checkpoint ConfigMap", 409)
 
-    async def _encoded(self, part: ChunkState) -> bytes:
-        """All of it as bytes, a few HPAs at a time so that no sync waits for long."""
+    async def _encode(self, state: ChunkState) -> bytes:
+        """Serialize the current content of a chunk, yielding to the event loop between batches."""
         now = self._clock.now()
-        records = {key: record for key, record in part.left.items() if fresh(record, now, self._window_ns)}
-        for index, (key, latest) in enumerate(list(part.latest.items())):
+        records = {key: record for key, record in state.inherited.items() if is_fresh(record, now, self._window_ns)}
+        for index, (key, latest) in enumerate(list(state.latest.items())):
             records[key] = latest.record(now, self._window_ns)
             if index % HPAS_PER_ITERATION == HPAS_PER_ITERATION - 1:
                 await asyncio.sleep(0)
-        whole = bool(self._whole)
-        shard = Chunk(now.wall_ns, self._run, self._held_tenure, whole, len(self._parts), records)
-        return await in_steps(encoding(shard))
+        complete = bool(self._final_save_complete)
+        chunk = Chunk(now.wall_ns, self._run, self._lease_epoch, complete, len(self._states), records)
+        return await encode_chunk(chunk)
 
-    def _complain(self, number: int, error: ApiError) -> None:
+    def _report_error(self, number: int, error: ApiError) -> None:
         self.saves["error"] += 1
         now_s = asyncio.get_running_loop().time()
-        if now_s - self._complained_s >= COMPLAIN_S:
-            self._complained_s = now_s
-            _log.warning("histories cannot be saved: a restart would forget them", object=number, error=str(error))
+        if now_s - self._last_warning_s >= WARNING_INTERVAL_S:
+            self._last_warning_s = now_s
+            _log.warning("failed to save checkpoint", chunk=number, error=str(error))

@@ -1,12 +1,13 @@
-"""The format `hpa-history/1`: records of many HPAs as bytes, bounded in size; damage is found, not guessed at.
+"""The checkpoint format: zlib-compressed MessagePack chunks that each fit in a ConfigMap.
 
-A shard is zlib-compressed msgpack. Times are milliseconds, each told by its distance from the one before, so that they
-take few bytes; they are rounded towards the present, which lets an entry count for up to a millisecond longer.
+Timestamps are delta-encoded milliseconds. They are rounded up, so an entry never expires early. Encoding and
+decoding yield to the event loop regularly, so that long histories do not delay syncs.
 """
 
+import asyncio
 import hashlib
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from itertools import accumulate
 from typing import Annotated, Final
 
@@ -18,28 +19,28 @@ from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX
 from controller.reconciler.checkpoint.records import Record
 
 FORMAT: Final = 1
-HPAS_PER_SHARD: Final = 320
-"""700 kB at most at a sync period of 15 s, for an hour of falling load: 241 recommendations and 121 rescales each."""
+HPAS_PER_CHUNK: Final = 320
+"""Fits the worst case at a 15 s sync period without loss: 241 recommendations and 121 scale events per HPA."""
 
-SHARDS_MAX: Final = 32
+CHUNKS_MAX: Final = 32
 BYTES_MAX: Final = 900_000
-"""A ConfigMap may have 1 MiB."""
+"""Compressed size limit, with headroom below the 1 MiB limit of a ConfigMap."""
 
 ENTRIES_MAX: Final = 1_024
-"""How many recommendations, and how many rescales of a direction, are kept of an HPA at most."""
+"""Limit per HPA on each of its lists: recommendations, scale-ups and scale-downs."""
 
 RECORDS_PER_STEP: Final = 4
-"""How many are packed or unpacked in one go: some milliseconds where their histories are long."""
+"""Number of records to convert before yielding to the event loop."""
 
-UNPACKED_MAX: Final = 8 * 1024 * 1024
-"""What is written that fills a ConfigMap has less than 4 MiB; as objects it takes some 50 times as much."""
+UNCOMPRESSED_BYTES_MAX: Final = 8 * 1024 * 1024
+"""Uncompressed size limit, which protects against decompression bombs."""
 
 _DIGEST_BYTES: Final = 12
 _RECORDS_MAX: Final = BYTES_MAX // _DIGEST_BYTES
-"""Digests cannot be compressed."""
+"""Digests are incompressible, so a valid chunk cannot hold more records."""
 
 _MILLISECOND: Final = 1_000_000
-_ENTRIES_LEAST: Final = 2
+_ENTRIES_MIN: Final = 2
 
 _Int64 = Annotated[int, Meta(ge=-(2**62), le=2**62)]
 _Ago = Annotated[int, Meta(ge=-(2**40), le=2**40)]
@@ -47,27 +48,27 @@ _Replicas = Annotated[int, Meta(ge=0, le=REPLICAS_MAX)]
 _Numbers = Annotated[list[_Ago], Meta(max_length=2 * ENTRIES_MAX)]
 
 
-class DamagedError(ValueError):
-    """The bytes are no shard that this program can read; the message says why, in a few words."""
+class CorruptChunkError(ValueError):
+    """A chunk is corrupt or uses an unsupported format version."""
 
 
 class Chunk(msgspec.Struct, frozen=True):
-    """What one object holds.
+    """The content of one checkpoint ConfigMap.
 
     Attributes:
-        saved_ns: when (wall).
-        run: which process saved it.
-        tenure: which holder of the Lease that was, see ports.Tenured; None without leader election.
-        whole: nothing has been decided by that process since.
-        shards: how many there are in all.
-        records: by `digest` of the HPA's uid.
+        saved_ns: Wall-clock time of the save.
+        run: Random ID of the process that saved it.
+        lease_epoch: The writer's Lease epoch, or None without leader election.
+        complete: True if the writer shut down cleanly and made no decisions after this save.
+        chunk_count: Number of chunks in the checkpoint.
+        records: Histories by `digest` of the HPA's UID.
     """
 
     saved_ns: int
     run: str
-    tenure: int | None
-    whole: bool
-    shards: int
+    lease_epoch: int | None
+    complete: bool
+    chunk_count: int
     records: Mapping[bytes, Record]
 
 
@@ -76,7 +77,7 @@ class _PackedRecord(msgspec.Struct, array_like=True):
     synced_ago: _Ago
     replicas: _Replicas
     partial: bool
-    # Pairs, one after the other: how long before the entry before it, and how many; outdated rescales are negative.
+    # Flattened (milliseconds before the previous entry, count) pairs. Outdated scale events have negative counts.
     recommendations: _Numbers
     scale_ups: _Numbers
     scale_downs: _Numbers
@@ -90,125 +91,108 @@ class _Packed(msgspec.Struct, array_like=True):
     format: int
     saved_ms: _Int64
     run: Annotated[str, Meta(max_length=100)]
-    tenure: _Int64 | None
-    whole: bool
-    shards: Annotated[int, Meta(ge=1, le=SHARDS_MAX)]
+    lease_epoch: _Int64 | None
+    complete: bool
+    chunk_count: Annotated[int, Meta(ge=1, le=CHUNKS_MAX)]
     records: Annotated[list[_PackedRecord], Meta(max_length=_RECORDS_MAX)]
 
 
 _VERSION: Final = msgspec.msgpack.Decoder(_Version)
 _PACKED: Final = msgspec.msgpack.Decoder(_Packed)
-_EMPTY: Final = msgspec.msgpack.encode([])
 
 
 def digest(uid: str) -> bytes:
-    """What stands for an HPA: another one of the same name has another."""
+    """Return the 12-byte record key for an HPA's UID."""
     return hashlib.blake2b(uid.encode("utf-8", "surrogatepass"), digest_size=_DIGEST_BYTES).digest()
 
 
-def shard_of(key: bytes, shards: int) -> int:
-    """In which of so many shards an HPA's record is."""
-    return int.from_bytes(key[:4], "big") % shards
+def chunk_number(key: bytes, chunk_count: int) -> int:
+    """Return the number of the chunk that stores a record key."""
+    return int.from_bytes(key[:4], "big") % chunk_count
 
 
-def shards_for(hpas: int) -> int:
-    """How many shards so many HPAs need: a power of two, at most 32."""
-    shards = 1
-    while shards < SHARDS_MAX and hpas > shards * HPAS_PER_SHARD:
-        shards *= 2
-    return shards
+def chunks_needed(hpas: int) -> int:
+    """Return the number of chunks needed for `hpas` HPAs: a power of two, at most `CHUNKS_MAX`."""
+    chunk_count = 1
+    while chunk_count < CHUNKS_MAX and hpas > chunk_count * HPAS_PER_CHUNK:
+        chunk_count *= 2
+    return chunk_count
 
 
-def encoding(shard: Chunk, bytes_max: int = BYTES_MAX) -> Iterator[bytes | None]:
-    """The shard as bytes, at most `bytes_max`, after None for each step on the way: others may do something meanwhile.
+async def encode_chunk(chunk: Chunk, bytes_max: int = BYTES_MAX) -> bytes:
+    """Serialize a chunk into at most `bytes_max` bytes.
 
-    Where it would be more, neighbouring entries become one, which counts as the latest of them did: windows and
-    policies then hold longer, never shorter. At the very least the records that were synced last are in it.
+    If it does not fit, adjacent entries are merged under their latest timestamp, so that they expire late rather than
+    early. As a last resort, the least recently synced HPAs are dropped.
     """
-    records = dict(shard.records)
-    entries_max = min(ENTRIES_MAX, max(map(_longest, records.values()), default=0))
+    records, saved_ms = dict(chunk.records), chunk.saved_ns // _MILLISECOND
+    entries_max = min(ENTRIES_MAX, max(map(_longest_list, records.values()), default=0))
     while True:
-        packed, unpacked_bytes = b"", 0
-        for step in _packing(shard, records, entries_max):
-            packed, unpacked_bytes = step or (packed, unpacked_bytes)
-            yield None
-        if (len(packed) <= bytes_max and unpacked_bytes <= UNPACKED_MAX) or not records:
-            yield packed
-            return
-        if entries_max > _ENTRIES_LEAST:
+        packed = _Packed(FORMAT, saved_ms, chunk.run, chunk.lease_epoch, chunk.complete, chunk.chunk_count, [])
+        for number, (key, record) in enumerate(records.items(), 1):
+            packed.records.append(_pack_record(key, record, saved_ms, entries_max))
+            if number % RECORDS_PER_STEP == 0:
+                await asyncio.sleep(0)
+        payload = msgspec.msgpack.encode(packed)
+        compressed = zlib.compress(payload, zlib.Z_BEST_SPEED)
+        if (len(compressed) <= bytes_max and len(payload) <= UNCOMPRESSED_BYTES_MAX) or not records:
+            return compressed
+        if entries_max > _ENTRIES_MIN:
             entries_max //= 2
         else:
             latest = sorted(records.items(), key=lambda item: -item[1].synced_ns)
             records = dict(latest[: len(latest) // 2])
 
 
-def decoding(packed: bytes) -> Iterator[Chunk | None]:
-    """The shard of such bytes, after None for each step on the way: others may do something meanwhile.
+async def decode_chunk(packed: bytes) -> Chunk:
+    """Parse and validate a serialized chunk.
 
     Raises:
-        DamagedError: they are damaged, or of a later format.
+        CorruptChunkError: The data is corrupt or has an unsupported format version.
     """
     try:
         unpacker = zlib.decompressobj()
-        text = unpacker.decompress(packed, UNPACKED_MAX)
+        text = unpacker.decompress(packed, UNCOMPRESSED_BYTES_MAX)
         if not unpacker.eof:
-            raise DamagedError("it is cut off, or far too large")
+            raise CorruptChunkError("the data is truncated or too large")
         if (found := _VERSION.decode(text).format) != FORMAT:
-            raise DamagedError(f"its format is {found}, this program reads {FORMAT}")
+            raise CorruptChunkError(f"unsupported format version {found}: expected {FORMAT}")
         raw = _PACKED.decode(text)
     except zlib.error as error:
-        raise DamagedError(f"it is not compressed as it should be: {error}") from error
+        raise CorruptChunkError(f"invalid compressed data: {error}") from error
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise DamagedError(f"it cannot be decoded: {error}") from error
+        raise CorruptChunkError(f"invalid content: {error}") from error
     saved_ns = raw.saved_ms * _MILLISECOND
     records: dict[bytes, Record] = {}
     for number, record in enumerate(raw.records, 1):
-        records[record.digest] = _unpacked(record, saved_ns)
+        records[record.digest] = _unpack_record(record, saved_ns)
         if number % RECORDS_PER_STEP == 0:
-            yield None
-    yield Chunk(saved_ns, raw.run, raw.tenure, raw.whole, raw.shards, records)
+            await asyncio.sleep(0)
+    return Chunk(saved_ns, raw.run, raw.lease_epoch, raw.complete, raw.chunk_count, records)
 
 
-def _longest(record: Record) -> int:
+def _longest_list(record: Record) -> int:
     history = record.history
     return max(len(history.recommendations or ()), len(history.scale_ups), len(history.scale_downs))
 
 
-def _packing(shard: Chunk, records: Mapping[bytes, Record], entries_max: int) -> Iterator[tuple[bytes, int] | None]:
-    """The bytes, and how many they were before they were compressed, after None for each step on the way."""
-    saved_ms = shard.saved_ns // _MILLISECOND
-    head = msgspec.msgpack.encode(_Packed(FORMAT, saved_ms, shard.run, shard.tenure, shard.whole, shard.shards, []))
-    # How an array of so many begins; nil is one byte.
-    begin = msgspec.msgpack.encode([None] * len(records))[: -len(records) or None]
-    compressor = zlib.compressobj(6)
-    head = head.removesuffix(_EMPTY) + begin
-    parts, unpacked_bytes = [compressor.compress(head)], len(head)
-    for number, (key, record) in enumerate(records.items(), 1):
-        body = msgspec.msgpack.encode(_packed(key, record, saved_ms, entries_max))
-        parts.append(compressor.compress(body))
-        unpacked_bytes += len(body)
-        if number % RECORDS_PER_STEP == 0:
-            yield None
-    yield b"".join(parts) + compressor.flush(), unpacked_bytes
-
-
-def _packed(key: bytes, record: Record, saved_ms: int, entries_max: int) -> _PackedRecord:
+def _pack_record(key: bytes, record: Record, saved_ms: int, entries_max: int) -> _PackedRecord:
     synced_ms = _milliseconds(record.synced_ns)
     history = record.history
-    recommendations = _fewer_recommendations(history.recommendations or (), entries_max)
-    ups, downs = (_fewer_events(events, entries_max) for events in (history.scale_ups, history.scale_downs))
+    recommendations = _merge_recommendations(history.recommendations or (), entries_max)
+    ups, downs = (_merge_events(events, entries_max) for events in (history.scale_ups, history.scale_downs))
     return _PackedRecord(
         key,
         saved_ms - synced_ms,
-        _count(record.replicas),
+        _clamp_replicas(record.replicas),
         record.partial,
-        _pairs(synced_ms, ((entry.at_ns, _count(entry.replicas)) for entry in recommendations)),
-        _pairs(synced_ms, ((event.at_ns, _signed(event)) for event in ups)),
-        _pairs(synced_ms, ((event.at_ns, _signed(event)) for event in downs)),
+        _delta_encode(synced_ms, ((entry.at_ns, _clamp_replicas(entry.replicas)) for entry in recommendations)),
+        _delta_encode(synced_ms, ((event.at_ns, _signed_change(event)) for event in ups)),
+        _delta_encode(synced_ms, ((event.at_ns, _signed_change(event)) for event in downs)),
     )
 
 
-def _pairs(from_ms: int, entries: Iterable[tuple[int, int]]) -> list[int]:
+def _delta_encode(from_ms: int, entries: Iterable[tuple[int, int]]) -> list[int]:
     numbers: list[int] = []
     for at_ns, count in entries:
         at_ms = _milliseconds(at_ns)
@@ -218,29 +202,29 @@ def _pairs(from_ms: int, entries: Iterable[tuple[int, int]]) -> list[int]:
 
 
 def _milliseconds(at_ns: int) -> int:
-    """Rounded up."""
+    """Convert nanoseconds to milliseconds, rounding up."""
     return -(-at_ns // _MILLISECOND)
 
 
-def _signed(event: ScaleEvent) -> int:
-    return -_count(event.change) if event.outdated else _count(event.change)
+def _signed_change(event: ScaleEvent) -> int:
+    return -_clamp_replicas(event.change) if event.outdated else _clamp_replicas(event.change)
 
 
-def _unpacked(record: _PackedRecord, saved_ns: int) -> Record:
-    """Raises DamagedError where a list has no pairs, or a number is none of replicas."""
+def _unpack_record(record: _PackedRecord, saved_ns: int) -> Record:
+    """Convert a stored record to absolute timestamps. Raises CorruptChunkError for invalid entries."""
     synced_ns = saved_ns - record.synced_ago * _MILLISECOND
 
-    def pairs(numbers: list[int]) -> list[tuple[int, int]]:
+    def delta_decode(numbers: list[int]) -> list[tuple[int, int]]:
         if len(numbers) % 2 or any(abs(count) > REPLICAS_MAX for count in numbers[1::2]):
-            raise DamagedError("an entry of it makes no sense")
+            raise CorruptChunkError("a history entry is incomplete or out of range")
         instants_ns = accumulate((-ago * _MILLISECOND for ago in numbers[::2]), initial=synced_ns)
         return list(zip(list(instants_ns)[1:], numbers[1::2], strict=True))
 
-    recommendations = pairs(record.recommendations)
+    recommendations = delta_decode(record.recommendations)
     if any(count < 0 for _, count in recommendations):
-        raise DamagedError("a recommendation of it is negative")
+        raise CorruptChunkError("a recommendation is negative")
     ups, downs = (
-        tuple(ScaleEvent(abs(count), at_ns, count < 0) for at_ns, count in pairs(numbers))
+        tuple(ScaleEvent(abs(count), at_ns, count < 0) for at_ns, count in delta_decode(numbers))
         for numbers in (record.scale_ups, record.scale_downs)
     )
     return Record(
@@ -251,26 +235,26 @@ def _unpacked(record: _PackedRecord, saved_ns: int) -> Record:
     )
 
 
-def _fewer_recommendations(entries: tuple[Recommendation, ...], most: int) -> tuple[Recommendation, ...]:
-    """Of each group of neighbours the highest and the lowest, as late as the latest of them."""
-    if len(entries) <= most:
+def _merge_recommendations(entries: tuple[Recommendation, ...], limit: int) -> tuple[Recommendation, ...]:
+    """Shorten the list to about `limit` entries, keeping each group's minimum and maximum at its latest timestamp."""
+    if len(entries) <= limit:
         return entries
     ordered = sorted(entries, key=lambda entry: entry.at_ns)
-    size = -(-2 * len(ordered) // most)
-    fewer: list[Recommendation] = []
+    size = -(-2 * len(ordered) // limit)
+    merged: list[Recommendation] = []
     for start in range(0, len(ordered), size):
         group = ordered[start : start + size]
         counts = {min(entry.replicas for entry in group), max(entry.replicas for entry in group)}
-        fewer.extend(Recommendation(count, group[-1].at_ns) for count in sorted(counts))
-    return tuple(fewer)
+        merged.extend(Recommendation(count, group[-1].at_ns) for count in sorted(counts))
+    return tuple(merged)
 
 
-def _fewer_events(events: tuple[ScaleEvent, ...], most: int) -> tuple[ScaleEvent, ...]:
-    """Each group of neighbours as one rescale, as late as the latest of them."""
-    if len(events) <= most:
+def _merge_events(events: tuple[ScaleEvent, ...], limit: int) -> tuple[ScaleEvent, ...]:
+    """Shorten the list to `limit` events by summing each group of adjacent events at its latest timestamp."""
+    if len(events) <= limit:
         return events
     ordered = sorted(events, key=lambda event: event.at_ns)
-    size = -(-len(ordered) // most)
+    size = -(-len(ordered) // limit)
     groups = [ordered[start : start + size] for start in range(0, len(ordered), size)]
     return tuple(
         ScaleEvent(sum(event.change for event in group), group[-1].at_ns, all(event.outdated for event in group))
@@ -278,6 +262,6 @@ def _fewer_events(events: tuple[ScaleEvent, ...], most: int) -> tuple[ScaleEvent
     )
 
 
-def _count(replicas: int) -> int:
-    """As many as a scale can have."""
+def _clamp_replicas(replicas: int) -> int:
+    """Clamp a replica count to the non-negative int32 range."""
     return min(max(replicas, 0), REPLICAS_MAX)

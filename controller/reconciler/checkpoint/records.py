@@ -1,7 +1,6 @@
-"""What is kept of an HPA's history, on the wall clock, and what a successor makes of it (§2.5, §4.5).
+"""Conversion between in-memory histories and checkpoint records.
 
-Windows and periods are measured on the monotonic clock of a process, which means nothing to the next one. So a record
-has wall times; whoever takes it up turns them back.
+Histories use the monotonic clock, which has no meaning in another process. Records use wall-clock time.
 """
 
 from typing import Final
@@ -15,27 +14,27 @@ from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.util.timestamps import NANOSECONDS, Now
 
-WINDOW_LONGEST_NS: Final = 3_600 * NANOSECONDS
-"""The longest stabilization window that the API server admits (§21.3); the downscale flag may be longer."""
+WINDOW_MAX_NS: Final = 3_600 * NANOSECONDS
+"""The API's limit for `stabilizationWindowSeconds`. The downscale stabilization flag can exceed it."""
 
-PERIOD_LONGEST_NS: Final = 1_800 * NANOSECONDS
-"""The longest period of a policy that it admits."""
+POLICY_PERIOD_MAX_NS: Final = 1_800 * NANOSECONDS
+"""The API's limit for a scaling policy's `periodSeconds`."""
 
-CLOCKS_APART_MAX_NS: Final = 30 * NANOSECONDS
-"""How far in our future a record may have been made; beyond that the clocks of the hosts cannot be trusted."""
+CLOCK_SKEW_MAX_NS: Final = 30 * NANOSECONDS
+"""Records further in the future than this are discarded."""
 
 GAP_PERIODS: Final = 4
-GAP_LEAST_NS: Final = 60 * NANOSECONDS
-"""A successor makes its first sync within two periods and the time that it takes to start; later, syncs are missing."""
+GAP_MIN_NS: Final = 60 * NANOSECONDS
+"""A record older than both this and `GAP_PERIODS` sync periods indicates an outage rather than a normal failover."""
 
 
 class Record(msgspec.Struct, frozen=True):
-    """One HPA's history, all `at_ns` of which are wall times.
+    """The checkpointed history of one HPA. All timestamps are wall-clock nanoseconds.
 
     Attributes:
-        synced_ns: when its last sync had ended (wall).
-        replicas: what that sync left the target at.
-        partial: later syncs may have been made that are not in it, by somebody who could not save them.
+        synced_ns: End of the last sync.
+        replicas: The target's replica count after that sync.
+        partial: True if later syncs may be missing, for example after a crash.
     """
 
     synced_ns: int
@@ -44,83 +43,81 @@ class Record(msgspec.Struct, frozen=True):
     partial: bool = False
 
 
-def relevant(history: History, monotonic_ns: int, window_ns: int) -> History:
-    """The entries that can still bear on a decision.
+def prune_history(history: History, monotonic_ns: int, window_ns: int) -> History:
+    """Drop the entries that cannot affect a future decision, whatever the HPA's behavior becomes.
 
-    A recommendation that is no longer the highest nor the lowest since it was made never binds again, whatever the
-    window is: a later one binds instead. Older than `window_ns` none does, nor an event beyond the longest period.
+    A recommendation matters only if it is within `window_ns` and is higher or lower than all later ones. A scale
+    event matters only within the longest possible policy period.
     """
     recommendations = history.recommendations
     if recommendations is not None:
-        recommendations = _undominated(recommendations, monotonic_ns - window_ns)
-    kept = History(recommendations, history.scale_ups, history.scale_downs)
-    return _since(kept, monotonic_ns - PERIOD_LONGEST_NS)
+        recommendations = _running_extremes(recommendations, monotonic_ns - window_ns)
+    retained = History(recommendations, history.scale_ups, history.scale_downs)
+    return _drop_events_before(retained, monotonic_ns - POLICY_PERIOD_MAX_NS)
 
 
-def recorded(history: History, replicas: int, synced_monotonic_ns: int, now: Now, window_ns: int) -> Record:
-    """A history as it is kept."""
-    ahead_ns = now.wall_ns - now.monotonic_ns
-    kept = relevant(history, now.monotonic_ns, window_ns)
-    return Record(synced_monotonic_ns + ahead_ns, replicas, _shifted(kept, ahead_ns))
+def to_record(history: History, replicas: int, synced_monotonic_ns: int, now: Now, window_ns: int) -> Record:
+    """Prune a history and convert it to a record."""
+    offset_ns = now.wall_ns - now.monotonic_ns
+    retained = prune_history(history, now.monotonic_ns, window_ns)
+    return Record(synced_monotonic_ns + offset_ns, replicas, _shift_history(retained, offset_ns))
 
 
-def fresh(record: Record, now: Now, window_ns: int) -> bool:
-    """Whether anything in it can still count, and its clock can be believed."""
+def is_fresh(record: Record, now: Now, window_ns: int) -> bool:
+    """Return whether a record is at most `window_ns` old and not implausibly far in the future."""
     age_ns = now.wall_ns - record.synced_ns
-    return -CLOCKS_APART_MAX_NS <= age_ns <= window_ns
+    return -CLOCK_SKEW_MAX_NS <= age_ns <= window_ns
 
 
-def resumed(
+def restore_history(
     record: Record,
     *,
     autoscaler: Autoscaler,
     status: Status,
     replicas: int,
-    begun: History,
+    initial: History,
     now: Now,
     period_ns: int,
 ) -> History:
-    """The history to go on with, for a target that has so many replicas now.
+    """Convert a record to a history on this process's monotonic clock.
 
-    Where the record is partial, a rescale that it misses is taken from what the cluster shows, and the present count is
-    recorded as after every start (§4.5), so that what was forgotten cannot be exceeded; the latter also after a gap of
-    four periods. `begun` has what else is known. What is a minute older than the record is in that already; what is
-    newer may be, and then counts twice rather than not at all.
+    For a partial record, missing scale events are inferred from `status` and the current `replicas`. For a partial
+    or old record, `replicas` is also added as a recommendation, like upstream's `recordInitialRecommendation`.
+
+    `initial` holds the scale events seen from other controllers. Events from the minute before the record's last
+    sync may be counted twice, which is safer than missing them.
     """
-    begun = _since(begun, record.synced_ns - GAP_LEAST_NS - now.wall_ns + now.monotonic_ns)
-    past = _in_the_past(_shifted(record.history, now.monotonic_ns - now.wall_ns), now.monotonic_ns)
+    initial = _drop_events_before(initial, record.synced_ns - GAP_MIN_NS - now.wall_ns + now.monotonic_ns)
+    past = _clamp_to_now(_shift_history(record.history, now.monotonic_ns - now.wall_ns), now.monotonic_ns)
     history = History(
-        past.recommendations or (), past.scale_ups + begun.scale_ups, past.scale_downs + begun.scale_downs
+        past.recommendations or (), past.scale_ups + initial.scale_ups, past.scale_downs + initial.scale_downs
     )
     if record.partial:
-        missing = replicas - record.replicas - _net(begun)
-        history = _caught_up(autoscaler, status, replicas, missing, record.synced_ns, history, now)
-    gap = now.wall_ns - record.synced_ns > max(GAP_PERIODS * period_ns, GAP_LEAST_NS)
+        missing = replicas - record.replicas - _net_change(initial)
+        history = _add_missing_event(autoscaler, status, replicas, missing, record.synced_ns, history, now)
+    gap = now.wall_ns - record.synced_ns > max(GAP_PERIODS * period_ns, GAP_MIN_NS)
     if gap or record.partial or not history.recommendations:
         return history.with_recommendation(Recommendation(replicas, now.monotonic_ns), None)
     return history
 
 
-def unrecorded(autoscaler: Autoscaler, status: Status, replicas: int, begun: History, now: Now) -> History:
-    """The history to begin with where there is no record, as of an HPA whose controller died before it saved.
-
-    Its status tells of the last sync: by how much that has rescaled, if it has.
-    """
-    since_ns = now.wall_ns - PERIOD_LONGEST_NS
+def infer_history(autoscaler: Autoscaler, status: Status, replicas: int, initial: History, now: Now) -> History:
+    """Return the history of an HPA without a record, inferring its last scale event from the status."""
+    since_ns = now.wall_ns - POLICY_PERIOD_MAX_NS
     if status.last_scale_ns is None or status.last_scale_ns < since_ns:
-        return begun
-    missing = replicas - status.replicas_current - _net(begun)
-    return _caught_up(autoscaler, status, replicas, missing, since_ns, begun, now)
+        return initial
+    missing = replicas - status.replicas_current - _net_change(initial)
+    return _add_missing_event(autoscaler, status, replicas, missing, since_ns, initial, now)
 
 
-def _caught_up(
+def _add_missing_event(
     autoscaler: Autoscaler, status: Status, replicas: int, missing: int, since_ns: int, history: History, now: Now
 ) -> History:
-    """With the replicas that have come or gone since then as one rescale, if it was a controller's.
+    """Add a scale event for `missing` replicas, unless a user scaled the target manually.
 
-    The status tells when that was, to the second. Where it does not know of the present count, a controller may have
-    died between its two writes, a moment ago; where it does, but tells of no later rescale, somebody else has changed
-    the scale (§11.6).
+    If the status disagrees with `replicas`, the controller may have crashed between its scale and status writes, so
+    the event is dated now. Otherwise it is dated at the end of the second in `lastScaleTime`. Without a
+    `lastScaleTime` after `since_ns`, the change was manual, and scaling policies ignore manual changes.
     """
     if missing == 0:
         return history
@@ -134,45 +131,47 @@ def _caught_up(
     return store_scale_event(autoscaler, history, missing, at_ns)
 
 
-def _since(history: History, monotonic_ns: int) -> History:
-    """With the rescales after that only."""
+def _drop_events_before(history: History, monotonic_ns: int) -> History:
+    """Drop the scale events at or before a monotonic time."""
     ups = tuple(event for event in history.scale_ups if event.at_ns > monotonic_ns)
     downs = tuple(event for event in history.scale_downs if event.at_ns > monotonic_ns)
     return History(history.recommendations, ups, downs)
 
 
-def _net(history: History) -> int:
+def _net_change(history: History) -> int:
     return sum(event.change for event in history.scale_ups) - sum(event.change for event in history.scale_downs)
 
 
-def _undominated(recommendations: tuple[Recommendation, ...], cutoff_ns: int) -> tuple[Recommendation, ...]:
-    """Those that are higher, or lower, than all later ones; in the order in which they were."""
-    kept: set[int] = set()
+def _running_extremes(recommendations: tuple[Recommendation, ...], cutoff_ns: int) -> tuple[Recommendation, ...]:
+    """Return the recommendations that are higher or lower than all later ones, in their original order."""
+    retained: set[int] = set()
     highest = lowest = 0
     for index in sorted(range(len(recommendations)), key=lambda index: -recommendations[index].at_ns):
         entry = recommendations[index]
         if entry.at_ns < cutoff_ns:
             break
-        if not kept or entry.replicas > highest or entry.replicas < lowest:
-            highest = max(highest, entry.replicas) if kept else entry.replicas
-            lowest = min(lowest, entry.replicas) if kept else entry.replicas
-            kept.add(index)
-    return tuple(entry for index, entry in enumerate(recommendations) if index in kept)
+        if not retained or entry.replicas > highest or entry.replicas < lowest:
+            highest = max(highest, entry.replicas) if retained else entry.replicas
+            lowest = min(lowest, entry.replicas) if retained else entry.replicas
+            retained.add(index)
+    return tuple(entry for index, entry in enumerate(recommendations) if index in retained)
 
 
-def _shifted(history: History, by_ns: int) -> History:
+def _shift_history(history: History, offset_ns: int) -> History:
     recommendations = history.recommendations
     if recommendations is not None:
-        recommendations = tuple(Recommendation(entry.replicas, entry.at_ns + by_ns) for entry in recommendations)
-    return History(recommendations, _moved(history.scale_ups, by_ns), _moved(history.scale_downs, by_ns))
+        recommendations = tuple(Recommendation(entry.replicas, entry.at_ns + offset_ns) for entry in recommendations)
+    return History(
+        recommendations, _shift_events(history.scale_ups, offset_ns), _shift_events(history.scale_downs, offset_ns)
+    )
 
 
-def _moved(events: tuple[ScaleEvent, ...], by_ns: int) -> tuple[ScaleEvent, ...]:
-    return tuple(ScaleEvent(event.change, event.at_ns + by_ns, event.outdated) for event in events)
+def _shift_events(events: tuple[ScaleEvent, ...], offset_ns: int) -> tuple[ScaleEvent, ...]:
+    return tuple(ScaleEvent(event.change, event.at_ns + offset_ns, event.outdated) for event in events)
 
 
-def _in_the_past(history: History, monotonic_ns: int) -> History:
-    """No entry later than now: clocks of hosts differ a little."""
+def _clamp_to_now(history: History, monotonic_ns: int) -> History:
+    """Move future timestamps, caused by clock skew between nodes, to `monotonic_ns`."""
     recommendations = tuple(
         replace(entry, at_ns=min(entry.at_ns, monotonic_ns)) for entry in history.recommendations or ()
     )

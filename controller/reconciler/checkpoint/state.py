@@ -1,131 +1,131 @@
-"""What a running controller keeps, in the parts in which it is saved."""
+"""The in-memory checkpoint, partitioned into chunks."""
+
+import msgspec
 
 from controller.algorithm.history import History
-from controller.reconciler.checkpoint.chunks import Chunk, digest, shard_of, shards_for
-from controller.reconciler.checkpoint.records import Record, fresh, recorded
+from controller.reconciler.checkpoint.chunks import Chunk, chunk_number, chunks_needed, digest
+from controller.reconciler.checkpoint.records import Record, is_fresh, to_record
 from controller.util.timestamps import Now
 
 
-class Latest:
-    """What an HPA's last sync of this term has left; `asked` is its newest recommendation, None if there was none."""
+class LastSync(msgspec.Struct, frozen=True):
+    """The result of an HPA's last sync. `synced_ns` is monotonic; `recommendation` is None if the sync made none."""
 
-    __slots__ = ("asked", "history", "replicas", "synced_ns")
-
-    def __init__(self, history: History, replicas: int, synced_ns: int, asked: int | None) -> None:
-        """`synced_ns`: when it had ended (monotonic)."""
-        self.history = history
-        self.replicas = replicas
-        self.synced_ns = synced_ns
-        self.asked = asked
+    history: History
+    replicas: int
+    synced_ns: int
+    recommendation: int | None
 
     def record(self, now: Now, window_ns: int) -> Record:
-        """As it is kept."""
-        return recorded(self.history, self.replicas, self.synced_ns, now, window_ns)
+        """Convert the result to a checkpoint record."""
+        return to_record(self.history, self.replicas, self.synced_ns, now, window_ns)
 
 
 class ChunkState:
-    """One object: what belongs into it, and what is known of the stored one.
+    """The histories that belong in one chunk, and the state of its ConfigMap.
 
     Attributes:
-        latest: HPAs that have been synced in this term.
-        left: records of earlier terms, of HPAs that have not; partial where later syncs may have been made.
-        version: of the stored object; None: it has to be asked for; empty: there is none.
-        exists: there has been one.
-        unread: what it holds has not been read yet, and would be lost if it were replaced.
-        changed: something but time has changed since it was saved.
-        saved_s: when it was (loop time).
+        latest: HPAs that were synced in this term, by UID digest.
+        inherited: Records from earlier terms for HPAs that were not yet synced.
+        version: The ConfigMap's resourceVersion. None if unknown, empty if there is no ConfigMap.
+        exists: Whether the ConfigMap was found or created.
+        unread: True until the ConfigMap has been loaded. It must not be overwritten before that.
+        dirty: Whether anything other than timestamps changed since the last save.
+        saved_s: Event loop time of the last save.
     """
 
     def __init__(self) -> None:
-        self.latest: dict[bytes, Latest] = {}
-        self.left: dict[bytes, Record] = {}
+        self.latest: dict[bytes, LastSync] = {}
+        self.inherited: dict[bytes, Record] = {}
         self.version: str | None = None
         self.exists = False
         self.unread = True
-        self.changed = True
+        self.dirty = True
         self.saved_s = float("-inf")
 
-    def put(self, key: bytes, latest: Latest) -> bool:
-        """Replace what was known of an HPA; True if that was a record of an earlier term."""
+    def put(self, key: bytes, latest: LastSync) -> bool:
+        """Store a sync result, and return whether it replaced an inherited record."""
         before = self.latest.get(key)
         self.latest[key] = latest
-        # The newest recommendation supersedes all that are alike; only its time is new.
-        if before is None or (before.asked, before.replicas) != (latest.asked, latest.replicas):
-            self.changed = True
-        return self.left.pop(key, None) is not None
+        # A repeated recommendation changes only a timestamp, which can wait for the periodic refresh.
+        if before is None or (before.recommendation, before.replicas) != (latest.recommendation, latest.replicas):
+            self.dirty = True
+        return self.inherited.pop(key, None) is not None
 
     def forget(self, uid: str) -> None:
-        """An HPA is gone."""
+        """Remove the history of a deleted HPA."""
         key = digest(uid)
-        known = self.latest.pop(key, None), self.left.pop(key, None)
-        self.changed |= known != (None, None)
+        known = self.latest.pop(key, None), self.inherited.pop(key, None)
+        self.dirty |= known != (None, None)
 
 
 class ChunkStates:
-    """All parts: their number is a power of two, and only grows."""
+    """The state of all chunks. Their number is a power of two and never shrinks."""
 
     def __init__(self, count: int = 1) -> None:
-        self._parts = [ChunkState() for _ in range(count)]
+        self._states = [ChunkState() for _ in range(count)]
 
     def __len__(self) -> int:
-        return len(self._parts)
+        return len(self._states)
 
     def __getitem__(self, number: int) -> ChunkState:
-        return self._parts[number]
+        return self._states[number]
 
-    def of(self, key: bytes) -> ChunkState:
-        """The part in which an HPA is, by the digest of its uid."""
-        return self._parts[shard_of(key, len(self._parts))]
+    def for_key(self, key: bytes) -> ChunkState:
+        """Return the chunk state for a UID digest."""
+        return self._states[chunk_number(key, len(self._states))]
 
     def extend(self, count: int) -> None:
-        """To so many parts, if they are fewer; what is in them moves to where it is looked for."""
-        if count <= len(self._parts):
+        """Grow to at least `count` chunks and redistribute the histories."""
+        if count <= len(self._states):
             return
-        before, self._parts = self._parts, [*self._parts, *(ChunkState() for _ in range(len(self._parts), count))]
-        for part in before:
-            latest, part.latest = part.latest, {}
-            left, part.left = part.left, {}
-            part.changed = True
-            for key, each in latest.items():
-                self.of(key).latest[key] = each
-            for key, record in left.items():
-                self.of(key).left[key] = record
+        before, self._states = self._states, [*self._states, *(ChunkState() for _ in range(len(self._states), count))]
+        for state in before:
+            latest, state.latest = state.latest, {}
+            inherited, state.inherited = state.inherited, {}
+            state.dirty = True
+            for key, last_sync in latest.items():
+                self.for_key(key).latest[key] = last_sync
+            for key, record in inherited.items():
+                self.for_key(key).inherited[key] = record
 
     def grow(self, hpas: int) -> None:
-        """To as many parts as so many HPAs need."""
-        self.extend(shards_for(hpas))
+        """Grow to the number of chunks that `hpas` HPAs need."""
+        self.extend(chunks_needed(hpas))
 
-    def take(self, shard: Chunk, known: set[bytes] | None, *, tenure: int | None, now: Now, window_ns: int) -> None:
-        """The records of HPAs that are known, have not been synced, and can still count; of several, the newest.
+    def merge(
+        self, chunk: Chunk, known: set[bytes] | None, *, lease_epoch: int | None, now: Now, window_ns: int
+    ) -> None:
+        """Add a loaded chunk's fresh records for HPAs that are not yet synced. The newest record of an HPA wins.
 
-        They are whole only if the holder of the Lease before this one has said so at its end. `known` None: nobody can
-        tell which HPAs there are.
+        Records are marked partial unless the directly preceding leader saved them in a clean shutdown. `known` holds
+        the UID digests of all existing HPAs, or None to accept every record.
         """
-        whole = shard.whole and shard.tenure == (None if tenure is None else tenure - 1)
-        for key, record in shard.records.items():
-            part = self.of(key)
-            left = part.left
-            newer = key not in left or left[key].synced_ns < record.synced_ns
-            there = (known is None or key in known) and key not in part.latest
-            if there and newer and fresh(record, now, window_ns):
-                left[key] = Record(
-                    record.synced_ns, record.replicas, record.history, partial=record.partial or not whole
+        complete = chunk.complete and chunk.lease_epoch == (None if lease_epoch is None else lease_epoch - 1)
+        for key, record in chunk.records.items():
+            state = self.for_key(key)
+            inherited = state.inherited
+            is_newer = key not in inherited or inherited[key].synced_ns < record.synced_ns
+            is_awaiting_sync = (known is None or key in known) and key not in state.latest
+            if is_awaiting_sync and is_newer and is_fresh(record, now, window_ns):
+                inherited[key] = Record(
+                    record.synced_ns, record.replicas, record.history, partial=record.partial or not complete
                 )
-                part.changed = True
+                state.dirty = True
 
     def begin_term(self, now: Now, window_ns: int) -> None:
-        """What was synced in the last term is now what an earlier term has left.
+        """Turn this process's sync results into inherited records for its next term.
 
-        A sync of it that is still under way will not be heard of, so all of it is partial.
+        The records are partial, because the results of syncs still in flight will be ignored.
         """
-        for part in self._parts:
-            for key, each in part.latest.items():
-                record = each.record(now, window_ns)
-                part.left[key] = Record(record.synced_ns, record.replicas, record.history, partial=True)
-            part.latest.clear()
-            part.changed = True
+        for state in self._states:
+            for key, last_sync in state.latest.items():
+                record = last_sync.record(now, window_ns)
+                state.inherited[key] = Record(record.synced_ns, record.replicas, record.history, partial=True)
+            state.latest.clear()
+            state.dirty = True
 
     @property
-    def left(self) -> int:
-        """How many HPAs there are of which only a record of an earlier term is known."""
-        return sum(len(part.left) for part in self._parts)
+    def inherited_count(self) -> int:
+        """The number of inherited records that no sync has replaced yet."""
+        return sum(len(state.inherited) for state in self._states)

@@ -1,6 +1,6 @@
-"""The ConfigMaps that kept histories are in, beside the Lease: `NAME-history-0` and so on."""
+"""Checkpoint storage in the ConfigMaps `LEASE-history-N`, in the Lease's namespace."""
 
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -9,15 +9,39 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
-from controller.reconciler.checkpoint.interfaces import StoredChunk
 
 KEY: Final = "history"
 TIMEOUT_S: Final = 10.0
-_WHAT: Final = "the ConfigMap of a history"
+_DESCRIPTION: Final = "the checkpoint ConfigMap"
 _ABOUT: Final = (
-    "What hpa-controller remembers of HPAs, for its successor (--keep-history). It is written again and again; without "
-    "it, stabilization windows and policies begin anew at the next start."
+    "Scaling history saved by hpa-controller (--keep-history). "
+    "The next leader uses it to continue stabilization windows and scaling policies."
 )
+
+
+class StoredChunk(msgspec.Struct, frozen=True):
+    """A stored chunk and its resourceVersion. `body` is None without data; `version` is empty without a ConfigMap."""
+
+    body: bytes | None
+    version: str
+
+
+class CheckpointStore(Protocol):
+    """Storage for numbered chunks, with optimistic concurrency."""
+
+    async def load(self, number: int) -> StoredChunk:
+        """Read a chunk. Raises ApiError."""
+        ...
+
+    async def save(self, number: int, body: bytes, version: str) -> str:
+        """Replace the chunk at `version`, or create it if `version` is empty. Return the new version.
+
+        Raises:
+            Conflict: The stored version differs.
+            ApiError: The request failed for another reason.
+            NotLeading: This instance is not the leader, so no request was sent.
+        """
+        ...
 
 
 class _Metadata(msgspec.Struct, rename="camel"):
@@ -26,12 +50,12 @@ class _Metadata(msgspec.Struct, rename="camel"):
 
 class _ConfigMap(msgspec.Struct, rename="camel"):
     metadata: _Metadata
-    # As it is written, so that what is no base64 spoils the history, not the answer.
+    # Decoded separately, so that a chunk with invalid base64 can still be replaced.
     binary_data: dict[str, str] | None = None
 
 
-class KubeHistories:
-    """The port `HistoryStore`. What others have put into the objects beside the history stays."""
+class ConfigMapStore:
+    """A `CheckpointStore` backed by ConfigMaps. Saves preserve labels and keys added by others."""
 
     def __init__(self, client: RestClient, namespace: str, lease_name: str) -> None:
         self._client = client
@@ -39,33 +63,33 @@ class KubeHistories:
         self._lease_name = lease_name
 
     async def load(self, number: int) -> StoredChunk:
-        """See ports.HistoryStore."""
+        """Read a chunk. A missing ConfigMap is not an error."""
         try:
             body = await self._client.get(self._path(number), RequestClass.HISTORY, timeout_s=TIMEOUT_S)
         except NotFound:
             return StoredChunk(None, "")
-        found = decode_response(body, _ConfigMap, _WHAT)
+        found = decode_response(body, _ConfigMap, _DESCRIPTION)
         text = (found.binary_data or {}).get(KEY)
-        return StoredChunk(None if text is None else _bytes(text), found.metadata.resource_version)
+        return StoredChunk(None if text is None else _decode_base64(text), found.metadata.resource_version)
 
     async def save(self, number: int, body: bytes, version: str) -> str:
-        """See ports.HistoryStore."""
+        """Create the ConfigMap or patch it at `version`, and return its new resourceVersion."""
         metadata = {"name": self._name(number), "namespace": self._namespace}
         content = {"data": {"about": _ABOUT}, "binaryData": {KEY: body}}
         if not version:
             labels = {"app.kubernetes.io/managed-by": "hpa-controller"}
             created = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {**metadata, "labels": labels}, **content}
-            return await self._sent("POST", _collection(self._namespace), created, "application/json")
-        # With a version, a patch is refused where the object has another one.
+            return await self._send("POST", _collection(self._namespace), created, "application/json")
+        # The resourceVersion makes the patch conditional.
         patch = {"metadata": {"resourceVersion": version}, **content}
-        return await self._sent("PATCH", self._path(number), patch, "application/merge-patch+json")
+        return await self._send("PATCH", self._path(number), patch, "application/merge-patch+json")
 
-    async def _sent(self, method: str, path: str, content: dict[str, object], content_type: str) -> str:
+    async def _send(self, method: str, path: str, content: dict[str, object], content_type: str) -> str:
         body = msgspec.json.encode(content)
-        answer = await self._client.write(
+        response = await self._client.write(
             method, path, RequestClass.HISTORY, body, content_type=content_type, timeout_s=TIMEOUT_S
         )
-        return decode_response(answer, _ConfigMap, _WHAT).metadata.resource_version
+        return decode_response(response, _ConfigMap, _DESCRIPTION).metadata.resource_version
 
     def _name(self, number: int) -> str:
         return f"{self._lease_name}-history-{number}"
@@ -78,8 +102,8 @@ def _collection(namespace: str) -> str:
     return path_of("api", "v1", "namespaces", namespace, "configmaps")
 
 
-def _bytes(text: str) -> bytes:
-    """Nothing where it is no base64: no history is that short, so it is passed over as damaged."""
+def _decode_base64(text: str) -> bytes:
+    """Decode base64. Invalid input gives empty bytes, which the loader treats as a corrupt chunk."""
     try:
         return msgspec.convert(text, bytes)
     except (msgspec.MsgspecError, ValueError):

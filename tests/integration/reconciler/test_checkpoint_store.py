@@ -1,4 +1,4 @@
-"""The ConfigMaps of kept histories, on an API server over HTTP."""
+"""Checkpoint ConfigMaps on the lab's API server."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -12,16 +12,15 @@ from controller.kube.errors import Conflict, NotFound
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.lab.apiserver.server import LabServer
-from controller.reconciler.checkpoint.interfaces import StoredChunk
-from controller.reconciler.checkpoint.store import KubeHistories
+from controller.reconciler.checkpoint.store import ConfigMapStore, StoredChunk
 from tests.support.kube_clients import LoopClock, Recorder, SetLeadership, half
 
 BODY = bytes(range(256))
 
 
 @asynccontextmanager
-async def store(lab: LabServer, folder: Path) -> AsyncIterator[KubeHistories]:
-    path = folder / "kubeconfig"
+async def store(lab: LabServer, directory: Path) -> AsyncIterator[ConfigMapStore]:
+    path = directory / "kubeconfig"
     lab.write_kubeconfig(path)
     connection = Connection(load(str(path), environment={}), LoopClock())
     client = RestClient(
@@ -31,7 +30,7 @@ async def store(lab: LabServer, folder: Path) -> AsyncIterator[KubeHistories]:
         answered=Recorder().answered,
     )
     try:
-        yield KubeHistories(client, "default", "hpa-controller")
+        yield ConfigMapStore(client, "default", "hpa-controller")
     finally:
         await connection.close()
 
@@ -40,7 +39,7 @@ def stored(lab: LabServer) -> dict[str, Any]:
     return dict(lab.cluster.get("configmaps", "hpa-controller-history-3", "default"))
 
 
-async def test_what_is_saved_is_loaded_and_only_what_was_read_is_replaced(tmp_path: Path) -> None:
+async def test_save_requires_the_current_resource_version(tmp_path: Path) -> None:
     async with LabServer() as lab, store(lab, tmp_path) as histories:
         assert await histories.load(3) == StoredChunk(None, "")
         first = await histories.save(3, BODY, "")
@@ -54,7 +53,7 @@ async def test_what_is_saved_is_loaded_and_only_what_was_read_is_replaced(tmp_pa
         assert await histories.load(3) == StoredChunk(b"more", second)
 
 
-async def test_what_others_have_put_beside_it_stays(tmp_path: Path) -> None:
+async def test_save_preserves_foreign_labels_and_keys(tmp_path: Path) -> None:
     async with LabServer() as lab, store(lab, tmp_path) as histories:
         await histories.save(3, BODY, "")
         found = stored(lab)
@@ -64,12 +63,12 @@ async def test_what_others_have_put_beside_it_stays(tmp_path: Path) -> None:
         lab.cluster.update("configmaps", found)
         version = (await histories.load(3)).version
         await histories.save(3, b"more", version)
-        kept = stored(lab)
-        assert kept["metadata"]["labels"]["team"] == "platform"
-        assert kept["binaryData"]["theirs"] == "AAAA"
+        updated = stored(lab)
+        assert updated["metadata"]["labels"]["team"] == "platform"
+        assert updated["binaryData"]["theirs"] == "AAAA"
 
 
-async def test_an_object_that_is_gone_cannot_be_replaced(tmp_path: Path) -> None:
+async def test_save_of_deleted_config_map_raises_not_found(tmp_path: Path) -> None:
     async with LabServer() as lab, store(lab, tmp_path) as histories:
         version = await histories.save(3, BODY, "")
         lab.cluster.delete("configmaps", "hpa-controller-history-3", "default")
@@ -77,7 +76,7 @@ async def test_an_object_that_is_gone_cannot_be_replaced(tmp_path: Path) -> None
             await histories.save(3, BODY, version)
 
 
-async def test_an_object_without_a_history_has_none(tmp_path: Path) -> None:
+async def test_config_map_without_history_key_has_no_body(tmp_path: Path) -> None:
     async with LabServer() as lab, store(lab, tmp_path) as histories:
         lab.cluster.create("configmaps", {"metadata": {"name": "hpa-controller-history-3"}, "data": {"a": "b"}})
         found = await histories.load(3)

@@ -15,7 +15,7 @@ from controller.api.spec import Settings
 from controller.kube.errors import ApiError
 from controller.metrics.client import ExternalQuery, MetricQuery
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
-from controller.reconciler.checkpoint.interfaces import StoredChunk
+from controller.reconciler.checkpoint.store import StoredChunk
 from controller.reconciler.controller import HorizontalController, SyncSteps
 from controller.reconciler.history import HistoryCache
 from controller.util.timestamps import NANOSECONDS, Now
@@ -175,7 +175,7 @@ class Succession:
         count = len(self._tasks) - (self.keeper is not None)
         await asyncio.gather(*self._tasks[:count])
         if self.keeper is not None:
-            await self.keeper.hand_over(whole=True)
+            await self.keeper.flush(complete=True)
         await self.kill()
 
     async def kill(self) -> None:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from controller.api.spec import Behavior, Policy, Rules
-from controller.reconciler.checkpoint.records import PERIOD_LONGEST_NS
+from controller.reconciler.checkpoint.records import POLICY_PERIOD_MAX_NS
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.foreign import another_writes, overloaded
 from tests.support.control_loop.objects import KEY, autoscaler, scale
@@ -64,7 +64,7 @@ async def test_a_rescale_that_is_seen_while_older_ones_are_adopted_is_adopted_ne
     stage = overloaded(shadow=True)
     another_writes(stage, replicas_current=2, replicas_desired=3, last_scale_ns=1)
     taken = stage.company.pending_rescales(KEY)
-    await asyncio.sleep(PERIOD_LONGEST_NS / NANOSECONDS + 1)
+    await asyncio.sleep(POLICY_PERIOD_MAX_NS / NANOSECONDS + 1)
     another_writes(stage, replicas_current=3, replicas_desired=5, last_scale_ns=2)
     stage.company.acknowledge_rescales(KEY, taken)
     assert [rescale.change for rescale in stage.company.pending_rescales(KEY)] == [2]
@@ -74,7 +74,7 @@ async def test_rescales_that_nobody_adopts_are_forgotten() -> None:
     stage = overloaded(shadow=True)
     for number in range(5):
         another_writes(stage, replicas_current=2, replicas_desired=3, last_scale_ns=number + 1)
-        await asyncio.sleep(PERIOD_LONGEST_NS / NANOSECONDS / 2)
+        await asyncio.sleep(POLICY_PERIOD_MAX_NS / NANOSECONDS / 2)
     assert len(stage.company.pending_rescales(KEY)) == 2
 
 

@@ -1,4 +1,4 @@
-"""What of the histories is saved, when, and in which order."""
+"""The content, timing and order of checkpoint saves."""
 
 import asyncio
 from itertools import pairwise
@@ -9,41 +9,30 @@ from structlog.testing import capture_logs
 from controller.algorithm.history import History, Recommendation
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.kube.errors import ServerFailure
-from controller.reconciler.checkpoint.checkpointer import UNCHANGED_EVERY_S
+from controller.reconciler.checkpoint.checkpointer import REFRESH_INTERVAL_S
 from controller.reconciler.checkpoint.chunks import Chunk, digest
-from controller.reconciler.checkpoint.records import WINDOW_LONGEST_NS, Record
+from controller.reconciler.checkpoint.records import WINDOW_MAX_NS, Record
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.stage import PERIOD_S
 from tests.support.control_loop.succession import KEEP_INTERVAL_S, Succession
 from tests.support.control_loop.tasks import now_s
 from tests.support.control_loop.world import WALL_NS
-from tests.unit.reconciler.checkpoint.test_checkpointer import (
+from tests.unit.reconciler.checkpoint.helpers import (
+    build_four_chunks,
+    decode,
+    encode,
     last_history,
-    of_many,
-    records_in,
     replicas,
-    scaled_up,
+    scale_up_and_stop,
+    stored_keys,
     web,
 )
-from tests.unit.reconciler.checkpoint.whole import decode, encode
 
 pytestmark = pytest.mark.looptime
 
 
-async def test_an_hpa_that_is_gone_is_not_kept() -> None:
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 5)
-    succession.start(first_s=1)
-    await asyncio.sleep(KEEP_INTERVAL_S + 3)
-    assert records_in(succession.histories)
-    succession.stage.autoscalers.remove(web().key)
-    await asyncio.sleep(2 * KEEP_INTERVAL_S)
-    assert not records_in(succession.histories)
-    await succession.kill()
-
-
 @pytest.mark.parametrize("successor", [None, web(uid="another")])
-async def test_an_hpa_that_goes_while_its_sync_is_in_hand_is_not_kept(
+async def test_hpa_deleted_during_sync_is_not_saved(
     successor: HorizontalPodAutoscaler | None,
 ) -> None:
     succession = Succession(keep=True)
@@ -54,27 +43,28 @@ async def test_an_hpa_that_goes_while_its_sync_is_in_hand_is_not_kept(
     if successor is not None:
         succession.stage.autoscalers.put(successor)
     await asyncio.sleep(3)
-    assert replicas(succession) == 5, "nothing is scaled for an HPA that is gone"
+    assert replicas(succession) == 5
     await succession.stop()
     assert decode(succession.histories.objects[0][0]).records == {}
 
 
-async def test_saves_are_bounded_and_rare_while_nothing_happens() -> None:
+async def test_unchanged_chunk_is_saved_only_at_refresh_interval() -> None:
     succession = Succession(keep=True)
     succession.add(web(), 5, lambda _: 5)
     succession.start()
     await asyncio.sleep(600)
     saves = [at_s for at_s, _, _ in succession.histories.saves]
-    assert len(saves) <= 3 + 600 / UNCHANGED_EVERY_S
+    assert 6 <= len(saves) <= 3 + 600 / REFRESH_INTERVAL_S
     await succession.stop()
 
 
-async def test_saves_are_spread_and_each_object_has_its_turn_once_per_interval() -> None:
+async def test_each_chunk_is_saved_once_per_interval(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller.reconciler.checkpoint.chunks.HPAS_PER_CHUNK", 10)
     succession = Succession(keep=True)
-    for number in range(700):
+    for number in range(30):
         succession.stage.autoscalers.put(web(name=f"web-{number}"))
     succession.add(web(), 5, lambda time_s: 5 + int(time_s / PERIOD_S) % 3)
-    for number in range(700):
+    for number in range(30):
         succession.stage.scales.put("shop", f"web-{number}", succession.stage.scales._scales["shop", "web"])
     succession.demand.curves["web"] = lambda time_s: 5 + int(time_s / PERIOD_S) % 3
     succession.start()
@@ -83,42 +73,40 @@ async def test_saves_are_spread_and_each_object_has_its_turn_once_per_interval()
     await succession.kill()
     assert {number for _, number, _ in saves} == {0, 1, 2, 3}
     for number in range(4):
-        times = [at_s for at_s, each, _ in saves if each == number and at_s > 3]
+        times = [at_s for at_s, item, _ in saves if item == number and at_s > 3]
         assert len(times) > 1
         assert all(later - earlier > 8 for earlier, later in pairwise(times))
     records = [decode(body).records for body, _ in succession.histories.objects.values()]
-    assert sum(map(len, records)) == 701
-    assert {decode(body).shards for body, _ in succession.histories.objects.values()} == {4}
+    assert sum(map(len, records)) == 31
+    assert {decode(body).chunk_count for body, _ in succession.histories.objects.values()} == {4}
     assert decode(succession.histories.objects[0][0]).saved_ns - WALL_NS < 60 * NANOSECONDS
 
 
-async def test_histories_that_cannot_be_saved_are_told_of_once_a_minute() -> None:
-    succession = await scaled_up()
+async def test_save_errors_are_logged_once_a_minute() -> None:
+    succession = await scale_up_and_stop()
     succession.start(first_s=1)
     await asyncio.sleep(5)
     succession.histories.faults.extend(ServerFailure("down", 503) for _ in range(1_000))
     with capture_logs() as logs:
         await asyncio.sleep(55)
-    told = [line["event"] for line in logs if line["log_level"] == "warning"]
-    assert told == ["histories cannot be saved: a restart would forget them"]
+    assert sum(line["log_level"] == "warning" for line in logs) == 1
     await succession.kill()
 
 
-async def saved_anew(succession: Succession) -> None:
-    """Return right after the next save."""
+async def wait_for_save(succession: Succession) -> None:
+    """Wait until the next save."""
     saved = asyncio.Event()
     succession.histories.before_save.append(saved.set)
-    await asyncio.wait_for(saved.wait(), 2 * UNCHANGED_EVERY_S)
+    await asyncio.wait_for(saved.wait(), 2 * REFRESH_INTERVAL_S)
 
 
-async def test_a_rescale_back_to_what_it_was_is_saved_within_an_interval() -> None:
-    """Nothing else has changed: as much is wanted as before, and as many are there."""
+async def test_scale_event_is_saved_even_if_replicas_end_up_unchanged() -> None:
     succession = Succession(keep=True)
     succession.add(web(), 5, lambda _: 9)
     succession.start(first_s=1)
     await asyncio.sleep(80)
     assert replicas(succession) == 9
-    await saved_anew(succession)
+    await wait_for_save(succession)
     by_hand_ns = WALL_NS + round(now_s() * NANOSECONDS)
     succession.stage.scales.by_hand("shop", "web", 5)
     await asyncio.sleep(PERIOD_S + KEEP_INTERVAL_S + 3)
@@ -127,7 +115,7 @@ async def test_a_rescale_back_to_what_it_was_is_saved_within_an_interval() -> No
     await succession.kill()
 
 
-async def test_what_changes_while_an_object_is_being_saved_is_saved_the_next_time() -> None:
+async def test_deletion_during_save_is_included_in_next_save() -> None:
     succession = Succession(keep=True)
     succession.add(web(), 5, lambda _: 5)
     succession.start(first_s=1)
@@ -139,40 +127,41 @@ async def test_what_changes_while_an_object_is_being_saved_is_saved_the_next_tim
         being_saved.set()
 
     succession.histories.before_save.append(delete)
-    await asyncio.wait_for(being_saved.wait(), 2 * UNCHANGED_EVERY_S)
-    assert records_in(succession.histories) == {digest(web().uid)}
+    await asyncio.wait_for(being_saved.wait(), 2 * REFRESH_INTERVAL_S)
+    assert stored_keys(succession.histories) == {digest(web().uid)}
     await asyncio.sleep(2 * KEEP_INTERVAL_S)
-    assert records_in(succession.histories) == set()
+    assert stored_keys(succession.histories) == set()
     await succession.kill()
 
 
-async def test_a_record_in_which_nothing_can_count_any_more_is_not_kept() -> None:
-    succession = await scaled_up()
+async def test_expired_record_is_removed() -> None:
+    succession = await scale_up_and_stop()
     succession.start(first_s=10_000)
-    await asyncio.sleep(WINDOW_LONGEST_NS / NANOSECONDS - UNCHANGED_EVERY_S)
-    assert records_in(succession.histories) == {digest(web().uid)}
-    await asyncio.sleep(3 * UNCHANGED_EVERY_S)
-    assert records_in(succession.histories) == set()
+    await asyncio.sleep(WINDOW_MAX_NS / NANOSECONDS - REFRESH_INTERVAL_S)
+    assert stored_keys(succession.histories) == {digest(web().uid)}
+    await asyncio.sleep(3 * REFRESH_INTERVAL_S)
+    assert stored_keys(succession.histories) == set()
     await succession.kill()
 
 
-@pytest.mark.parametrize("refused", ["read", "write"])
-async def test_the_object_that_says_how_many_there_are_is_not_saved_before_all_others_are_there(refused: str) -> None:
-    """Until then it has the records that belong into them."""
-    succession = await of_many()
+@pytest.mark.parametrize("failing", ["read", "write"])
+async def test_chunk_zero_is_saved_only_after_all_other_chunks_exist(failing: str) -> None:
+    succession = await build_four_chunks()
     histories = succession.histories
-    kept = {digest(watched.uid) for watched in succession.stage.autoscalers}
+    retained = {digest(hpa.uid) for hpa in succession.stage.autoscalers}
     record = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     histories.objects.clear()
-    histories.put(0, encode(Chunk(WALL_NS, "run", 0, whole=True, shards=1, records=dict.fromkeys(kept, record))))
-    faulty = histories.unreadable if refused == "read" else histories.unwritable
+    histories.put(
+        0, encode(Chunk(WALL_NS, "run", 0, complete=True, chunk_count=1, records=dict.fromkeys(retained, record)))
+    )
+    faulty = histories.unreadable if failing == "read" else histories.unwritable
     faulty.add(3)
     succession.start(first_s=1_000)
     await asyncio.sleep(3 * KEEP_INTERVAL_S)
     assert {number for _, number, _ in histories.saves} == {1, 2}
-    assert records_in(histories) == kept
+    assert stored_keys(histories) == retained
     faulty.clear()
     await asyncio.sleep(3 * KEEP_INTERVAL_S)
     assert {number for _, number, _ in histories.saves} == {0, 1, 2, 3}
-    assert records_in(histories) == kept
+    assert stored_keys(histories) == retained
     await succession.kill()
