@@ -15,7 +15,7 @@ class HistoryCache:
     """
 
     def __init__(self, foreign_writers: ForeignWriterDetector, checkpointer: Checkpointer | None = None) -> None:
-        """Create the cache. Without a `checkpointer`, each leader term starts with empty histories, as upstream does."""
+        """Create the cache. Without a `checkpointer`, each term starts with empty histories, like upstream."""
         self._foreign_writers = foreign_writers
         self._checkpointer = checkpointer
         self._entries: dict[str, tuple[int, History]] = {}

@@ -4,12 +4,12 @@ import asyncio
 import random
 
 import pytest
-from tests.support.control_loop.build_cluster import Accepted
 
 from controller.api.spec import Behavior, ExternalMetric, MetricIdentifier, Policy, Rules, Target
 from tests.support.control_loop.objects import autoscaler
 from tests.support.control_loop.stage import PERIOD_S
 from tests.support.control_loop.succession import EXACT, Succession, waves
+from tests.support.control_loop.world import Accepted
 
 pytestmark = pytest.mark.looptime
 
