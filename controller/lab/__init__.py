@@ -1,15 +1,11 @@
-"""An embedded cluster: a real API server over HTTP, in one process, for trying things out and for tests.
+"""A simulated Kubernetes cluster in one process, for `hpa-controller lab` and for tests, like envtest with KWOK.
 
-It is a witness: it imports nothing else of this program, so that it cannot share its mistakes. In the order
-in which a request meets them:
+`lab.Lab` builds a cluster from a `scenario` and runs it:
 
-- `server.LabServer` listens and hands each request to `serving.front`, which finds the handler in `serving`;
-- `faults.Faults` makes things go wrong on purpose, `request_log.RequestLog` writes down what was asked;
-- `operations` carries out reads, writes and deletions by the API server's rules, `patching` applies patches;
-- `kinds` and `schema` know what is particular to each kind, `objects` what all have in common;
-- `storage` keeps the objects, one revision counter and a bounded memory of changes, from which watches read.
+- `apiserver` serves the Kubernetes and metrics APIs over HTTP; `cluster.Cluster` is its in-process client.
+- `controllers` simulates the workload controllers, the scheduler and the kubelet.
+- `load` generates traffic and publishes the resulting metrics, which `prometheus` also serves.
+- `clock` derives all time from the event loop, which can run faster than real time.
 
-`cluster.Cluster` does the same things without HTTP; `metrics_feed.MetricsFeed` holds what the metrics APIs
-answer, `prometheus` keeps it as series and answers PromQL; `clock.LabClock` derives all time from the event loop, which
-may run faster than real time.
+The lab is a test double. The contract tests compare it with kube-apiserver.
 """

@@ -1,4 +1,4 @@
-"""Chance that repeats: numbers that follow from a seed and from names, not from the order of events."""
+"""Deterministic pseudo-random numbers, derived from keys so that they do not depend on the order of calls."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ _BITS = 64
 
 
 def fraction(*names: object) -> float:
-    """A number from 0 up to but not including 1, the same for the same names in every run."""
+    """Hash the keys to a number in [0, 1)."""
     text = "\0".join(map(str, names))
     digest = hashlib.blake2b(text.encode(), digest_size=_BITS // 8).digest()
-    # Only 53 bits fit into a float; more would round up to 1.
+    # A float holds 53 bits; with more, the result could round up to 1.
     return (int.from_bytes(digest) >> 11) / 2**53
 
 
-def spread(around: float, share: float, *names: object) -> float:
-    """A number around another one, at most by a share of it more or less."""
-    return around * (1 + share * (2 * fraction(*names) - 1))
+def spread(value: float, deviation: float, *names: object) -> float:
+    """Multiply `value` by a factor within 1 ± `deviation` that is derived from the keys."""
+    return value * (1 + deviation * (2 * fraction(*names) - 1))

@@ -1,12 +1,10 @@
-"""Wall time for the lab, derived from the time of an event loop.
-
-Everything in the lab that carries a timestamp asks a `LabClock`. Its only source is a monotonic function,
-normally `loop.time`, so that a loop that runs faster than real time makes the whole lab older at the same
-rate.
-"""
+"""Lab time: an event loop that can run faster than real time, and a wall clock that follows it."""
 
 from __future__ import annotations
 
+import asyncio
+import selectors
+import time
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
@@ -14,50 +12,63 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 DEFAULT_START = datetime(2026, 1, 1, tzinfo=UTC)
-"""The wall time at which a lab starts when nobody says otherwise: fixed, so that runs repeat."""
+"""The default start time. It is fixed so that runs are reproducible."""
 
 
-class LabClock:
-    """Wall time that advances with a monotonic source.
+class ScaledLoop(asyncio.SelectorEventLoop):
+    """An event loop whose time runs `speed` times faster than real time.
 
-    Args:
-        monotonic_s: Seconds that never go back; `asyncio.get_running_loop().time` in a running lab.
-        start: Wall time at the moment of construction; must know its time zone.
-
+    Computation and I/O do not speed up: at speed 50, a 2 ms request takes 100 ms of loop time.
     """
 
+    def __init__(self, speed: float) -> None:
+        self._speed = speed
+        self._origin_s = time.monotonic()
+        super().__init__(_ScaledSelector(speed))
+
+    def time(self) -> float:
+        """Return the scaled monotonic time in seconds."""
+        return self._origin_s + (time.monotonic() - self._origin_s) * self._speed
+
+
+class _ScaledSelector(selectors.DefaultSelector):
+    def __init__(self, speed: float) -> None:
+        super().__init__()
+        self._speed = speed
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        return super().select(None if timeout is None else timeout / self._speed)
+
+class LabClock:
+    """A wall clock that starts at `start` and advances with `monotonic_s`, usually `loop.time`."""
+
     def __init__(self, monotonic_s: Callable[[], float], start: datetime = DEFAULT_START) -> None:
-        if start.tzinfo is None:
-            raise ValueError(f"the start of a lab clock needs a time zone, {start.isoformat()} has none")
         self._monotonic_s = monotonic_s
         self._origin_s = monotonic_s()
         self._start = start.astimezone(UTC)
 
     def monotonic_s(self) -> float:
-        """Seconds of the underlying source, for differences only."""
+        """Return the monotonic time in seconds."""
         return self._monotonic_s()
 
     def now(self) -> datetime:
-        """Wall time in UTC, with fractions of a second."""
+        """Return the current time in UTC."""
         return self._start + timedelta(seconds=self._monotonic_s() - self._origin_s)
 
     def timestamp(self) -> str:
-        """Wall time as objects carry it: RFC 3339, whole seconds, truncated."""
+        """Return the current time in RFC 3339, truncated to seconds."""
         return format_timestamp(self.now())
 
-    def microtimestamp(self) -> str:
-        """Wall time as Events and Leases carry it: RFC 3339 with six digits after the point."""
-        return self.now().strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def format_timestamp(moment: datetime) -> str:
-    """RFC 3339 in UTC with whole seconds, as Kubernetes writes `creationTimestamp`."""
+    """Format a time like metav1.Time: RFC 3339 in UTC, truncated to seconds."""
     return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def parse_timestamp(text: str) -> datetime:
-    """The moment an RFC 3339 text names, in UTC; raises ValueError when it is none."""
+    """Parse an RFC 3339 timestamp into UTC. Raise `ValueError` if it is invalid."""
     moment = datetime.fromisoformat(text)
     if moment.tzinfo is None:
-        raise ValueError(f"the time {text!r} lacks a time zone")
+        raise ValueError(f"timestamp {text!r} has no time zone")
     return moment.astimezone(UTC)

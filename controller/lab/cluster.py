@@ -1,4 +1,4 @@
-"""The lab's cluster as a Python object: what a simulation or a test does to it without HTTP."""
+"""The in-process client of the lab's API server, for simulated controllers and tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from controller.lab.metrics_feed import MetricsFeed
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from controller.lab.apiserver.objects.resources import Endpoint, Object, ValidationSettings
+    from controller.api.spec import Gates
+    from controller.lab.apiserver.objects.resources import Endpoint, Object
     from controller.lab.apiserver.storage.history import Change, ChangeType
     from controller.lab.apiserver.storage.stored import Stored
 
@@ -24,19 +25,17 @@ _NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
 
 class Cluster:
-    """Objects and metrics of a lab cluster.
+    """The objects and metrics of a lab cluster.
 
-    Resources are named as `pods`, `deployments.apps`, `horizontalpodautoscalers.autoscaling`. Objects go in
-    and come out as dicts with apiVersion and kind in the preferred version of their resource; what comes out
-    is a copy. Every write goes by the rules of the API server and raises `ApiError` when it would be refused.
+    Resources have qualified names such as `pods` or `deployments.apps`. Objects are JSON dicts in the preferred API
+    version. Writes are defaulted and validated like HTTP requests, and raise `ApiError` on failure.
 
     Args:
-        clock: Gives timestamps; made from the running event loop when None.
-        seed: Determines uids and generated names.
-        history_limit: Changes remembered per resource; watching from before them is answered with 410.
+        clock: The source of timestamps. None uses the running event loop.
+        seed: The seed for UIDs and generated names.
+        history_limit: The number of changes kept per resource. Watches from older revisions get 410.
         first_revision: The resourceVersion before the first write.
-        settings: Feature gates that change what is valid.
-
+        gates: The Kubernetes version and feature gates to emulate. None means the latest version's defaults.
     """
 
     def __init__(
@@ -46,7 +45,7 @@ class Cluster:
         seed: int = 1,
         history_limit: int = 10_000,
         first_revision: int = 1,
-        settings: ValidationSettings | None = None,
+        gates: Gates | None = None,
     ) -> None:
         self.clock = clock or LabClock(asyncio.get_running_loop().time)
         self.world = World(
@@ -54,18 +53,14 @@ class Cluster:
             seed=seed,
             history_limit=history_limit,
             first_revision=first_revision,
-            settings=settings,
+            gates=gates,
         )
         self.metrics = MetricsFeed()
         for name in _NAMESPACES:
             self.create("namespaces", {"metadata": {"name": name}})
 
     def create(self, resource: str, obj: Object, *, with_status: bool = False) -> Object:
-        """The new object; its namespace is `default` unless it names one.
-
-        It may be in any served version. `with_status` also writes the status that `obj` has, which creation alone
-        ignores.
-        """
+        """Create an object, given in any served version. Its status is ignored unless `with_status` is set."""
         endpoint = self._endpoint(resource)
         group, _, version = obj.get("apiVersion", "").rpartition("/")
         written = self.world.registry.find(group, version, endpoint.plural) or endpoint
@@ -79,13 +74,13 @@ class Cluster:
         return stored.as_object(endpoint)
 
     def get(self, resource: str, name: str, namespace: str = "default") -> Object:
-        """The object of that name; raises a NotFound `ApiError` when there is none."""
+        """Return a copy of an object, or raise a 404 `ApiError`."""
         endpoint = self._endpoint(resource)
         where = namespace if endpoint.resource.namespaced else ""
         return reading.get(self.world, endpoint, where, name).as_object(endpoint)
 
     def find(self, resource: str, name: str, namespace: str = "default") -> Object | None:
-        """The object of that name, or None."""
+        """Return a copy of an object, or None."""
         endpoint = self._endpoint(resource)
         where = namespace if endpoint.resource.namespaced else ""
         stored = self.world.store.get(endpoint.resource, where, name)
@@ -99,35 +94,32 @@ class Cluster:
         label_selector: str = "",
         field_selector: str = "",
     ) -> list[Object]:
-        """The selected objects of a namespace (of all when None), ordered by namespace and name."""
+        """Return copies of the selected objects in a namespace (None for all), sorted by `namespace/name`."""
         endpoint = self._endpoint(resource)
         selection = reading.select(endpoint, namespace, label_selector, field_selector)
         page = reading.list_objects(self.world, endpoint, selection, reading.ListOptions())
         return [stored.as_object(endpoint) for stored in page.items]
 
     def view(self, resource: str, namespace: str | None = None) -> Sequence[Object]:
-        """The objects of a namespace (of all when None) as they are stored, which costs no copy.
-
-        Nothing inside of them may be changed. Ordered by namespace and name.
-        """
+        """List objects without copying them, like a client-go lister. Callers must not modify them."""
         endpoint = self._endpoint(resource)
         return [_shown(endpoint, stored) for stored in self.world.store.items(endpoint.resource, namespace)]
 
     def glance(self, resource: str, name: str, namespace: str = "default") -> Object | None:
-        """The object of that name as `view` gives it, or None."""
+        """Return an object without copying it, or None. Callers must not modify it."""
         endpoint = self._endpoint(resource)
         where = namespace if endpoint.resource.namespaced else ""
         stored = self.world.store.get(endpoint.resource, where, name)
         return _shown(endpoint, stored) if stored else None
 
     def owned(self, resource: str, uid: str) -> Sequence[Object]:
-        """The objects of a resource that name this uid as an owner, as `view` gives them, ordered by name."""
+        """List the objects owned by `uid` without copying them, sorted by name."""
         endpoint = self._endpoint(resource)
         found = [stored for stored in self.world.store.dependents(uid) if stored.resource.key == resource]
         return [_shown(endpoint, stored) for stored in sorted(found, key=lambda stored: stored.path)]
 
     def bind(self, name: str, node: str, namespace: str = "default") -> Object:
-        """The pod after it was given to a node, as a scheduler does: its generation stays."""
+        """Assign a pod to a node, without changing its generation."""
         endpoint = self._endpoint("pods")
         value = reading.get(self.world, endpoint, namespace, name).as_object(endpoint)
         del value["apiVersion"], value["kind"]
@@ -135,18 +127,15 @@ class Cluster:
         return self.world.store.put(endpoint.resource, value).as_object(endpoint)
 
     def update(self, resource: str, obj: Object) -> Object:
-        """The object after everything but its status was replaced.
-
-        Its resourceVersion, if any, is a precondition.
-        """
+        """Update an object, ignoring its status. A resourceVersion, if set, is a precondition."""
         return self._write(resource, obj, "")
 
     def update_status(self, resource: str, obj: Object) -> Object:
-        """The object after its status was replaced."""
+        """Update an object's status."""
         return self._write(resource, obj, "status")
 
     def modify(self, resource: str, name: str, change: Callable[[Object], None], namespace: str = "default") -> Object:
-        """The object after a function changed a copy of it in place; its status is not affected."""
+        """Get an object, let `change` modify it in place, and update it."""
         obj = self.get(resource, name, namespace)
         change(obj)
         return self.update(resource, obj)
@@ -154,19 +143,19 @@ class Cluster:
     def delete(
         self, resource: str, name: str, namespace: str = "default", options: DeleteOptions | None = None
     ) -> bool:
-        """Whether the object is gone; False while it waits for its grace period or finalizers."""
+        """Delete an object. Return False if a grace period or finalizers delay its removal."""
         endpoint = self._endpoint(resource)
         where = namespace if endpoint.resource.namespaced else ""
         current = reading.get(self.world, endpoint, where, name)
         return deletion.delete(self.world, endpoint, current, options or DeleteOptions()).gone
 
     def scale(self, resource: str, name: str, namespace: str = "default") -> Object:
-        """The Scale of an object, as its subresource shows it."""
+        """Return an object's Scale."""
         endpoint = self._endpoint(resource)
         return scale.read_scale(endpoint.resource, reading.get(self.world, endpoint, namespace, name))
 
     def set_replicas(self, resource: str, name: str, replicas: int, namespace: str = "default") -> Object:
-        """The Scale of an object after its replicas were set."""
+        """Set an object's replicas and return its new Scale."""
         endpoint = self._endpoint(resource)
         stored = reading.get(self.world, endpoint, namespace, name)
         wanted = {"metadata": {"name": name}, "spec": {"replicas": replicas}}
@@ -175,10 +164,7 @@ class Cluster:
         return scale.read_scale(endpoint.resource, updated)
 
     def subscribe(self, resource: str, listener: Callable[[ChangeType, Object], None]) -> Callable[[], None]:
-        """Have every later change of a resource reported at once, as type and object.
-
-        Calling the result ends that.
-        """
+        """Call `listener` synchronously on every change to a resource. Return a function that unsubscribes."""
         endpoint = self._endpoint(resource)
 
         def report(change: Change) -> None:
@@ -187,7 +173,7 @@ class Cluster:
         return self.world.store.history(endpoint.resource).subscribe(report)
 
     def forget_history(self, resource: str = "") -> None:
-        """Forget past states (of one resource, or of all): watches and pages from before now get 410."""
+        """Compact the history of one resource, or of all. Watches and lists at earlier revisions then get 410."""
         self.world.store.forget_history(self._endpoint(resource).resource if resource else None)
 
     @property

@@ -1,4 +1,4 @@
-"""A kubeconfig that points kubectl, or a controller, at the lab."""
+"""Generation of a kubeconfig for the lab."""
 
 from __future__ import annotations
 
@@ -14,11 +14,7 @@ _NAME = "lab"
 
 
 def write_kubeconfig(path: Path, *, url: str, namespace: str, authority: Path | None, token: str | None) -> None:
-    """Write the file, readable by its owner only; an existing one is replaced.
-
-    `authority` is the CA file for https, None for plain http; `token` is None when the server asks for none.
-    kubectl sends a token over https only.
-    """
+    """Write a kubeconfig with mode 0600, replacing any existing file. `authority` is the CA file for HTTPS."""
     cluster: dict[str, Any] = {"server": url}
     if authority is not None:
         cluster["certificate-authority"] = str(authority)

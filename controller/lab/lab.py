@@ -1,4 +1,4 @@
-"""The lab: an API server, a cluster in which things move, load, a Prometheus, faults, and what is seen of them."""
+"""The running lab: builds a cluster from a scenario and advances the simulation."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import msgspec
 
 from controller.lab import snapshot
 from controller.lab.apiserver.objects.errors import ApiError
-from controller.lab.apiserver.objects.resources import ValidationSettings
+from controller.api.gates import LATEST_VERSION, resolve_gates
 from controller.lab.apiserver.server import LabServer
 from controller.lab.clock import DEFAULT_START, LabClock
 from controller.lab.cluster import Cluster
@@ -20,7 +20,7 @@ from controller.lab.controllers.kubelet import Kubelet
 from controller.lab.controllers.recorder import Recorder
 from controller.lab.controllers.scheduler import make_node
 from controller.lab.controllers.workloads import Workloads
-from controller.lab.durations import parse_duration
+from controller.lab.units import parse_duration_s
 from controller.lab.load.equivalent import default_for
 from controller.lab.load.models import Outcome
 from controller.lab.load.traffic import HPAS, Traffic
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object
 
 BUILT_IN: Final = Path(__file__).with_name("scenarios") / "shop.yaml"
-"""The scenario for when nobody brings one."""
+"""The default scenario."""
 
 _TICK_S: Final = 0.25
 _TICKS_PER_REAL_S: Final = 40
@@ -49,7 +49,7 @@ _FIRST: Final = ("CustomResourceDefinition", "Namespace")
 
 
 class Happening(msgspec.Struct, frozen=True):
-    """Something that happened; `kind` is `event` (a Kubernetes Event), `timeline` or `fault`."""
+    """An entry in the lab's event stream. `kind` is `event` (a Kubernetes Event), `timeline` or `fault`."""
 
     at_s: float
     kind: str
@@ -60,22 +60,21 @@ class Happening(msgspec.Struct, frozen=True):
 
 
 class Lab:
-    """A lab, from `start` to `stop` or within `async with`; `run` makes it move.
+    """A simulated cluster. `async with` starts its servers, and `run` advances the simulation.
 
     Args:
-        scenario: What is in it.
-        folder: Where the kubeconfig is written.
-        start: Its wall time at the beginning.
-        speed: How fast the loop's time runs, so that it does not look at things more often than it can.
-        faults: Names of `named_faults`.
-        port: Of the API server; 0 for a free one.
-        seed: Determines names, start-up times, noise and faults.
-        listener: Called with whatever happens.
+        scenario: The objects, loads and timelines.
+        directory: The directory for the kubeconfig.
+        version: The Kubernetes version to emulate, such as `1.37`.
+        start: The initial wall-clock time.
+        speed: The event loop's speed factor. Higher speeds use longer simulation steps.
+        faults: Keys of `NAMED_FAULTS` to inject periodically.
+        port: The API server's port; 0 picks a free port.
+        seed: The seed for names, startup times, noise and faults.
+        listener: Called with every `LabEvent`.
 
     Raises:
-        ScenarioError: an object of the scenario is not valid; with its place in the file.
-        UnknownFaultError: a fault is not known.
-
+        ScenarioError: The API server rejects an object of the scenario.
     """
 
     def __init__(
@@ -83,6 +82,7 @@ class Lab:
         scenario: Scenario,
         folder: Path,
         *,
+        version: str = LATEST_VERSION,
         start: datetime = DEFAULT_START,
         speed: float = 1.0,
         faults: Sequence[str] = (),
@@ -90,14 +90,13 @@ class Lab:
         seed: int = 1,
         listener: Callable[[Happening], None] = lambda _: None,
     ) -> None:
-        named_faults.check(faults)
         self._loop = asyncio.get_running_loop()
         self._begin_s = self._loop.time()
         self._tick_s = max(_TICK_S, speed / _TICKS_PER_REAL_S)
         self._listener = listener
         settings = scenario.settings
-        validation = ValidationSettings(scale_to_zero=settings.scale_to_zero)
-        self.cluster = Cluster(LabClock(self._loop.time, start), seed=seed, settings=validation)
+        overrides = {} if settings.scale_to_zero is None else {"HPAScaleToZero": settings.scale_to_zero}
+        self.cluster = Cluster(LabClock(self._loop.time, start), seed=seed, gates=resolve_gates(version, overrides))
         self.server = LabServer(self.cluster, port=port, seed=seed)
         self.prometheus = LabPrometheus(self.cluster.clock, SeriesStore())
         self.kubeconfig = folder / "kubeconfig"
@@ -110,20 +109,17 @@ class Lab:
         for placed in sorted(scenario.objects, key=lambda placed: _rank(placed.value)):
             self._create(placed)
         if not self.cluster.view(HPAS):
-            self.notes.append("there is no HorizontalPodAutoscaler: nothing scales until you create one")
-        loads = (*scenario.loads, *self._missing_loads(scenario.loads))
+            self.notes.append("the scenario has no HorizontalPodAutoscaler; create one with kubectl")
+        loads = scenario.loads or self._default_loads()
         collector = Collector(self.cluster, self.prometheus.store)
-        self._traffic = Traffic(self.cluster, loads, parse_duration(settings.scrape_interval), collector.scrape)
+        self._traffic = Traffic(self.cluster, loads, parse_duration_s(settings.scrape_interval), collector.scrape)
         self.notes += [
-            f"{load.where}: Load {load.name} acts on nothing: {absent}"
+            f"{load.where}: Load {load.name} has no effect: {absent}"
             for load in scenario.loads
             if (absent := self._traffic.absence_of(load.namespace, load.spec.target))
         ]
         self._loads = {
-            (load.namespace, load.spec.target.kind, load.spec.target.name): (
-                _kind(load.spec),
-                self._traffic.outcomes[load.namespace, load.name],
-            )
+            load.target_key: (_kind(load.spec), self._traffic.outcomes[load.namespace, load.name])
             for load in loads
         }
         self.namespace = next((load.namespace for load in loads), "default")
@@ -135,13 +131,13 @@ class Lab:
         self.cluster.subscribe("events", self._event)
 
     async def start(self) -> None:
-        """Listen, and write the kubeconfig; raises OSError when the port is taken."""
+        """Start the servers and write the kubeconfig. Raise `OSError` if the port is in use."""
         await self.server.start()
         await self.prometheus.start()
         self.server.write_kubeconfig(self.kubeconfig, self.namespace)
 
     async def stop(self) -> None:
-        """Stop listening."""
+        """End all faults and stop the servers."""
         self._faults.stop()
         if self._restarting is not None:
             self._restarting.cancel()
@@ -150,7 +146,7 @@ class Lab:
         await self.server.stop()
 
     async def run(self) -> None:
-        """Let time pass in the cluster, until cancelled; raises OSError when the server cannot come back."""
+        """Advance the simulation until cancelled. Raise `OSError` if the API server fails to restart."""
         looked_s = self._loop.time()
         while True:
             self._steps.step()
@@ -158,7 +154,7 @@ class Lab:
                 if not any((self._workloads.step(), self._kubelet.step())):
                     break
             self._traffic.step()
-            # After the traffic: a fault that empties the metrics leaves nobody a moment to read fresh ones.
+            # Faults run after traffic, so that metrics-empty clears new samples before any client reads them.
             self._faults.step()
             if self._restarting is not None and self._restarting.done():
                 self._restarting.result()
@@ -169,24 +165,24 @@ class Lab:
 
     @property
     def passed_s(self) -> float:
-        """Seconds of the lab's time since the beginning."""
+        """Seconds of lab time since the lab was created."""
         return self._loop.time() - self._begin_s
 
     @property
     def active_faults(self) -> tuple[str, ...]:
-        """The faults that are on now."""
+        """The names of the active faults."""
         return self._faults.active
 
     def look(self) -> list[HpaView]:
-        """All HPAs as an outsider sees them now."""
+        """Return the current state of every HPA and its target."""
         return snapshot.look(self.cluster, self._traffic, self._loads)
 
     def hold(self, namespace: str, load: str, value: float | None) -> None:
-        """Keep a load at a value whatever its curve says; None lets the curve go on."""
+        """Fix a load at a constant value. None returns it to its curve."""
         self._traffic.hold(namespace, load, value)
 
     def summary(self) -> Summary:
-        """What the run has come to."""
+        """Return the statistics of the run so far."""
         for (namespace, kind, name), (_, outcome) in self._loads.items():
             for view in self.look():
                 if (view.namespace, view.target) == (namespace, f"{kind}/{name}") and outcome.offered:
@@ -202,14 +198,13 @@ class Lab:
     ) -> None:
         await self.stop()
 
-    # --- the scenario ---
 
     def _create(self, placed: Placed) -> None:
         obj = placed.value
         group = obj["apiVersion"].rpartition("/")[0]
         endpoint = self.cluster.world.registry.by_kind(group, obj["kind"])
         if endpoint is None:
-            self.notes.append(f"{placed.where}: {placed.described} is left out: the lab has no such kind")
+            self.notes.append(f"{placed.where}: skipped {placed.described}: the lab does not support this kind")
             return
         metadata = obj.get("metadata") or {}
         namespace = metadata.get("namespace", "default")
@@ -223,15 +218,14 @@ class Lab:
         except ApiError as error:
             raise ScenarioError(f"{placed.where}: {error}") from error
 
-    def _missing_loads(self, loads: Sequence[Load]) -> list[Load]:
-        """A load for every target of an HPA that has none; those without a place in the lab need none."""
-        known = {(load.namespace, load.spec.target.kind, load.spec.target.name) for load in loads}
+    def _default_loads(self) -> list[Load]:
+        """Generate a load for each HPA target, for a scenario that defines no loads."""
+        known = set()
         added = []
         for hpa in self.cluster.view(HPAS):
             namespace, reference = hpa["metadata"]["namespace"], hpa["spec"]["scaleTargetRef"]
             key = (namespace, reference["kind"], reference["name"])
-            # A scenario with loads of its own leaves targets without load on purpose.
-            if loads or key in known:
+            if key in known:
                 continue
             known.add(key)
             target = Target(reference["kind"], reference["name"], reference.get("apiVersion", ""))
@@ -239,7 +233,6 @@ class Lab:
             added.append(Load(namespace, f"default-{reference['kind'].lower()}-{reference['name']}", spec))
         return added
 
-    # --- what happens ---
 
     def _restart(self) -> None:
         if self._restarting is None or self._restarting.done():
@@ -249,7 +242,7 @@ class Lab:
         self._listener(Happening(self.passed_s, "timeline", subject, "Timeline", message))
 
     def _faulted(self, name: str, change: str) -> None:
-        text = named_faults.NAMED[name].text if change == "begins" else "all is as before"
+        text = named_faults.NAMED[name].text if change == "begins" else "fault cleared"
         self._listener(Happening(self.passed_s, "fault", name, change, text, warning=change == "begins"))
 
     def _event(self, change: str, event: Object) -> None:
@@ -257,15 +250,15 @@ class Lab:
             return
         reason = event.get("reason", "")
         self._events[reason] += 1
-        about = event.get("involvedObject") or event.get("regarding") or {}
+        about = event["involvedObject"]
         subject = f"{about.get('kind', '')}/{about.get('name', '')}"
-        message = event.get("message") or event.get("note") or ""
+        message = event.get("message", "")
         warning = event.get("type") == "Warning"
         self._listener(Happening(self.passed_s, "event", subject, reason, message, warning))
 
 
 def _rank(obj: Object) -> int:
-    """Kinds that others need come first."""
+    """Return a sort key that puts CRDs and namespaces before the objects that need them."""
     return _FIRST.index(obj["kind"]) if obj["kind"] in _FIRST else len(_FIRST)
 
 
@@ -273,4 +266,3 @@ def _kind(spec: LoadSpec) -> str:
     return "service" if spec.service else "queue" if spec.queue else "equivalent"
 
 
-__all__ = ["BUILT_IN", "Happening", "Lab", "Outcome", "Summary"]

@@ -1,4 +1,4 @@
-"""Listening on a port of this machine that stays the same over restarts."""
+"""A restartable HTTP listener on loopback."""
 
 from __future__ import annotations
 
@@ -12,20 +12,19 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
 _KEEP_ALIVE_S: Final = 3600.0
-"""Long, because a loop that runs faster than real time would otherwise close idle connections at once."""
+"""A scaled event loop would reach a normal keep-alive timeout almost immediately."""
 
 _SHUTDOWN_S: Final = 0.1
-"""For connections that came while the others were being cut; aiohttp takes 0 for no limit at all."""
+"""The grace period for connections accepted during shutdown. aiohttp treats 0 as unlimited."""
 
 
 class Listener:
-    """Hands requests on 127.0.0.1 to a handler, from `start` to `stop`.
+    """Serves HTTP on 127.0.0.1, keeping the same port across restarts.
 
     Args:
-        handle: Answers a request.
-        port: A free one is taken at the first start when it is 0.
-        tls: Gives the context for HTTPS at each start; None from it means plain HTTP.
-
+        handle: The request handler.
+        port: The port; 0 picks a free port on the first start.
+        tls: Returns the TLS context on each start, or None for plain HTTP.
     """
 
     def __init__(
@@ -41,9 +40,9 @@ class Listener:
         self._runner: web.ServerRunner | None = None
 
     async def start(self) -> None:
-        """Listen; raises OSError when the port is taken and RuntimeError when it is running already."""
+        """Start listening. Raise `OSError` if the port is in use, or `RuntimeError` if already started."""
         if self._runner is not None:
-            raise RuntimeError(f"the lab already runs at 127.0.0.1:{self.port}")
+            raise RuntimeError(f"already listening on 127.0.0.1:{self.port}")
         listener = socket.create_server(("127.0.0.1", self.port))
         self.port = listener.getsockname()[1]
         self._server = web.Server(
@@ -54,7 +53,7 @@ class Listener:
         await web.SockSite(self._runner, listener, ssl_context=self._tls()).start()
 
     async def stop(self) -> None:
-        """Stop listening and cut all connections; nothing happens when it does not run."""
+        """Stop listening and reset all connections. Safe to call twice."""
         runner, server = self._runner, self._server
         self._runner = self._server = None
         if runner is None or server is None:

@@ -1,4 +1,4 @@
-"""What the metrics APIs answer: filled by a simulation or a test, read by the server."""
+"""The values behind the metrics APIs, written by the load simulation or by a test."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ EXTERNAL_METRICS = "external.metrics.k8s.io"
 
 
 class Usage(msgspec.Struct, frozen=True):
-    """What a pod or node uses.
+    """The resource usage of a pod or node.
 
-    `containers` maps container to resource to quantity (a node has one entry of any name). `labels` None
-    means those of the pod in the store, without which a pod is not listed; `timestamp` empty means the moment
-    of reading.
+    Attributes:
+        containers: Quantities by container and resource. A node has a single entry with any name.
+        timestamp: RFC 3339, or empty for the time of the request.
+        labels: None uses the stored pod's labels, and hides the sample if the pod does not exist.
     """
 
     containers: Mapping[str, Mapping[str, str]]
@@ -29,10 +30,13 @@ class Usage(msgspec.Struct, frozen=True):
 
 
 class Sample(msgspec.Struct, frozen=True):
-    """One value of a custom or external metric, as a quantity.
+    """A custom or external metric value.
 
-    `series` are the labels of the metric itself; `window_s` None leaves the window out; `timestamp` empty
-    means the moment of reading.
+    Attributes:
+        value: A quantity.
+        series: The metric's labels.
+        window_s: The window in seconds, or None to omit it.
+        timestamp: RFC 3339, or empty for the time of the request.
     """
 
     value: str
@@ -42,10 +46,7 @@ class Sample(msgspec.Struct, frozen=True):
 
 
 class ObjectKey(msgspec.Struct, frozen=True):
-    """What a custom metric describes: `resource` as `pods` or `deployments.apps`.
-
-    No namespace for objects without.
-    """
+    """The object that a custom metric describes. `namespace` is empty for cluster-scoped objects."""
 
     resource: str
     namespace: str
@@ -53,17 +54,16 @@ class ObjectKey(msgspec.Struct, frozen=True):
 
 
 class MetricsFeed:
-    """The present values of all metrics.
+    """The current values of all metrics.
 
     Attributes:
-        pods: usage by (namespace, pod).
-        nodes: usage by node.
-        custom: samples by metric, then by what they describe; several samples differ in their series.
-        external: samples by (namespace, metric).
-        unavailable: groups whose backend does not answer (503, stale in discovery).
-        absent: groups that are not installed at all (404, missing from discovery).
-        custom_versions: versions of custom.metrics.k8s.io that are served, the preferred one first.
-
+        pods: Usage by (namespace, pod name).
+        nodes: Usage by node name.
+        custom: Samples by metric name and described object.
+        external: Samples by (namespace, metric name).
+        unavailable: API groups that respond with 503.
+        absent: API groups that are not installed: they respond with 404 and are missing from discovery.
+        custom_versions: The served versions of custom.metrics.k8s.io, preferred version first.
     """
 
     def __init__(self) -> None:
@@ -76,25 +76,20 @@ class MetricsFeed:
         self.custom_versions: Sequence[str] = ("v1beta2", "v1beta1")
 
     def set_pod(self, namespace: str, name: str, containers: Mapping[str, Mapping[str, str]]) -> None:
-        """Set what the containers of a pod use now; labels and time are those at the moment of reading."""
+        """Set a pod's usage, as quantities by container and resource."""
         self.pods[namespace, name] = Usage(containers)
 
-    def remove_pod(self, namespace: str, name: str) -> None:
-        """Forget a pod and its custom metrics; it may be unknown."""
-        self.pods.pop((namespace, name), None)
-        for described in self.custom.values():
-            described.pop(ObjectKey("pods", namespace, name), None)
 
     def set_custom(self, metric: str, described: ObjectKey, *samples: Sample) -> None:
-        """Set the samples of a metric for one object; none makes the metric known without a value for it."""
+        """Replace an object's samples of a custom metric. With no samples, queries return an empty list."""
         self.custom.setdefault(metric, {})[described] = list(samples)
 
     def set_external(self, namespace: str, metric: str, *samples: Sample) -> None:
-        """Set the series of an external metric; none makes it known and empty."""
+        """Replace the samples of an external metric. With no samples, queries return an empty list."""
         self.external[namespace, metric] = list(samples)
 
     def groups(self) -> dict[str, tuple[str, ...]]:
-        """The metrics groups that are installed, each with its versions."""
+        """Return the versions of each installed metrics API group."""
         versions = {
             RESOURCE_METRICS: ("v1beta1",),
             CUSTOM_METRICS: tuple(self.custom_versions),

@@ -1,4 +1,4 @@
-"""What an outsider sees of HPAs at a moment, as plain data, and what a run has come to."""
+"""Snapshots of the lab's HPAs and statistics of a run, for display."""
 
 from __future__ import annotations
 
@@ -32,10 +32,14 @@ class Condition(msgspec.Struct, frozen=True):
 
 
 class HpaView(msgspec.Struct, frozen=True):
-    """One HPA and its target.
+    """The state of an HPA and its target.
 
-    `load` says what its target has to carry, empty when nothing is known. `replicas` is the target's spec, `ready` its
-    ready pods, `desired` what the HPA's status says; `targets` are current and wanted values as kubectl prints them.
+    Attributes:
+        load: The formatted load, or empty if the target has none.
+        replicas: The target's `spec.replicas`.
+        ready: The number of ready pods.
+        desired: The HPA's `status.desiredReplicas`.
+        targets: The TARGETS column of `kubectl get hpa`.
     """
 
     namespace: str
@@ -53,12 +57,12 @@ class HpaView(msgspec.Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """Namespace and name."""
+        """The HPA's `namespace/name`."""
         return f"{self.namespace}/{self.name}"
 
 
 class Tally(msgspec.Struct):
-    """What has become of one HPA's target over a run; times in seconds of the lab."""
+    """Replica statistics of one HPA's target. Durations are in seconds of lab time."""
 
     seen_s: float = 0.0
     replica_s: float = 0.0
@@ -71,7 +75,7 @@ class Tally(msgspec.Struct):
     unserved_share: float = 0.0
 
     def note(self, view: HpaView, step_s: float) -> None:
-        """Count the time since the last look."""
+        """Add an observation that covers `step_s` seconds."""
         replicas = view.replicas
         if self.last is None:
             self.least = self.most = replicas
@@ -86,12 +90,12 @@ class Tally(msgspec.Struct):
 
     @property
     def average(self) -> float:
-        """Replicas on average over time."""
+        """The time-weighted average replica count."""
         return self.replica_s / self.seen_s if self.seen_s else float(self.last or 0)
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """A run in numbers: its length in the lab's time, every HPA's tally, and how often each reason was an event's."""
+    """The duration of a run in lab time, statistics by HPA, and Event counts by reason."""
 
     duration_s: float
     tallies: Mapping[str, Tally]
@@ -101,7 +105,7 @@ class Summary(msgspec.Struct, frozen=True):
 def look(
     cluster: Cluster, traffic: Traffic, loads: Mapping[tuple[str, str, str], tuple[str, Outcome]]
 ) -> list[HpaView]:
-    """All HPAs, by namespace and name; `loads` has what is known by namespace, kind and name of the target."""
+    """Return a snapshot of every HPA. `loads` is keyed by the target's namespace, kind and name."""
     pods = cluster.view("pods")
     views = []
     for hpa in cluster.view(HPAS):
@@ -141,7 +145,7 @@ def _load_text(kind: str, outcome: Outcome) -> str:
         case "service":
             return f"{outcome.rate:.0f} req/s"
         case _:
-            return f"{outcome.rate:.1f} pods' worth"
+            return f"{outcome.rate:.1f} pods"
 
 
 def _conditions(status: Object) -> dict[str, Condition]:

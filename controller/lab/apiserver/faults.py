@@ -1,4 +1,4 @@
-"""Faults of an API server and of the way to it, switched on and off while it runs."""
+"""Fault injection for API requests and watches."""
 
 from __future__ import annotations
 
@@ -15,21 +15,17 @@ if TYPE_CHECKING:
 
 
 class Drop(msgspec.Struct, frozen=True):
-    """The connection is cut instead of an answer."""
+    """Reset the connection without responding."""
 
 
 class Delay(msgspec.Struct, frozen=True):
-    """The answer comes later, by so many seconds of lab time; other faults still apply."""
+    """Delay the request, in seconds of lab time. Other faults still apply."""
 
     seconds: float
 
 
 class Refuse(msgspec.Struct, frozen=True):
-    """The request is answered with an error and not carried out.
-
-    `code` is the HTTP status: 409, 410, 429, 500, 503 and others; `retry_after_s` sets Retry-After when above
-    0.
-    """
+    """Respond with HTTP status `code` and do not execute the request. A positive `retry_after_s` sets Retry-After."""
 
     code: int
     retry_after_s: int = 0
@@ -37,35 +33,35 @@ class Refuse(msgspec.Struct, frozen=True):
 
 
 class Garbage(msgspec.Struct, frozen=True):
-    """The request is carried out and answered 200 with a body that is no JSON; in a watch, one line of it."""
+    """Execute the request, then respond 200 with invalid JSON. A watch gets one invalid line."""
 
     body: bytes = b"<html>upstream connect error</html>\n"
 
 
 class Truncate(msgspec.Struct, frozen=True):
-    """The request is carried out, and the connection cut after the first bytes of the body."""
+    """Execute the request, then close the connection partway through the response body."""
 
     after_bytes: int = 20
 
 
 class Silence(msgspec.Struct, frozen=True):
-    """A watch, also one that is open already, stays open and says nothing more: a half-open connection."""
+    """Keep a watch open but stop sending events, like a half-open connection."""
 
 
 class Duplicate(msgspec.Struct, frozen=True):
-    """Events of a watch come twice."""
+    """Send each watch event twice."""
 
 
 class Reorder(msgspec.Struct, frozen=True):
-    """Neighbouring events of a watch change places."""
+    """Swap adjacent watch events."""
 
 
 class Expire(msgspec.Struct, frozen=True):
-    """A watch, also one that is open already, ends with an ERROR event of code 410."""
+    """End a watch with a 410 ERROR event."""
 
 
 class Cut(msgspec.Struct, frozen=True):
-    """The connection of a watch, also of one that is open already, is cut."""
+    """Reset the connection of a watch."""
 
 
 RequestFault = Drop | Delay | Refuse | Garbage | Truncate
@@ -74,11 +70,12 @@ Fault = RequestFault | StreamFault
 
 
 class Target(msgspec.Struct, frozen=True):
-    """The requests a fault hits; empty fields hit everything.
+    """The requests that a fault applies to. An empty field matches everything.
 
-    `verb` is that of the API (get, list, watch, create, update, patch, delete, deletecollection), `resource`
-    is named as `pods` or `deployments.apps`, `subresource` is `status` or `scale` (`-` for neither),
-    `path_prefix` is for documents such as discovery.
+    Attributes:
+        verb: An API verb, such as `list` or `update`.
+        resource: A qualified plural, such as `pods` or `deployments.apps`.
+        subresource: `status`, `scale`, or `-` for the main resource.
     """
 
     verb: str = ""
@@ -89,7 +86,7 @@ class Target(msgspec.Struct, frozen=True):
     path_prefix: str = ""
 
     def hits(self, route: Route) -> bool:
-        """Whether a request is meant."""
+        """Return whether the request matches."""
         pairs = (
             (self.verb, route.verb),
             (self.resource, route.resource_key),
@@ -101,7 +98,7 @@ class Target(msgspec.Struct, frozen=True):
 
 
 class Injection:
-    """A fault that is switched on; `hits` counts what it has done."""
+    """An active fault. `hits` counts the affected requests or events."""
 
     def __init__(self, owner: Faults, fault: Fault, target: Target, times: int | None, probability: float) -> None:
         self._owner = owner
@@ -112,11 +109,11 @@ class Injection:
         self.hits = 0
 
     def remove(self) -> None:
-        """Switch it off; it may already be."""
+        """Deactivate the fault. Safe to call twice."""
         self._owner.discard(self)
 
     def strike(self) -> None:
-        """Count one hit, and switch it off after the last one."""
+        """Count one hit, and deactivate the fault if it has reached its limit."""
         self.hits += 1
         if self.remaining is not None:
             self.remaining -= 1
@@ -125,7 +122,7 @@ class Injection:
 
 
 class Faults:
-    """The faults that are switched on now."""
+    """The active faults of one server. Watch faults also affect watches that are already open."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
@@ -140,15 +137,13 @@ class Faults:
         times: int | None = None,
         probability: float = 1.0,
     ) -> Injection:
-        """Switch a fault on.
+        """Activate a fault.
 
         Args:
-            fault: What goes wrong.
-            target: The requests that are hit; all when None.
-            times: Hits after which it switches itself off; None for never. A hit is a request, or an event
-                for Duplicate and Reorder.
-            probability: Share of the meant requests that are hit.
-
+            fault: The fault.
+            target: The requests to affect, or None for all.
+            times: Deactivate after this many requests (events, for `Duplicate` and `Reorder`). None means no limit.
+            probability: The fraction of matching requests to affect, from 0 to 1.
         """
         injection = Injection(self, fault, target or Target(), times, probability)
         self._injections.append(injection)
@@ -157,16 +152,16 @@ class Faults:
         return injection
 
     def clear(self) -> None:
-        """Switch everything off. Watches that fell silent stay so, as a dead connection would."""
+        """Deactivate all faults. Silenced watches stay silent, like dead connections."""
         self._injections.clear()
 
     def discard(self, injection: Injection) -> None:
-        """Switch one off."""
+        """Deactivate one fault."""
         if injection in self._injections:
             self._injections.remove(injection)
 
     def of_request(self, route: Route) -> list[RequestFault]:
-        """The faults that hit a request; every one of them counts this as a hit."""
+        """Return the faults to apply to a request, and count a hit for each."""
         found: list[RequestFault] = []
         for injection in list(self._injections):
             fault = injection.fault
@@ -176,7 +171,7 @@ class Faults:
         return found
 
     def of_stream(self, route: Route) -> list[Injection]:
-        """The faults that hit an open watch now; the watch counts hits itself."""
+        """Return the faults to apply to an open watch. The caller counts the hits."""
         return [
             injection
             for injection in self._injections
@@ -184,7 +179,7 @@ class Faults:
         ]
 
     def wake_on_change(self, event: asyncio.Event) -> Callable[[], None]:
-        """Have an event set whenever a fault is switched on; calling the result ends that."""
+        """Set `event` whenever a fault is activated. Return a function that unsubscribes."""
         self._waiting.add(event)
         return lambda: self._waiting.discard(event)
 

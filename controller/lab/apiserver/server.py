@@ -1,4 +1,4 @@
-"""The lab's API server: a cluster behind HTTP on this machine."""
+"""Serves a `Cluster` over HTTP or HTTPS on loopback."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _GZIP_THRESHOLD_BYTES = 128 * 1024
 
 
 class ServingCertificate(msgspec.Struct, frozen=True):
-    """Files in PEM for serving HTTPS; `authority` is what clients trust."""
+    """PEM files for serving HTTPS. `authority` is the CA certificate for clients."""
 
     certificate: Path
     key: Path
@@ -34,24 +34,22 @@ class ServingCertificate(msgspec.Struct, frozen=True):
 
 
 class LabServer:
-    """An API server for a `Cluster`, from `start` to `stop` or within `async with`.
+    """The API server of a `Cluster`. Use `async with`, or `start` and `stop`.
 
     Attributes:
-        cluster: What it serves.
-        faults: What goes wrong, switched on and off at any time.
-        requests: What was asked, in order.
-        token: The bearer token clients must send; None when none is needed.
+        faults: The fault injector.
+        requests: The request log.
+        token: The required bearer token, or None.
 
     Args:
-        cluster: What to serve; a new one when None.
-        port: The port on 127.0.0.1; a free one when 0. It stays the same over restarts.
-        authenticate: Whether to require a bearer token, which is made here. kubectl sends it over HTTPS only.
-        certificate: Serve HTTPS with this; plain HTTP when None.
-        watch: How watches behave.
-        request_limit: How many requests the log keeps.
-        gzip_threshold_bytes: Answers from this size on are compressed for clients that accept it.
-        seed: Determines which requests a fault with a probability hits.
-
+        cluster: The cluster to serve. None creates an empty cluster.
+        port: The port on 127.0.0.1; 0 picks a free port. Restarts keep the port.
+        authenticate: Generate and require a bearer token. kubectl sends tokens only over HTTPS.
+        certificate: The serving certificate, or None for plain HTTP.
+        watch: Bookmark, timeout and expiry settings for watches.
+        request_limit: The capacity of the request log.
+        gzip_threshold_bytes: The minimum size of a compressed response.
+        seed: The seed for probabilistic faults.
     """
 
     def __init__(
@@ -67,38 +65,37 @@ class LabServer:
         seed: int = 1,
     ) -> None:
         self.cluster = cluster or Cluster()
-        self.faults = Faults(random.Random(seed))  # noqa: S311 - repeatable on purpose
+        self.faults = Faults(random.Random(seed))  # noqa: S311  # seeded for reproducibility
         self.requests = RequestLog(request_limit)
         self.token = secrets.token_urlsafe(24) if authenticate else None
         self._certificate = certificate
         loop_time_s = asyncio.get_running_loop().time
-        service = Service(self.cluster.world, self.cluster.metrics, self.faults, loop_time_s, watch)
+        service = Service(self.cluster.world, self.cluster.metrics, self.faults, loop_time_s, watch or WatchSettings())
         self._front = Front(service, self.requests, self.token, gzip_threshold_bytes)
         self._listener = Listener(self._front.handle, port, self._tls)
 
     @property
     def port(self) -> int:
-        """The port it listens on; 0 before the first start when none was asked for."""
+        """The listening port. May be 0 before the first start."""
         return self._listener.port
 
     @property
     def url(self) -> str:
-        """Where it is found, without a slash at the end."""
+        """The base URL, without a trailing slash."""
         return f"{'https' if self._certificate else 'http'}://127.0.0.1:{self.port}"
 
     async def start(self) -> None:
-        """Listen; raises OSError when the port is taken and RuntimeError when it is running already."""
+        """Start listening. Raise `OSError` if the port is in use."""
         await self._listener.start()
 
     async def stop(self) -> None:
-        """Stop listening and cut all connections; nothing happens when it does not run."""
+        """Stop listening and reset all connections. Safe to call twice."""
         await self._listener.stop()
 
     async def restart(self, down_s: float = 0, *, forget_history: bool = False) -> None:
-        """Be gone for some seconds of lab time, then serve the same objects on the same port.
+        """Stop for `down_s` seconds of lab time, then serve the same objects on the same port.
 
-        `forget_history` makes watches from before the restart get 410, as they do when a server starts with
-        an empty watch cache.
+        With `forget_history`, resumed watches get 410, as they do when the watch cache starts empty.
         """
         await self.stop()
         await asyncio.sleep(down_s)
@@ -107,7 +104,7 @@ class LabServer:
         await self.start()
 
     def write_kubeconfig(self, path: Path, namespace: str = "default") -> None:
-        """Write a kubeconfig for this server, readable by its owner only; the port must be known."""
+        """Write a kubeconfig for this server with mode 0600. Call this after `start`."""
         authority = self._certificate.authority if self._certificate else None
         write_kubeconfig(path, url=self.url, namespace=namespace, authority=authority, token=self.token)
 

@@ -1,4 +1,4 @@
-"""Keys that want attention at a time."""
+"""Per-key timers for the synchronous controllers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Key = TypeVar("Key")
 
 
 class Alarms(Generic[Key]):
-    """At most one time per key; what is due comes out in the order of times, then of setting."""
+    """Holds at most one deadline per key."""
 
     def __init__(self) -> None:
         self._due: dict[Key, tuple[float, int]] = {}
@@ -18,21 +18,21 @@ class Alarms(Generic[Key]):
         self._count = itertools.count()
 
     def set(self, key: Key, at_s: float) -> None:
-        """Have a key come out at a time, in place of an earlier wish."""
+        """Set the deadline of a key, replacing any previous deadline."""
         entry = (at_s, next(self._count))
         self._due[key] = entry
         heapq.heappush(self._heap, (*entry, key))
 
     def drop(self, key: Key) -> None:
-        """Forget a key; it may be unknown."""
+        """Cancel the timer of a key, if it has one."""
         self._due.pop(key, None)
 
     def due(self, now_s: float) -> list[Key]:
-        """The keys whose time has come; they are forgotten here."""
+        """Remove and return the expired keys, earliest first."""
         found = []
         while self._heap and self._heap[0][0] <= now_s:
             at_s, number, key = heapq.heappop(self._heap)
-            # What was set again or dropped has left a stale entry in the heap.
+            # Replaced and cancelled timers leave stale entries in the heap.
             if self._due.get(key) == (at_s, number):
                 del self._due[key]
                 found.append(key)

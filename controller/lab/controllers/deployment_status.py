@@ -1,4 +1,4 @@
-"""The status of a Deployment, from which kubectl tells how a rollout is going."""
+"""The Deployment status, which `kubectl rollout status` reads."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object
 
 _PATIENCE_MAX_S = 2**31 - 1
-"""A progressDeadlineSeconds that means never."""
+"""The `progressDeadlineSeconds` value that disables the deadline."""
 
 
 def deployment_status(
     deployment: Object, new: Object | None, old: list[Object], now: datetime
 ) -> tuple[Object, float | None]:
-    """The status, and in how many seconds time alone may change it (None for never).
+    """Compute the status and the seconds until the progress deadline (None if there is none).
 
-    `new` is the replica set of the present template, None before it exists; `old` are the others.
+    `new` is the ReplicaSet of the current template, if it exists, and `old` holds the others.
     """
     everything = [*old, *([new] if new else [])]
 
@@ -39,7 +39,7 @@ def deployment_status(
         "availableReplicas": available,
         "unavailableReplicas": max(0, size - available),
     }
-    # The kind leaves out zeroes, so a status with them would look changed each time; this one it keeps.
+    # Omit zeros as the API server does, or the status would differ on every sync.
     status: Object = {name: value for name, value in counted.items() if value}
     status["terminatingReplicas"] = total("terminatingReplicas")
     progressing, again_s = _progressing(deployment, new, counted, now)
@@ -64,7 +64,7 @@ def _available(deployment: Object, available: int, now: datetime) -> Object:
         "type": "Available",
         "status": status,
         "reason": "MinimumReplicasAvailable" if enough else "MinimumReplicasUnavailable",
-        "message": f"{available} of {desired} pods are available, at least {desired - missing} should be",
+        "message": f"{available} of {desired} pods are available; the minimum is {desired - missing}",
         "lastUpdateTime": moment,
         "lastTransitionTime": since(deployment["status"], "Available", status, moment),
     }
@@ -73,7 +73,7 @@ def _available(deployment: Object, available: int, now: datetime) -> Object:
 def _progressing(
     deployment: Object, new: Object | None, counted: dict[str, int], now: datetime
 ) -> tuple[Object | None, float | None]:
-    """The condition Progressing, None for a Deployment that knows none, and seconds until it may time out."""
+    """Return the Progressing condition, if any, and the seconds until it times out."""
     before = deployment["status"]
     previous = find_condition(before, "Progressing")
     deadline_s = deployment["spec"].get("progressDeadlineSeconds", _PATIENCE_MAX_S)
@@ -85,10 +85,10 @@ def _progressing(
     if known is not None and settled and known["reason"] == "NewReplicaSetAvailable":
         return known, None
     if deployment["spec"].get("paused"):
-        return _progress(before, "Unknown", "DeploymentPaused", f"{name} waits: the rollout is paused", now), None
+        return _progress(before, "Unknown", "DeploymentPaused", f"{name} is paused", now), None
     complete = settled and counted["updatedReplicas"] == counted["availableReplicas"] == deployment["spec"]["replicas"]
     if new is not None and complete:
-        return _progress(before, "True", "NewReplicaSetAvailable", f"{name} has all its pods", now), None
+        return _progress(before, "True", "NewReplicaSetAvailable", f"{name} is rolled out", now), None
     if known is None:
         text = f"{name} is the new replica set"
         return _progress(before, "True", "NewReplicaSetCreated", text, now), float(deadline_s)
@@ -98,10 +98,10 @@ def _progressing(
 def _pending(
     before: Object, known: Object, counted: dict[str, int], deadline_s: int, now: datetime
 ) -> tuple[Object, float | None]:
-    """The condition of a rollout that goes on, which fails after too long without progress."""
+    """Return the condition of an unfinished rollout, which fails after `deadline_s` without progress."""
     name = known["message"].partition(" ")[0]
     if _moved(before, counted) or known["reason"] == "DeploymentPaused":
-        return _progress(before, "True", "ReplicaSetUpdated", f"{name} is getting its pods", now), float(deadline_s)
+        return _progress(before, "True", "ReplicaSetUpdated", f"{name} is rolling out", now), float(deadline_s)
     if known["status"] == "False":
         return known, None
     waited_s = (now - parse_timestamp(known["lastUpdateTime"])).total_seconds()
@@ -124,7 +124,7 @@ def _progress(before: Object, status: str, reason: str, message: str, now: datet
 
 
 def _moved(before: Object, counted: dict[str, int]) -> bool:
-    """Whether more is updated, ready or available than before, or less is left of older templates."""
+    """Return whether the rollout has advanced, like upstream's `DeploymentProgressing`."""
     left = before.get("replicas", 0) - before.get("updatedReplicas", 0)
     grown = any(
         counted[name] > before.get(name, 0) for name in ("updatedReplicas", "readyReplicas", "availableReplicas")

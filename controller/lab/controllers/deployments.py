@@ -1,4 +1,4 @@
-"""Deployments: a replica set per template, and the way from one to the next."""
+"""The Deployment controller."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _HASH_LENGTH = 9
 
 
 def template_hash(template: Object, salt: int = 0) -> str:
-    """A short name for a pod template, of letters and digits that spell nothing."""
+    """Compute the `pod-template-hash` label. Change `salt` to resolve a name collision."""
     text = json.dumps(template, sort_keys=True) + (str(salt) if salt else "")
     number = int.from_bytes(hashlib.blake2b(text.encode(), digest_size=8).digest())
     letters = []
@@ -43,14 +43,7 @@ def template_hash(template: Object, salt: int = 0) -> str:
 
 
 class Deployments:
-    """Reconciles Deployments.
-
-    Args:
-        cluster: Where they are.
-        claims: Finds their replica sets.
-        recorder: Writes Events.
-
-    """
+    """Creates and scales the ReplicaSets of Deployments."""
 
     def __init__(self, cluster: Cluster, claims: Claims, recorder: Recorder) -> None:
         self._cluster = cluster
@@ -58,11 +51,11 @@ class Deployments:
         self._recorder = recorder
 
     def reconcile(self, namespace: str, name: str) -> float | None:
-        """Bring one Deployment in line by one step; seconds until it wants to be looked at again, or None."""
+        """Advance a Deployment by one step. Return the requeue delay in seconds, or None."""
         deployment = self._cluster.glance("deployments.apps", name, namespace)
         if deployment is None:
             return None
-        selector = structured_selector(deployment["spec"]["selector"]) or LabelSelector()
+        selector = structured_selector(deployment["spec"]["selector"])
         sets = self._claims.claim(_REPLICA_SETS, deployment, selector)
         new, old = _divide(deployment, sets)
         if "deletionTimestamp" not in deployment["metadata"]:
@@ -75,7 +68,7 @@ class Deployments:
                 self._roll(deployment, new, old)
             sets = self._claims.claim(_REPLICA_SETS, deployment, selector)
             new, old = _divide(deployment, sets)
-        # What was just written may have raised the generation, which the status has to name.
+        # Writing the revision annotation increments the generation, so read the Deployment again.
         fresh = self._cluster.glance("deployments.apps", name, namespace) or deployment
         status, again_s = deployment_status(fresh, new, old, self._cluster.clock.now())
         if status != fresh["status"]:
@@ -83,7 +76,7 @@ class Deployments:
         return again_s
 
     def _roll(self, deployment: Object, new: Object | None, old: list[Object]) -> None:
-        """One step of a rollout: the new set grows, else old ones shrink, else what is left over goes."""
+        """Take one rollout step: scale up the new ReplicaSet, scale down old ones, or clean up."""
         desired, limits = deployment["spec"]["replicas"], _bounds(deployment)
         recreate = deployment["spec"]["strategy"]["type"] == "Recreate"
         if recreate and (any(found["spec"]["replicas"] for found in old) or self._any_pods(old)):
@@ -103,7 +96,7 @@ class Deployments:
             self._forget(deployment, old)
 
     def _scale(self, deployment: Object, new: Object | None, old: list[Object]) -> None:
-        """Give a Deployment another size without going on with its rollout."""
+        """Apply a change of replicas without advancing the rollout."""
         desired = deployment["spec"]["replicas"]
         everything = [*old, *([new] if new else [])]
         active = [found for found in everything if found["spec"]["replicas"]]
@@ -123,12 +116,11 @@ class Deployments:
                 self._resize(deployment, found, sizes[found["metadata"]["name"]])
 
     def _create(self, deployment: Object, old: list[Object]) -> Object:
-        """The replica set of the present template, without pods yet."""
+        """Create the ReplicaSet for the current template, with zero replicas."""
         namespace, name = deployment["metadata"]["namespace"], deployment["metadata"]["name"]
         template = copied(deployment["spec"]["template"])
         salt = 0
         while self._cluster.glance(_REPLICA_SETS, f"{name}-{template_hash(template, salt)}", namespace):
-            # Somebody else's set has this name.
             salt += 1
         digest = template_hash(template, salt)
         labels = {**(template["metadata"].get("labels") or {}), HASH_LABEL: digest}
@@ -147,7 +139,7 @@ class Deployments:
         return self._number(deployment, created, old)
 
     def _number(self, deployment: Object, new: Object, old: list[Object]) -> Object:
-        """The new set with a revision above all old ones; the Deployment shows it, too."""
+        """Give the new ReplicaSet the highest revision, and copy that revision to the Deployment."""
         revision = max(map(_age, old), default=0) + 1
         if _age(new) < revision:
             new = self._annotate(_REPLICA_SETS, new, {REVISION: str(revision)})
@@ -162,7 +154,7 @@ class Deployments:
         return self._cluster.modify(resource, obj["metadata"]["name"], change, obj["metadata"]["namespace"])
 
     def _resize(self, deployment: Object, found: Object, size: int) -> bool:
-        """Whether a replica set had another size; it remembers what the Deployment wanted at that time."""
+        """Scale a ReplicaSet and update its replica annotations. Return whether its size changed."""
         before = found["spec"]["replicas"]
 
         def change(current: Object) -> None:
@@ -176,7 +168,7 @@ class Deployments:
         name = found["metadata"]["name"]
         self._cluster.modify(_REPLICA_SETS, name, change, found["metadata"]["namespace"])
         if size != before:
-            text = f"{name} is resized from {before} to {size} pods"
+            text = f"scaled ReplicaSet {name} from {before} to {size}"
             self._recorder.record(_COMPONENT, deployment, "ScalingReplicaSet", text)
         return bool(size != before)
 
@@ -184,7 +176,7 @@ class Deployments:
         return any(is_active(pod) for found in sets for pod in self._cluster.owned("pods", found["metadata"]["uid"]))
 
     def _forget(self, deployment: Object, old: list[Object]) -> None:
-        """Delete the oldest sets without pods beyond the history that is kept."""
+        """Delete the oldest empty ReplicaSets beyond `revisionHistoryLimit`."""
         empty = [found for found in old if not found["spec"]["replicas"] and not found["status"].get("replicas")]
         limit = deployment["spec"].get("revisionHistoryLimit", 10)
         for found in sorted(empty, key=_age)[: max(0, len(empty) - limit)]:
@@ -192,7 +184,7 @@ class Deployments:
 
 
 def _divide(deployment: Object, sets: list[Object]) -> tuple[Object | None, list[Object]]:
-    """The set of the present template, None when there is none yet, and the others, oldest first."""
+    """Return the ReplicaSet of the current template (or None), and the others, oldest first."""
     wanted = _plain(deployment["spec"]["template"])
     ordered = sorted(sets, key=_age)
     new = next((found for found in ordered if _plain(found["spec"]["template"]) == wanted), None)
@@ -231,7 +223,7 @@ def _annotation(obj: Object, name: str) -> str:
 
 
 def _count(obj: Object, name: str) -> int:
-    """A number in an annotation; 0 when it is missing or was tampered with."""
+    """Parse an integer annotation, or return 0 if it is missing or invalid."""
     text = _annotation(obj, name)
     return int(text) if text.isdecimal() else 0
 

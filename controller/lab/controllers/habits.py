@@ -1,8 +1,7 @@
-"""How pods behave, as annotations say.
+"""Annotations that control how a simulated pod behaves.
 
-They belong to the pod or to the template it comes from, and can be changed while it runs:
-`lab.hpa-controller.io/start-up`, `…/ready-after`, `…/stop-after` (durations) and `…/trouble` (`pending`,
-`crash` or `unready`).
+Under the prefix `lab.hpa-controller.io/`, `start-up`, `ready-after` and `stop-after` take durations, and `trouble`
+takes `pending`, `crash` or `unready`. Set them on a template or on a running pod.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from controller.lab.chance import spread
-from controller.lab.durations import parse_duration
+from controller.lab.units import parse_duration_s
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object
@@ -26,7 +25,7 @@ _PROBE_DELAY_S = 1.0
 
 
 class Habits(msgspec.Struct, frozen=True):
-    """How a pod behaves, in seconds; `trouble` is empty or one of `TROUBLES`."""
+    """A pod's delays in seconds, and its simulated failure (one of `TROUBLES`, or empty)."""
 
     start_up_s: float
     ready_after_s: float
@@ -35,22 +34,21 @@ class Habits(msgspec.Struct, frozen=True):
 
 
 def habits(pod: Object, seed: int = 0) -> Habits:
-    """How a pod behaves, or would if this is a template; raises ValueError that names a wrong annotation.
+    """Parse a pod's annotations. Raise `ValueError` if one is invalid.
 
-    Without annotations it starts after about two seconds, is ready as soon as its readiness probe may begin, and
-    ends within a second. Start-up times differ a little from pod to pod.
+    By default a pod starts in about 2 s, is ready after its readiness probe's initial delay, and stops in 1 s.
     """
     annotations = pod["metadata"].get("annotations") or {}
     found = {"start-up": 2.0, "ready-after": _probe_delay_s(pod["spec"]), "stop-after": 1.0}
     for name in found:
         if PREFIX + name in annotations:
             try:
-                found[name] = parse_duration(annotations[PREFIX + name])
+                found[name] = parse_duration_s(annotations[PREFIX + name])
             except ValueError as error:
                 raise ValueError(f"annotation {PREFIX}{name}: {error}") from error
     trouble = annotations.get(TROUBLE, "")
     if trouble and trouble not in TROUBLES:
-        raise ValueError(f"annotation {TROUBLE}: {trouble!r} is none of {', '.join(TROUBLES)}")
+        raise ValueError(f"annotation {TROUBLE}: invalid value {trouble!r}: expected one of {', '.join(TROUBLES)}")
     start_up_s = spread(found["start-up"], _JITTER, seed, pod["metadata"].get("uid", ""))
     return Habits(start_up_s, found["ready-after"], found["stop-after"], trouble)
 
@@ -62,7 +60,7 @@ def _probe_delay_s(spec: Object) -> float:
 
 
 def without_habits(pod: Object) -> Object:
-    """The pod without annotations of this kind, for when one of them is wrong."""
+    """Return a copy of the pod without the lab's annotations."""
     annotations = pod["metadata"].get("annotations") or {}
     kept = {key: text for key, text in annotations.items() if not key.startswith(PREFIX)}
     return {**pod, "metadata": {**pod["metadata"], "annotations": kept}}

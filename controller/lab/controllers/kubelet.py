@@ -1,4 +1,4 @@
-"""The kubelet of all nodes: pods are placed, start, get ready, crash, end, as their `habits` say."""
+"""The pod lifecycle: scheduling, startup, readiness, crashes and termination."""
 
 from __future__ import annotations
 
@@ -29,14 +29,7 @@ Key = tuple[str, str]
 
 
 class Kubelet:
-    """Runs the pods of a cluster, on all of its nodes; `step` brings them up to the present time.
-
-    Args:
-        cluster: Where the pods and nodes are.
-        recorder: Writes Events.
-        seed: Determines how start-up times differ.
-
-    """
+    """Simulates the kubelets of all nodes. `seed` determines the jitter in startup times."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder, seed: int = 1) -> None:
         self._cluster = cluster
@@ -53,7 +46,7 @@ class Kubelet:
             self._pod_changed("ADDED", pod)
 
     def step(self) -> bool:
-        """Whether there was anything to do."""
+        """Process changed pods and expired timers. Return whether there was any work."""
         due = set(ordered := self._alarms.due(self._cluster.clock.monotonic_s()))
         keys = dict.fromkeys((*self._attention, *ordered))
         self._attention.clear()
@@ -63,14 +56,6 @@ class Kubelet:
                 self._advance(key, pod, timer=key in due)
         return bool(keys)
 
-    def crash(self, namespace: str, name: str) -> bool:
-        """Whether the containers of a pod ran, and have now ended with an error; they start again by themselves."""
-        life = self._lives.get((namespace, name))
-        pod = self._cluster.glance("pods", name, namespace)
-        if life is None or pod is None or life.stage != "running":
-            return False
-        self._crashed((namespace, name), pod, life)
-        return True
 
     def _pod_changed(self, kind: str, pod: Object) -> None:
         key = (pod["metadata"]["namespace"], pod["metadata"]["name"])
@@ -83,15 +68,15 @@ class Kubelet:
             self._attention[key] = None
 
     def _concerns(self, life: Life | None, pod: Object) -> bool:
-        """Whether a change is one to act on, rather than our own or one that changes nothing here."""
-        if life is None or life.stage == "ended":
+        """Return whether a pod update requires action. Most updates are the kubelet's own status writes."""
+        if life is None or life.stage == "terminated":
             return False
         trouble = (pod["metadata"].get("annotations") or {}).get(TROUBLE, "")
-        return is_leaving(pod) or (trouble == "unready") == life.ready or trouble == "crash" or life.stage == "unplaced"
+        return is_leaving(pod) or (trouble == "unready") == life.ready or trouble == "crash" or life.stage == "unscheduled"
 
     def _place_the_waiting(self) -> None:
         for key, life in self._lives.items():
-            if life.stage == "unplaced":
+            if life.stage == "unscheduled":
                 self._attention[key] = None
 
     def _habits(self, pod: Object) -> Habits:
@@ -108,21 +93,20 @@ class Kubelet:
             self._leave(key, pod, life, found, timer=timer)
             return
         match life.stage:
-            case "unplaced":
+            case "unscheduled":
                 self._place(key, pod, life, found)
             case "creating" | "waiting" if timer:
                 self._start(key, pod, life, found)
             case "running":
                 self._run(key, pod, life, found, timer=timer)
             case _:
-                # What starts or has ended waits for its alarm or for nothing.
                 pass
 
     def _place(self, key: Key, pod: Object, life: Life, found: Habits) -> None:
         node_name = pod["spec"].get("nodeName", "")
         chosen = node_name or self._scheduler.choose(pod)
         if found.trouble == "pending":
-            chosen = Refusal(f"held back by the annotation {TROUBLE}")
+            chosen = Refusal(f"blocked by the annotation {TROUBLE}")
         if isinstance(chosen, Refusal):
             self._alarms.set(key, self._cluster.clock.monotonic_s() + _PLACE_AGAIN_S)
             if life.problem != chosen.message:
@@ -142,7 +126,7 @@ class Kubelet:
         life.stage, life.start_time, life.problem = "creating", self._cluster.clock.timestamp(), ""
         self._alarms.set(key, self._cluster.clock.monotonic_s() + found.start_up_s)
         self._write(pod, life)
-        self._recorder.record("default-scheduler", pod, "Scheduled", f"goes to {chosen}")
+        self._recorder.record("default-scheduler", pod, "Scheduled", f"assigned to {chosen}")
 
     def _start(self, key: Key, pod: Object, life: Life, found: Habits) -> None:
         if life.stage == "waiting":
@@ -154,7 +138,7 @@ class Kubelet:
             self._alarms.set(key, self._cluster.clock.monotonic_s() + delay_s)
         self._write(pod, life)
         for container in pod["spec"]["containers"]:
-            self._recorder.record("kubelet", pod, "Started", f"container {container['name']} runs")
+            self._recorder.record("kubelet", pod, "Started", f"started container {container['name']}")
 
     def _run(self, key: Key, pod: Object, life: Life, found: Habits, *, timer: bool) -> None:
         if found.trouble == "crash":
@@ -165,7 +149,7 @@ class Kubelet:
         elif found.trouble == "unready" and life.ready:
             life.ready = False
             self._write(pod, life)
-            self._recorder.record("kubelet", pod, "Unhealthy", "the readiness probe fails", warning=True)
+            self._recorder.record("kubelet", pod, "Unhealthy", "readiness probe failed", warning=True)
         elif found.trouble != "unready" and not life.ready:
             ready_s = parse_timestamp(life.started_at) + timedelta(seconds=found.ready_after_s)
             wait_s = (ready_s - self._cluster.clock.now()).total_seconds()
@@ -183,22 +167,22 @@ class Kubelet:
         wait_s = backoff_s if life.restarts else _FIRST_RESTART_S
         self._alarms.set(key, self._cluster.clock.monotonic_s() + wait_s)
         self._write(pod, life)
-        self._recorder.record("kubelet", pod, "BackOff", "restarting after the containers ended", warning=True)
+        self._recorder.record("kubelet", pod, "BackOff", "waiting to restart crashed containers", warning=True)
 
     def _leave(self, key: Key, pod: Object, life: Life, found: Habits, *, timer: bool) -> None:
-        """Tell the containers to end, and let the pod go when they have."""
+        """Stop the containers, and remove the pod once they have exited."""
         namespace, name = key
         grace_s = pod["metadata"].get("deletionGracePeriodSeconds", 0)
         runs = bool(pod["spec"].get("nodeName")) and grace_s > 0
         if runs and not life.stopping:
             life.stopping = True
             self._alarms.set(key, self._cluster.clock.monotonic_s() + min(found.stop_after_s, grace_s))
-            self._recorder.record("kubelet", pod, "Killing", "its containers are told to end")
+            self._recorder.record("kubelet", pod, "Killing", "stopping containers")
         elif not runs or timer:
-            life.stage, life.ready = "ended", False
+            life.stage, life.ready = "terminated", False
             if runs:
                 self._write(pod, life)
-            # Finalizers may keep the pod; an ended life gets no more attention.
+            # If finalizers keep the pod, `_needs_sync` ignores its later updates.
             self._cluster.delete("pods", name, namespace, DeleteOptions(grace_period_s=0))
 
     def _write(self, pod: Object, life: Life) -> None:

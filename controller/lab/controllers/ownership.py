@@ -1,4 +1,4 @@
-"""Which objects a controller owns: those it made, those it adopts, and those it lets go."""
+"""Adoption and release of dependents, like upstream's `ControllerRefManager`."""
 
 from __future__ import annotations
 
@@ -7,19 +7,19 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from controller.api.selectors import Selector
     from controller.lab.apiserver.objects.resources import Object
-    from controller.lab.apiserver.objects.selectors import LabelSelector
     from controller.lab.cluster import Cluster
 
 
 def controller_of(obj: Object) -> Object | None:
-    """The owner reference of the object's controller, or None for an orphan."""
+    """Return the controller owner reference, or None for an orphan."""
     references = obj["metadata"].get("ownerReferences") or ()
     return next((reference for reference in references if reference.get("controller")), None)
 
 
 def serialize_reference(owner: Object) -> Object:
-    """The reference that makes an owner the controller of an object."""
+    """Build a controller owner reference to `owner`."""
     return {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -31,14 +31,14 @@ def serialize_reference(owner: Object) -> Object:
 
 
 class Claims:
-    """Keeps track of orphans, so that a controller need not look at everything to find them."""
+    """Claims objects for their controllers, using an index of orphans."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._orphans: dict[str, set[tuple[str, str]]] = {}
 
     def note(self, resource: str, kind: str, obj: Object) -> bool:
-        """Whether an object that was changed is an orphan now; `kind` is that of the change."""
+        """Update the index for a change of type `kind`. Return whether the object is an orphan."""
         key = (obj["metadata"]["namespace"], obj["metadata"]["name"])
         orphans = self._orphans.setdefault(resource, set())
         if kind != "DELETED" and controller_of(obj) is None:
@@ -47,10 +47,10 @@ class Claims:
         orphans.discard(key)
         return False
 
-    def claim(self, resource: str, owner: Object, selector: LabelSelector) -> list[Object]:
-        """The objects an owner controls; orphans its selector matches join it, those it no longer matches leave.
+    def claim(self, resource: str, owner: Object, selector: Selector) -> list[Object]:
+        """Adopt matching orphans, release dependents that no longer match, and return the controlled objects.
 
-        An owner that is being deleted takes nothing in.
+        A terminating owner adopts nothing.
         """
         uid, namespace = owner["metadata"]["uid"], owner["metadata"]["namespace"]
         claimed = []
@@ -63,7 +63,7 @@ class Claims:
             elif "deletionTimestamp" not in obj["metadata"]:
                 references = obj["metadata"]["ownerReferences"]
                 self._own(resource, obj, [reference for reference in references if reference["uid"] != uid])
-        if "deletionTimestamp" in owner["metadata"] or not selector:
+        if "deletionTimestamp" in owner["metadata"] or not selector.requirements:
             return claimed
         for where, name in sorted(self._orphans.get(resource, ())):
             orphan = self._cluster.glance(resource, name, where) if where == namespace else None

@@ -1,4 +1,4 @@
-"""The status of a pod as its kubelet reports it, and what others read from it."""
+"""Building and inspecting pod statuses."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
-from controller.lab.apiserver.objects.quantity import parse as parse_quantity
+from controller.lab.units import parse_quantity
 from controller.lab.clock import parse_timestamp
 from controller.lab.controllers.conditions import find_condition, is_true, since
 
@@ -16,19 +16,20 @@ if TYPE_CHECKING:
 
     from controller.lab.apiserver.objects.resources import Object
 
-Stage = Literal["unplaced", "creating", "running", "waiting", "ended"]
-"""Where a pod is in its life; `waiting` is between a crash and the next start of its containers."""
+Stage = Literal["unscheduled", "creating", "running", "waiting", "terminated"]
+"""A pod's lifecycle stage. `waiting` is the backoff between a crash and the restart."""
 
 
 class Life(msgspec.Struct):
-    """What a kubelet knows about a pod of its own.
+    """The kubelet's state for one pod. Times are RFC 3339 strings.
 
-    Times are as objects carry them. `problem` says why an unplaced pod has no node; `last_end` is the
-    terminated state of the containers before the present ones, None before the first end; `stopping` that they
-    were told to end.
+    Attributes:
+        scheduling_error: The reason that the pod has no node.
+        last_termination: The containers' terminated state after the last crash, or None.
+        stopping: Whether termination has started.
     """
 
-    stage: Stage = "unplaced"
+    stage: Stage = "unscheduled"
     ready: bool = False
     restarts: int = 0
     node_ip: str = ""
@@ -41,11 +42,11 @@ class Life(msgspec.Struct):
 
 
 def pod_status(pod: Object, life: Life, now: str) -> Object:
-    """The whole status of a pod; conditions that do not change keep the time of their last transition."""
+    """Build a pod's status. Unchanged conditions keep their `lastTransitionTime`."""
     generation = pod["metadata"].get("generation", 1)
     status: Object = {
         "observedGeneration": generation,
-        "phase": {"running": "Running", "waiting": "Running", "ended": "Succeeded"}.get(life.stage, "Pending"),
+        "phase": {"running": "Running", "waiting": "Running", "terminated": "Succeeded"}.get(life.stage, "Pending"),
         "conditions": [
             {
                 "type": kind,
@@ -59,7 +60,7 @@ def pod_status(pod: Object, life: Life, now: str) -> Object:
         ],
         "qosClass": pod["status"].get("qosClass", "BestEffort"),
     }
-    if life.stage == "unplaced":
+    if life.stage == "unscheduled":
         return status
     status |= {"hostIP": life.node_ip, "hostIPs": [{"ip": life.node_ip}], "startTime": life.start_time}
     if life.stage != "creating":
@@ -74,10 +75,10 @@ def pod_status(pod: Object, life: Life, now: str) -> Object:
 
 
 def _conditions(spec: Object, life: Life) -> list[tuple[str, bool, str, str]]:
-    if life.stage == "unplaced":
+    if life.stage == "unscheduled":
         return [("PodScheduled", False, "Unschedulable", life.problem)]
     names = ", ".join(container["name"] for container in spec["containers"])
-    reason = "PodCompleted" if life.stage == "ended" else "ContainersNotReady"
+    reason = "PodCompleted" if life.stage == "terminated" else "ContainersNotReady"
     running = life.stage in ("running", "waiting")
     return [
         ("PodReadyToStartContainers", running, "", ""),
@@ -96,13 +97,13 @@ def _container(pod: Object, container: Object, life: Life, now: str, *, finished
     state: Object
     if life.stage == "creating":
         state = {"waiting": {"reason": "PodInitializing" if finished else "ContainerCreating"}}
-    elif finished or life.stage == "ended":
+    elif finished or life.stage == "terminated":
         known = find_state(pod["status"], container["name"], "terminated")
         state = {"terminated": known or {**ended, "containerID": f"containerd://{identity}"}}
     elif running:
         state = {"running": {"startedAt": life.started_at}}
     else:
-        state = {"waiting": {"reason": "CrashLoopBackOff", "message": "it ended and waits for its next start"}}
+        state = {"waiting": {"reason": "CrashLoopBackOff", "message": "waiting to restart after a crash"}}
     status: Object = {
         "name": container["name"],
         "state": state,
@@ -123,7 +124,7 @@ def _digest(*parts: str) -> str:
 
 
 def find_state(status: Object, container: str, state: str) -> Object | None:
-    """What a status says about one state (`running`, `terminated`, `waiting`) of a container, or None."""
+    """Return a container's `running`, `terminated` or `waiting` state, or None if it is in another state."""
     for kind in ("containerStatuses", "initContainerStatuses"):
         for item in status.get(kind) or ():
             if item["name"] == container:
@@ -133,22 +134,22 @@ def find_state(status: Object, container: str, state: str) -> Object | None:
 
 
 def is_active(pod: Object) -> bool:
-    """Whether a pod counts for its controller: neither ended nor being deleted."""
+    """Return whether a pod is neither finished nor terminating, like upstream's `IsPodActive`."""
     return not is_leaving(pod) and pod["status"].get("phase") not in ("Succeeded", "Failed")
 
 
 def is_leaving(pod: Object) -> bool:
-    """Whether a pod is being deleted."""
+    """Return whether a pod has a deletion timestamp."""
     return "deletionTimestamp" in pod["metadata"]
 
 
 def is_ready(pod: Object) -> bool:
-    """Whether a pod can take requests: ready, and not being deleted."""
+    """Return whether a pod is active and ready."""
     return is_active(pod) and is_true(pod["status"], "Ready")
 
 
 def unavailable_s(pod: Object, minimum_s: int, now: datetime) -> float:
-    """Seconds until a pod counts as available, 0 when it does; infinite when it is not even ready."""
+    """Return the seconds until a pod has been ready for `minimum_s`, or infinity if it is not ready."""
     found = find_condition(pod["status"], "Ready")
     if found is None or found["status"] != "True":
         return float("inf")
@@ -157,11 +158,11 @@ def unavailable_s(pod: Object, minimum_s: int, now: datetime) -> float:
 
 
 def pod_requests(pod: Object, resource: str) -> float:
-    """What the containers of a pod reserve of a resource, in its unit (cores, bytes); 0 when nothing."""
+    """Sum the containers' requests for a resource, in cores or bytes."""
     return sum(amount(container, "requests", resource) or 0 for container in pod["spec"]["containers"])
 
 
 def amount(container: Object, kind: Literal["requests", "limits"], resource: str) -> float | None:
-    """A request or limit of a container in its unit (cores, bytes); None when it has none."""
+    """Return a container's request or limit in cores or bytes, or None if unset."""
     text = ((container.get("resources") or {}).get(kind) or {}).get(resource)
-    return None if text is None else float(parse_quantity(text))
+    return None if text is None else parse_quantity(text)

@@ -1,4 +1,4 @@
-"""Kubernetes Events of what the lab's controllers and kubelets do."""
+"""Event recording for the simulated controllers."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ if TYPE_CHECKING:
     from controller.lab.cluster import Cluster
 
 _NAME_MAX = 230
-"""Leaves room for the digest within the 253 characters of a name."""
+"""Leaves room for a hash suffix within the 253-character name limit."""
 
 
 class Recorder:
-    """Writes Events; the same one about the same object is counted instead of written again."""
+    """Writes Events. A repeated Event increments the count of the existing one."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
     def record(self, component: str, about: Object, reason: str, message: str, *, warning: bool = False) -> None:
-        """Write an Event about a namespaced object; nothing happens in a namespace that is going away."""
+        """Record an Event for a namespaced object. No new Events are created in a terminating namespace."""
         cluster, metadata = self._cluster, about["metadata"]
         namespace, now = metadata["namespace"], cluster.clock.timestamp()
         text = "\0".join((metadata.get("uid", ""), component, reason, message))

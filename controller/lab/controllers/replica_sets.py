@@ -1,4 +1,4 @@
-"""ReplicaSets and ReplicationControllers, and custom resources that look like them: a number of equal pods."""
+"""The ReplicaSet controller. It also handles ReplicationControllers and custom resources with a pod template."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from controller.api.selectors import Selector
 from controller.lab.apiserver.objects.resources import copied, nested
-from controller.lab.apiserver.objects.selectors import LabelSelector, plain_selector, structured_selector
+from controller.lab.apiserver.objects.selectors import plain_selector, structured_selector
 from controller.lab.controllers.ownership import serialize_reference
 from controller.lab.controllers.pod_status import is_active, is_leaving, is_ready, unavailable_s
 
@@ -19,12 +20,12 @@ if TYPE_CHECKING:
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 _BURST = 500
-"""Pods made or deleted at once."""
+"""The maximum number of pods created or deleted in one sync."""
 _COMPONENT = "replicaset-controller"
 
 
 class Counts(msgspec.Struct, frozen=True):
-    """Pods of one owner; `next_s` is how many seconds pass until another one counts as available, or infinite."""
+    """Pod counts for a status. `next_s` is the delay until another pod becomes available, or infinity."""
 
     replicas: int
     labelled: int
@@ -35,7 +36,7 @@ class Counts(msgspec.Struct, frozen=True):
 
 
 def count_pods(pods: list[Object], template: Object, minimum_s: int, cluster: Cluster) -> Counts:
-    """How many of these pods are there, carry the labels of the template, are ready, are available."""
+    """Count an owner's pods by state. `minimum_s` is its `minReadySeconds`."""
     active = [pod for pod in pods if is_active(pod)]
     labels = (template.get("metadata") or {}).get("labels") or {}
     now = cluster.clock.now()
@@ -51,9 +52,9 @@ def count_pods(pods: list[Object], template: Object, minimum_s: int, cluster: Cl
 
 
 def deletion_order(pods: list[Object]) -> list[Object]:
-    """The pods in the order in which they go: first those that are missed least.
+    """Sort pods for scale-down.
 
-    Unplaced, not yet running, not ready, cheap by annotation, often restarted, young.
+    Unscheduled, pending and unready pods come first, then those with low deletion cost, many restarts or low age.
     """
 
     def rank(pod: Object) -> tuple[object, ...]:
@@ -73,14 +74,7 @@ def deletion_order(pods: list[Object]) -> list[Object]:
 
 
 class ReplicaSets:
-    """Reconciles everything that is a number of equal pods.
-
-    Args:
-        cluster: Where it is.
-        claims: Finds its pods.
-        recorder: Writes Events.
-
-    """
+    """Creates and deletes pods to match an owner's replica count."""
 
     def __init__(self, cluster: Cluster, claims: Claims, recorder: Recorder) -> None:
         self._cluster = cluster
@@ -88,7 +82,7 @@ class ReplicaSets:
         self._recorder = recorder
 
     def reconcile(self, resource: str, namespace: str, name: str) -> float | None:
-        """Bring one object's pods and status in line; seconds until it wants to be looked at again, or None."""
+        """Sync an owner's pods and status. Return the requeue delay in seconds, or None."""
         owner = self._cluster.glance(resource, name, namespace)
         kind = self._cluster.world.registry.preferred(resource).resource
         if owner is None or kind.scale is None or not _is_number_of_pods(owner, kind.scale):
@@ -110,14 +104,14 @@ class ReplicaSets:
         name = owner["metadata"]["name"]
         for _ in range(min(desired - len(active), _BURST)):
             pod = self._cluster.create("pods", pod_from(template, owner, generate_name=f"{name}-"))
-            self._recorder.record(_COMPONENT, owner, "SuccessfulCreate", f"pod {pod['metadata']['name']} is made")
+            self._recorder.record(_COMPONENT, owner, "SuccessfulCreate", f"created pod {pod['metadata']['name']}")
         for pod in deletion_order(active)[: min(max(0, len(active) - desired), _BURST)]:
             self._cluster.delete("pods", pod["metadata"]["name"], pod["metadata"]["namespace"])
-            text = f"pod {pod['metadata']['name']} is deleted"
+            text = f"deleted pod {pod['metadata']['name']}"
             self._recorder.record(_COMPONENT, owner, "SuccessfulDelete", text)
 
-    def _report(self, kind: Resource, owner: Object, selector: LabelSelector, counts: Counts) -> None:
-        """Write the status if it changed; what a custom resource has beside these fields stays."""
+    def _report(self, kind: Resource, owner: Object, selector: Selector, counts: Counts) -> None:
+        """Write the status if it changed, preserving the other status fields of a custom resource."""
         status = {
             "replicas": counts.replicas,
             "fullyLabeledReplicas": counts.labelled,
@@ -136,7 +130,7 @@ class ReplicaSets:
         else:
             if kind.kind != "ReplicaSet":
                 del status["terminatingReplicas"]
-            # Zeroes that the kind leaves out would make every status look changed.
+            # Omit zeros as the API server does, or the status would differ on every sync.
             always = ("replicas", "terminatingReplicas")
             kept = {field: value for field, value in status.items() if value or field in always}
             changed = {**owner, "status": kept}
@@ -145,7 +139,7 @@ class ReplicaSets:
 
 
 def _is_number_of_pods(owner: Object, paths: ScalePaths) -> bool:
-    """Whether an object has what it takes; a custom resource may have anything in these places."""
+    """Return whether the object has a ReplicaSet's shape. Custom resources are not validated on write."""
     replicas = nested(owner, *paths.spec_replicas)
     seconds = nested(owner, "spec", "minReadySeconds")
     return (
@@ -157,7 +151,7 @@ def _is_number_of_pods(owner: Object, paths: ScalePaths) -> bool:
 
 
 def pod_from(template: Object, owner: Object, *, name: str = "", generate_name: str = "") -> Object:
-    """A pod of a template that belongs to an owner."""
+    """Build a pod from a template, controlled by `owner`."""
     metadata = copied(template.get("metadata") or {})
     metadata |= {"namespace": owner["metadata"]["namespace"], "ownerReferences": [serialize_reference(owner)]}
     metadata |= {"name": name} if name else {"generateName": generate_name}
@@ -165,14 +159,11 @@ def pod_from(template: Object, owner: Object, *, name: str = "", generate_name: 
     return {"metadata": metadata, "spec": copied(template["spec"])}
 
 
-def _selector(owner: Object) -> LabelSelector:
-    """The selector of a ReplicaSet, of a ReplicationController, or of something like them.
-
-    Without one, the labels of the template count.
-    """
+def _selector(owner: Object) -> Selector:
+    """Return the owner's selector, falling back to its template's labels."""
     selector = owner["spec"].get("selector")
     if isinstance(selector, dict) and ("matchLabels" in selector or "matchExpressions" in selector):
-        return structured_selector(selector) or LabelSelector()
+        return structured_selector(selector)
     if isinstance(selector, dict) and selector:
         return plain_selector(selector)
     return plain_selector((owner["spec"]["template"].get("metadata") or {}).get("labels"))

@@ -1,8 +1,4 @@
-"""The arithmetic of Deployments: how large each of their replica sets should be next.
-
-Pure functions over numbers. They follow what the Deployment controller of Kubernetes 1.36 does in
-pkg/controller/deployment (rolling.go, sync.go, util/deployment_util.go).
-"""
+"""ReplicaSet sizes during a rollout, as pure functions. See upstream's pkg/controller/deployment."""
 
 from __future__ import annotations
 
@@ -15,18 +11,20 @@ if TYPE_CHECKING:
 
 
 class Bounds(msgspec.Struct, frozen=True):
-    """How many pods a rolling update may have too many, and how many too few."""
+    """The resolved `maxSurge` and `maxUnavailable`, in pods."""
 
     surge: int
     unavailable: int
 
 
 class Part(msgspec.Struct, frozen=True):
-    """A replica set during a rollout.
+    """A ReplicaSet during a rollout.
 
-    `size` is how many pods it should have, `available` how many can be used; `most` is how many the Deployment
-    could have had altogether when this one was sized last (0 when nobody knows). `age` orders parts: smaller
-    is older.
+    Attributes:
+        size: The desired replicas.
+        available: The available replicas.
+        revision: The Deployment revision; lower is older.
+        max_replicas: The Deployment's replicas plus surge when this ReplicaSet was last scaled, or 0 if unknown.
     """
 
     name: str
@@ -37,7 +35,7 @@ class Part(msgspec.Struct, frozen=True):
 
 
 def share(value: int | str, whole: int, *, up: bool) -> int:
-    """A number, or a percentage of the whole, which is rounded up or down; raises ValueError for other texts."""
+    """Resolve an integer or a percentage of `total`, rounding up or down. Raise `ValueError` if it is neither."""
     if isinstance(value, int):
         return value
     digits = value.removesuffix("%")
@@ -48,9 +46,9 @@ def share(value: int | str, whole: int, *, up: bool) -> int:
 
 
 def bounds(desired: int, surge: int | str, unavailable: int | str) -> Bounds:
-    """The bounds for so many pods: a surge is rounded up, what may be missing is rounded down.
+    """Resolve `maxSurge` (rounded up) and `maxUnavailable` (rounded down), like upstream's `ResolveFenceposts`.
 
-    Something must be allowed, or nothing would ever move, so two zeros let one pod be missing.
+    If both are zero, one pod may be unavailable so that the rollout can progress.
     """
     more, fewer = share(surge, desired, up=True), share(unavailable, desired, up=False)
     if not more and not fewer:
@@ -59,7 +57,7 @@ def bounds(desired: int, surge: int | str, unavailable: int | str) -> Bounds:
 
 
 def new_size(desired: int, limits: Bounds, new: Part, everything: Sequence[Part]) -> int:
-    """How large the part of the present template is next: up to what is desired, as far as the surge allows."""
+    """Return the next size of the new ReplicaSet, like upstream's `NewRSNewReplicas`."""
     if new.size >= desired:
         return desired
     room = desired + limits.surge - sum(part.size for part in everything)
@@ -67,10 +65,7 @@ def new_size(desired: int, limits: Bounds, new: Part, everything: Sequence[Part]
 
 
 def old_sizes(desired: int, limits: Bounds, new: Part, old: Sequence[Part]) -> dict[str, int]:
-    """The parts of older templates that shrink, with their next sizes.
-
-    Pods that cannot be used go first; then others, as long as enough available ones remain.
-    """
+    """Return the next size of each old ReplicaSet that can shrink, by name. Unavailable pods are removed first."""
     minimum = desired - limits.unavailable
     total = new.size + sum(part.size for part in old)
     spare = total - minimum - (new.size - new.available)
@@ -91,10 +86,9 @@ def old_sizes(desired: int, limits: Bounds, new: Part, old: Sequence[Part]) -> d
 
 
 def proportional_sizes(desired: int, limits: Bounds, parts: Sequence[Part]) -> dict[str, int]:
-    """The sizes of all parts when a Deployment is scaled while more than one of them has pods.
+    """Distribute a change of replicas over several ReplicaSets in proportion to their sizes.
 
-    Each keeps its share; what rounding leaves over goes to the largest. Among equals the newer ones grow first
-    and the older ones shrink first.
+    The largest takes the rounding remainder. In a tie, newer ReplicaSets grow first and older ones shrink first.
     """
     allowed = desired + limits.surge if desired else 0
     change = allowed - sum(part.size for part in parts)
@@ -115,7 +109,7 @@ def proportional_sizes(desired: int, limits: Bounds, parts: Sequence[Part]) -> d
 
 
 def _growth(part: Part, desired: int, surge: int) -> int:
-    """By how much a part would grow to keep its share, to the nearest whole number; all of it goes at zero."""
+    """Return the size change that preserves a ReplicaSet's proportion, like `getReplicaSetFraction`."""
     if not desired:
         return -part.size
     if not part.most:

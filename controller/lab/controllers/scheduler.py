@@ -1,4 +1,4 @@
-"""Nodes, and which of them a pod goes to."""
+"""Simulated nodes and pod scheduling."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.apiserver.objects.quantity import parse as parse_quantity
+from controller.lab.units import parse_quantity
 from controller.lab.controllers.pod_status import pod_requests
 
 if TYPE_CHECKING:
@@ -18,16 +18,13 @@ _ROUNDING = 1e-6
 
 
 class Refusal(msgspec.Struct, frozen=True):
-    """Why no node takes a pod."""
+    """The reason that a pod fits on no node."""
 
     message: str
 
 
 class Scheduler:
-    """Gives each pod to the node that then has most room left, by what pods request.
-
-    Cordoned nodes and node selectors are respected; taints and affinities are not looked at.
-    """
+    """Assigns each pod to the least allocated node. Honors cordons and node selectors, but not taints or affinity."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -35,7 +32,7 @@ class Scheduler:
         self._used: dict[str, dict[str, float]] = {}
 
     def choose(self, pod: Object) -> str | Refusal:
-        """The node for a pod, or why there is none."""
+        """Return the name of the best node for a pod, or the reason that none fits."""
         wanted = _needs(pod)
         problems: dict[str, int] = {}
         best: tuple[float, str] | None = None
@@ -52,14 +49,14 @@ class Scheduler:
         return Refusal(f"0/{len(nodes)} nodes are available: {reasons}" if nodes else "there are no nodes")
 
     def occupy(self, pod: Object, node: str) -> None:
-        """Count a pod as being on a node."""
+        """Reserve a pod's requests on a node."""
         self.release(pod["metadata"]["uid"])
         needs = _needs(pod)
         self._placed[pod["metadata"]["uid"]] = (node, needs)
         self._add(node, needs, 1)
 
     def release(self, uid: str) -> None:
-        """No longer count a pod; it may be unknown."""
+        """Release a pod's reservation, if it has one."""
         node, needs = self._placed.pop(uid, ("", {}))
         self._add(node, needs, -1)
 
@@ -69,20 +66,20 @@ class Scheduler:
             used[resource] = used.get(resource, 0) + sign * amount
 
     def _fit(self, node: Object, pod: Object, wanted: dict[str, float]) -> tuple[str, float]:
-        """What is in the way of a pod (empty if nothing), and the share of the node that would stay free."""
+        """Return why the pod does not fit (empty if it does), and the fraction of the node that would remain free."""
         labels = node["metadata"].get("labels") or {}
         if node["spec"].get("unschedulable"):
             return "cordoned", 0
         if any(labels.get(key) != value for key, value in (pod["spec"].get("nodeSelector") or {}).items()):
-            return "without the labels of the node selector", 0
+            return "not matching the node selector", 0
         allocatable = node["status"].get("allocatable") or {}
         shares = []
         for resource, amount in wanted.items():
-            room = float(parse_quantity(allocatable.get(resource, "0")))
+            room = parse_quantity(allocatable.get(resource, "0"))
             left = room - self._used.get(node["metadata"]["name"], {}).get(resource, 0) - amount
-            # Sums of fractions of cores are not exact; a millionth of a core is nobody's.
+            # Allow for floating-point error in the sum of requests.
             if left < -_ROUNDING and amount:
-                return f"with too little {resource}" if resource != "pods" else "full of pods", 0
+                return f"with insufficient {resource}" if resource != "pods" else "at the pod limit", 0
             shares.append(left / room if room else 0)
         return "", min(shares)
 
@@ -92,7 +89,7 @@ def _needs(pod: Object) -> dict[str, float]:
 
 
 def make_node(number: int, cpu: str = "32", memory: str = "128Gi", pods: str = "110") -> Object:
-    """A healthy node named `node-N` with so much room."""
+    """Build a ready Node named `node-N` with the given capacity."""
     name, address = f"node-{number}", f"192.168.49.{number}"
     capacity = {"cpu": cpu, "memory": memory, "pods": pods}
     return {
@@ -106,7 +103,7 @@ def make_node(number: int, cpu: str = "32", memory: str = "128Gi", pods: str = "
             ],
             "conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady", "message": "simulated"}],
             "nodeInfo": {
-                "kubeletVersion": "v1.36.3",
+                "kubeletVersion": "simulated",
                 "osImage": "simulated",
                 "kernelVersion": "none",
                 "containerRuntimeVersion": "simulated://1",

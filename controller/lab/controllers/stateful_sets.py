@@ -1,4 +1,4 @@
-"""StatefulSets: pods with lasting names, made in order and removed in reverse."""
+"""The StatefulSet controller."""
 
 from __future__ import annotations
 
@@ -22,15 +22,9 @@ _COMPONENT = "statefulset-controller"
 
 
 class StatefulSets:
-    """Reconciles StatefulSets.
+    """Creates StatefulSet pods in order and deletes them in reverse.
 
-    Revisions are not kept, so a pod below a partition that has to be made again gets the present template.
-
-    Args:
-        cluster: Where they are.
-        claims: Finds their pods.
-        recorder: Writes Events.
-
+    Old revisions are not stored, so a recreated pod always gets the current template, even below the partition.
     """
 
     def __init__(self, cluster: Cluster, claims: Claims, recorder: Recorder) -> None:
@@ -39,7 +33,7 @@ class StatefulSets:
         self._recorder = recorder
 
     def reconcile(self, namespace: str, name: str) -> float | None:
-        """Bring one StatefulSet in line by one step; seconds until it wants to be looked at again, or None."""
+        """Advance a StatefulSet by one step. Return the requeue delay in seconds, or None."""
         owner = self._cluster.glance("statefulsets.apps", name, namespace)
         if owner is None:
             return None
@@ -71,8 +65,8 @@ class StatefulSets:
         return counts.next_s if counts.next_s < float("inf") else None
 
     def _pods(self, owner: Object) -> dict[int, Object]:
-        """The pods by their number."""
-        selector = structured_selector(owner["spec"]["selector"]) or LabelSelector()
+        """Return the pods by ordinal."""
+        selector = structured_selector(owner["spec"]["selector"])
         prefix, found = owner["metadata"]["name"] + "-", {}
         for pod in self._claims.claim("pods", owner, selector):
             number = pod["metadata"]["name"].removeprefix(prefix)
@@ -81,9 +75,9 @@ class StatefulSets:
         return dict(sorted(found.items()))
 
     def _move(self, owner: Object, pods: dict[int, Object], revision: str) -> None:
-        """One step: make the next pod that is missing, else remove the last superfluous one, else update one.
+        """Create a missing pod, delete an excess pod, or update one pod.
 
-        In order, each step waits until the pods before are available and none is on its way out.
+        With OrderedReady, each step waits for the preceding pods to be available.
         """
         first = (owner["spec"].get("ordinals") or {}).get("start", 0)
         wanted = range(first, first + owner["spec"]["replicas"])
@@ -126,9 +120,9 @@ class StatefulSets:
         if owner["spec"].get("serviceName"):
             pod["spec"]["subdomain"] = owner["spec"]["serviceName"]
         self._cluster.create("pods", pod)
-        self._recorder.record(_COMPONENT, owner, "SuccessfulCreate", f"pod {name} is made")
+        self._recorder.record(_COMPONENT, owner, "SuccessfulCreate", f"created pod {name}")
 
     def _delete(self, owner: Object, pod: Object) -> None:
         name = pod["metadata"]["name"]
         self._cluster.delete("pods", name, pod["metadata"]["namespace"])
-        self._recorder.record(_COMPONENT, owner, "SuccessfulDelete", f"pod {name} is deleted")
+        self._recorder.record(_COMPONENT, owner, "SuccessfulDelete", f"deleted pod {name}")

@@ -1,4 +1,4 @@
-"""Which workloads want attention, and who gives it to them."""
+"""The work queue shared by the workload controllers."""
 
 from __future__ import annotations
 
@@ -29,13 +29,7 @@ Key = tuple[str, str, str]
 
 
 class Workloads:
-    """Everything that owns pods, kept in line with what it should be.
-
-    Args:
-        cluster: Where it is.
-        recorder: Writes Events.
-
-    """
+    """Watches workloads and their dependents, and calls the matching controller for each change."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder) -> None:
         self._cluster = cluster
@@ -61,7 +55,7 @@ class Workloads:
             self._follow_custom(definition)
 
     def step(self) -> bool:
-        """Whether there was anything to do; what it leads to may want a further step."""
+        """Reconcile the queued workloads, which may queue more. Return whether there was any work."""
         now_s = self._cluster.clock.monotonic_s()
         keys = dict.fromkeys((*self._dirty, *self._alarms.due(now_s)))
         self._dirty.clear()
@@ -69,15 +63,15 @@ class Workloads:
         for key in keys:
             resource, namespace, name = key
             if resource not in served:
-                # A custom resource whose definition was deleted.
+                # The CRD has been deleted.
                 continue
             try:
                 again_s = self._reconcilers[resource](namespace, name)
-            except ApiError as error:
+            except (ApiError, ValueError) as error:
                 again_s = _RETRY_S
                 about = self._cluster.glance(resource, name, namespace)
                 if about is not None:
-                    self._recorder.record("workload-controller", about, "FailedUpdate", error.message, warning=True)
+                    self._recorder.record("workload-controller", about, "FailedUpdate", str(error), warning=True)
             if again_s is not None:
                 self._alarms.set(key, now_s + again_s)
         return bool(keys)
@@ -91,7 +85,7 @@ class Workloads:
             self._changed(resource, "ADDED", obj)
 
     def _follow_custom(self, definition: Object) -> None:
-        """Look after a custom resource that has a scale: with a pod template it is a number of equal pods."""
+        """Start reconciling a custom resource like a ReplicaSet, if it has a scale subresource."""
         spec = definition["spec"]
         resource = f"{spec['names']['plural']}.{spec['group']}"
         scaled = any((version.get("subresources") or {}).get("scale") for version in spec["versions"])
@@ -108,7 +102,7 @@ class Workloads:
             return
         reference = controller_of(obj)
         if self._claims.note(resource, kind, obj):
-            # Anybody in the namespace may want to adopt it.
+            # Any workload in the namespace might adopt the orphan.
             self._dirty.update(
                 ((owner, namespace, found["metadata"]["name"]), None)
                 for owner in _OWNED[resource]

@@ -1,5 +1,5 @@
-"""Load that rises and falls, and what it makes pods use.
+"""Simulated load and the metrics that it produces.
 
-`curves` are numbers over time; `models` turn them into work for the pods of a target; `metering` measures that work
-the way metrics-server and adapters do, and fills the metrics APIs.
+`curves` define demand over time, and `models` and `equivalent` turn demand into pod usage. `traffic` runs them, and
+`metering` publishes the usage, in place of metrics-server.
 """

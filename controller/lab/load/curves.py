@@ -1,4 +1,4 @@
-"""Numbers over time, as a scenario writes them."""
+"""Load curves: demand as a function of time."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import math
 import msgspec
 
 from controller.lab.chance import spread
-from controller.lab.durations import parse_duration
+from controller.lab.units import parse_duration_s
 
 
 class Wave(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A sine that begins at its lowest point; `period` is a duration."""
+    """A sine wave that starts at `low`. `period` is a duration such as `10m`."""
 
     low: float
     high: float
@@ -20,16 +20,16 @@ class Wave(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Point(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A value at a time after the beginning."""
+    """A value at an offset from the start, such as `30s`."""
 
     at: str
     value: float
 
 
 class Curve(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A wave, or points with straight lines between them; the last point's value stays, unless `repeat` is set.
+    """A wave, or linearly interpolated points. The last point's value continues unless `repeat` is set.
 
-    `noise` is the share by which each second's value differs at most from the curve.
+    `noise` is the maximum relative deviation from the curve, drawn once per second.
     """
 
     wave: Wave | None = None
@@ -38,33 +38,29 @@ class Curve(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     noise: float = 0.0
 
     def __post_init__(self) -> None:
-        """Raises ValueError that says what is wrong with it."""
         if (self.wave is None) == (not self.points):
-            raise ValueError("a curve is either a wave or points")
-        if self.wave is not None and parse_duration(self.wave.period) <= 0:
-            raise ValueError("the period of a wave must be longer than 0s")
-        times = [parse_duration(point.at) for point in self.points]
+            raise ValueError("set exactly one of wave and points")
+        if self.wave is not None and parse_duration_s(self.wave.period) <= 0:
+            raise ValueError("wave.period must be greater than 0s")
+        times = [parse_duration_s(point.at) for point in self.points]
         if times != sorted(times):
-            raise ValueError("the points of a curve must be in the order of their times")
+            raise ValueError("points must be sorted by time")
         if self.repeat and (not times or times[-1] <= 0):
-            raise ValueError("only points that end after 0s can be repeated")
-        ends = (self.wave.low, self.wave.high) if self.wave is not None else (point.value for point in self.points)
-        if not all(map(math.isfinite, ends)):
-            raise ValueError("the values of a curve must be finite numbers")
+            raise ValueError("repeat requires a last point after 0s")
         if not 0 <= self.noise < 1:
-            raise ValueError("noise is a share from 0 to below 1")
+            raise ValueError("noise must be at least 0 and less than 1")
 
     def value(self, at_s: float, *names: object) -> float:
-        """The value after so many seconds, never below 0; `names` tell the noise of one curve from another's."""
+        """Return the non-negative value `at_s` seconds after the start. `keys` seed the noise."""
         plain = self._wave(at_s, self.wave) if self.wave is not None else self._line(at_s)
         return max(0.0, spread(plain, self.noise, *names, int(at_s)) if self.noise else plain)
 
     def _wave(self, at_s: float, wave: Wave) -> float:
-        share = (1 - math.cos(2 * math.pi * at_s / parse_duration(wave.period))) / 2
+        share = (1 - math.cos(2 * math.pi * at_s / parse_duration_s(wave.period))) / 2
         return wave.low + (wave.high - wave.low) * share
 
     def _line(self, at_s: float) -> float:
-        known = [(parse_duration(point.at), point.value) for point in self.points]
+        known = [(parse_duration_s(point.at), point.value) for point in self.points]
         if self.repeat:
             at_s %= known[-1][0]
         if at_s <= known[0][0]:

@@ -1,6 +1,7 @@
-"""Load in units of pods: every metric of an HPA shows what so many fully used pods would need.
+"""The `equivalent` load model: demand in pods.
 
-It is what a target gets that has an HPA and no load of its own, whatever metrics the HPA has.
+Every metric of the HPA reports the value at which the HPA recommends that many pods. This works for any metric type,
+so it is the default for scenarios that define no loads.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.apiserver.objects.quantity import parse as parse_quantity
+from controller.lab.units import parse_quantity
 from controller.lab.controllers.pod_status import amount
 from controller.lab.load.curves import Curve, Wave
 
@@ -26,20 +27,20 @@ _AVERAGE = 50
 
 
 class Equivalent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """As much load as so many pods can take when each is exactly at its target."""
+    """Demand expressed as the number of pods that would run exactly at the HPA's target."""
 
     pods: Curve
 
 
 def default_for(spec: Mapping[str, Any]) -> Equivalent:
-    """A wave that takes an HPA from below its minimum to most of its maximum and back, every ten minutes."""
+    """Build a ten-minute wave from below the HPA's `minReplicas` to near its `maxReplicas`."""
     least = max(1, spec.get("minReplicas", 1))
     most = max(least + 1, spec["maxReplicas"])
     return Equivalent(Curve(wave=Wave(_LOW * least, least + _HIGH * (most - least), _PERIOD)))
 
 
 def usage(spec: Mapping[str, Any], pod: Object, load: float, ready: int) -> dict[str, dict[str, float]]:
-    """What each container of a pod uses of each resource, in its unit, when `ready` pods share the load."""
+    """Return a pod's usage by container and resource, in cores or bytes, when `ready` pods share `load`."""
     share = load / max(1, ready)
     used = {container["name"]: {"cpu": 0.005, "memory": 32 * 2.0**20} for container in pod["spec"]["containers"]}
     for metric in spec.get("metrics") or ():
@@ -54,29 +55,29 @@ def usage(spec: Mapping[str, Any], pod: Object, load: float, ready: int) -> dict
 
 
 def _wanted(source: Object, container: Object, containers: int) -> float:
-    """What a container uses of a resource in a pod that is at its target."""
+    """Return a container's usage when its pod is exactly at the target."""
     target, name = source["target"], source["name"]
     if target.get("averageValue") is not None:
-        return float(parse_quantity(target["averageValue"])) / containers
+        return parse_quantity(target["averageValue"]) / containers
     requested = amount(container, "requests", name) or _DEFAULTS[name]
     return requested * float(target.get("averageUtilization", _AVERAGE)) / 100
 
 
-def per_pod(metric: Object, load: float, ready: int) -> Fraction:
-    """The value of a Pods metric for each ready pod."""
-    return _exact(load / max(1, ready)) * parse_quantity(metric["target"]["averageValue"])
+def per_pod(metric: Object, load: float, ready: int) -> float:
+    """Return the value of a Pods metric for each ready pod."""
+    return load / max(1, ready) * parse_quantity(metric["target"]["averageValue"])
 
 
-def total(metric: Object, load: float, ready: int) -> Fraction:
-    """The value of an Object or External metric."""
+def total(metric: Object, load: float, ready: int) -> float:
+    """Return the value of an Object or External metric."""
     target = metric["target"]
     if target.get("averageValue") is not None:
-        return _exact(load) * parse_quantity(target["averageValue"])
-    return _exact(load / max(1, ready)) * parse_quantity(target["value"])
+        return load * parse_quantity(target["averageValue"])
+    return load / max(1, ready) * parse_quantity(target["value"])
 
 
 def label_values(selector: Object | None) -> dict[str, str]:
-    """Labels that a metric's selector matches, as far as it names values."""
+    """Return labels that satisfy a metric selector."""
     labels = dict((selector or {}).get("matchLabels") or {})
     for requirement in (selector or {}).get("matchExpressions") or ():
         values: Sequence[str] = requirement.get("values") or ()
@@ -85,5 +86,3 @@ def label_values(selector: Object | None) -> dict[str, str]:
     return labels
 
 
-def _exact(value: float) -> Fraction:
-    return Fraction(round(value * 1000), 1000)

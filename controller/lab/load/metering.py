@@ -1,4 +1,4 @@
-"""Measuring pods over windows, as kubelets, metrics-server and adapters do, into the metrics APIs."""
+"""Conversion of pod counters to rates, like metrics-server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MILLI = 1000
 
 
 class Reading(msgspec.Struct, frozen=True):
-    """What a pod had done when it was last measured."""
+    """A pod's counters at one scrape."""
 
     at_s: float
     cpu_s: float
@@ -28,12 +28,7 @@ class Reading(msgspec.Struct, frozen=True):
 
 
 class Meter:
-    """Reads the work of pods every so often; a pod has no metrics before its second reading.
-
-    Args:
-        cluster: Whose metrics are filled.
-
-    """
+    """Publishes pod and node usage to the metrics feed. A pod has no metrics until its second scrape."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -42,7 +37,7 @@ class Meter:
         """Requests per second of each measured pod, by uid."""
 
     def read(self, pods: Iterable[Object], works: Mapping[str, Work]) -> None:
-        """Measure all running pods; what is no longer running is forgotten."""
+        """Scrape the running pods, and drop the metrics of all other pods."""
         clock, feed = self._cluster.clock, self._cluster.metrics
         now_s, timestamp = clock.monotonic_s(), clock.timestamp()
         before, self._readings, self.rates = self._readings, {}, {}
@@ -71,7 +66,7 @@ class Meter:
             feed.nodes[name] = Usage({"node": quantities(nodes.get(name, {"cpu": 0.0, "memory": 0.0}))})
 
     def forget_series_of(self, namespace: str, metric: str, names: set[str]) -> None:
-        """Drop the values of a Pods metric for all pods of a namespace but these."""
+        """Drop a Pods metric for every pod in the namespace that is not in `names`."""
         described = self._cluster.metrics.custom.get(metric, {})
         for key in [key for key in described if (key.resource, key.namespace) == ("pods", namespace)]:
             if key.name not in names:
@@ -85,12 +80,12 @@ def set_pods_metric(cluster: Cluster, namespace: str, pod: str, metric: str, val
 
 
 def milli(value: float) -> str:
-    """A number as a quantity with thousandths."""
+    """Format a number as a quantity in milli-units."""
     return f"{round(value * _MILLI)}m"
 
 
 def quantities(amounts: Mapping[str, float]) -> dict[str, str]:
-    """Amounts of resources as metrics-server writes them: nanocores and kibibytes."""
+    """Format cores and bytes as metrics-server does, in nanocores and kibibytes."""
     return {
         name: f"{round(value * _NANO)}n" if name == "cpu" else f"{round(value / 1024)}Ki"
         for name, value in amounts.items()
@@ -98,7 +93,7 @@ def quantities(amounts: Mapping[str, float]) -> dict[str, str]:
 
 
 def _containers(pod: Object, cores: float, memory_bytes: float) -> dict[str, dict[str, str]]:
-    """The first container does the work, the others idle."""
+    """Attribute all usage to the first container. The others report idle usage."""
     first, *others = pod["spec"]["containers"]
     idle = quantities({"cpu": IDLE_CPU, "memory": IDLE_MEMORY_BYTES})
     return {

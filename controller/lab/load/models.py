@@ -1,4 +1,4 @@
-"""What load does to the pods of a target: requests of a service, items of a queue, or simply so many pods' worth."""
+"""The `service` and `queue` load models."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.apiserver.objects.quantity import parse as parse_quantity
+from controller.lab.units import parse_quantity
 from controller.lab.controllers.pod_status import amount
 from controller.lab.load.curves import Curve
 
@@ -21,7 +21,7 @@ IDLE_MEMORY_BYTES = 32 * 2**20
 
 
 class Described(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """An object that a metric describes, in the namespace of the load."""
+    """The object that a metric describes, in the Load's namespace."""
 
     kind: str
     name: str
@@ -43,10 +43,10 @@ class ExternalSeries(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """Requests that are spread evenly over the ready pods of a target.
+    """Requests distributed evenly over the target's ready pods.
 
-    Each costs `cpu_per_request` (seconds of a core, as a quantity) on top of `idle_cpu`; what is beyond a pod's CPU
-    limit is not served. `start_up_cpu` is used in addition by pods that run and are not ready yet.
+    Each request costs `cpu_per_request` core-seconds on top of `idle_cpu`. Requests beyond a pod's CPU limit are not
+    served. Running pods that are not ready use `start_up_cpu` on top of `idle_cpu`.
     """
 
     requests_per_second: Curve
@@ -59,15 +59,14 @@ class Service(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="c
     object_metric: ObjectSeries | None = None
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a text that is no quantity, or one below 0."""
         for text in (self.cpu_per_request, self.idle_cpu, self.start_up_cpu, self.memory, self.memory_per_request):
             _parse_cost(text)
 
 
 class Queue(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """Items that arrive, wait, and are worked off by ready pods, each at most `per_pod` a second.
+    """A queue from which each ready pod consumes up to `per_pod` items per second.
 
-    The backlog is `external_metric`. A busy pod uses `cpu_per_item` per item.
+    The backlog is published as `external_metric`. Each item costs `cpu_per_item` core-seconds.
     """
 
     arrivals_per_second: Curve
@@ -76,14 +75,13 @@ class Queue(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="cam
     cpu_per_item: str = "50m"
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a text that is no quantity, or for anything below 0."""
         _parse_cost(self.cpu_per_item)
         if not 0 <= self.per_pod < math.inf:
-            raise ValueError("perPod must be a number from 0 on")
+            raise ValueError("perPod must not be negative")
 
 
 class Work(msgspec.Struct):
-    """What a pod has done since the beginning; differences between two moments give rates."""
+    """A pod's cumulative CPU time and request count, and its current memory usage."""
 
     cpu_s: float = 0.0
     requests: float = 0.0
@@ -91,7 +89,7 @@ class Work(msgspec.Struct):
 
 
 class Outcome(msgspec.Struct):
-    """What one load has come to: the rate now, what was not served since the beginning, and a queue's backlog."""
+    """A load's current rate and backlog, and its cumulative offered and unserved requests."""
 
     rate: float = 0.0
     offered: float = 0.0
@@ -102,10 +100,10 @@ class Outcome(msgspec.Struct):
 def serve(
     service: Service, rate: float, step_s: float, running: Sequence[tuple[Object, bool, Work]], total: Outcome
 ) -> None:
-    """Let a service work for a moment; `running` has each running pod, whether it is ready, and its work."""
+    """Simulate a service for `step_s` seconds. `running` holds (pod, is ready, counters) for each running pod."""
     ready = [(pod, work) for pod, is_ready, work in running if is_ready]
     share = rate / len(ready) if ready else 0.0
-    cost, idle = float(parse_quantity(service.cpu_per_request)), float(parse_quantity(service.idle_cpu))
+    cost, idle = parse_quantity(service.cpu_per_request), parse_quantity(service.idle_cpu)
     served = 0.0
     for pod, work in ready:
         limit = cpu_limit(pod)
@@ -114,9 +112,9 @@ def serve(
         served += done
         work.cpu_s += (idle + done * cost) * step_s
         work.requests += done * step_s
-        growth = float(parse_quantity(service.memory_per_request)) * done
-        work.memory_bytes = float(parse_quantity(service.memory)) + growth
-    starting = idle + float(parse_quantity(service.start_up_cpu))
+        growth = parse_quantity(service.memory_per_request) * done
+        work.memory_bytes = parse_quantity(service.memory) + growth
+    starting = idle + parse_quantity(service.start_up_cpu)
     for _, is_ready, work in running:
         if not is_ready:
             work.cpu_s += starting * step_s
@@ -128,7 +126,7 @@ def serve(
 def drain(
     queue: Queue, rate: float, step_s: float, running: Sequence[tuple[Object, bool, Work]], total: Outcome
 ) -> None:
-    """Let a queue fill and its workers empty it for a moment."""
+    """Simulate a queue for `step_s` seconds. The arguments are the same as for `serve`."""
     total.rate = rate
     total.offered += rate * step_s
     total.backlog += rate * step_s
@@ -138,15 +136,15 @@ def drain(
     for _, _, work in running:
         work.cpu_s += IDLE_CPU * step_s
     for work in workers:
-        work.cpu_s += float(parse_quantity(queue.cpu_per_item)) * done / len(workers)
+        work.cpu_s += parse_quantity(queue.cpu_per_item) * done / len(workers)
         work.requests += done / len(workers)
 
 
 def _parse_cost(text: str) -> None:
     if parse_quantity(text) < 0:
-        raise ValueError(f"{text!r} must not be below 0")
+        raise ValueError(f"quantity {text!r} must not be negative")
 
 
 def cpu_limit(pod: Object) -> float | None:
-    """The cores that the first container of a pod may use; None when it has no limit."""
+    """Return the CPU limit of a pod's first container in cores, or None if unset."""
     return amount(pod["spec"]["containers"][0], "limits", "cpu")

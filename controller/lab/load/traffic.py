@@ -1,4 +1,4 @@
-"""All loads of a lab in motion: work is spread over pods as time passes, and measured every scrape interval."""
+"""Applies the loads to pods and publishes metrics at each scrape interval."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.objects.resources import Object
-from controller.lab.apiserver.objects.selectors import parse_label_selector
+from controller.api.selectors import parse as parse_label_selector
 from controller.lab.controllers.pod_status import is_ready
 from controller.lab.load import equivalent
 from controller.lab.load.metering import Meter, milli, quantities, set_pods_metric
@@ -24,18 +24,16 @@ HPAS = "horizontalpodautoscalers.autoscaling"
 
 
 class Traffic:
-    """The loads of a scenario.
+    """Runs the loads of a scenario.
 
     Args:
-        cluster: Where the pods and metrics are.
-        loads: What is there, each with its target.
-        scrape_s: How often pods are measured.
-        scraped: Called after each measuring with the running pods, and with the Load and the requests served so far by
-            the uid of each pod that serves requests.
+        cluster: The cluster with the target pods.
+        loads: The loads to apply.
+        scrape_s: The scrape interval in seconds.
+        on_scrape: Called after each scrape with the running pods, and (Load name, total requests) by pod UID.
 
     Attributes:
-        outcomes: What each load has come to, by namespace and name of the load.
-
+        stats: The statistics of each Load, by namespace and name.
     """
 
     def __init__(
@@ -53,7 +51,7 @@ class Traffic:
         self._know_series()
 
     def step(self) -> None:
-        """Let the time since the last step pass."""
+        """Simulate the time since the previous step."""
         now_s = self._cluster.clock.monotonic_s()
         step_s, at_s = now_s - self._last_s, now_s - self._begin_s
         self._last_s = now_s
@@ -65,14 +63,14 @@ class Traffic:
             self._scrape(running)
 
     def hold(self, namespace: str, name: str, value: float | None) -> None:
-        """Keep a load at a value whatever its curve says; None lets the curve go on."""
+        """Fix a load at a constant value. None returns it to its curve."""
         if value is None:
             self._held.pop((namespace, name), None)
         else:
             self._held[namespace, name] = value
 
     def pods_of(self, namespace: str, target: Target, pods: Sequence[Object]) -> list[Object]:
-        """Those of some pods that the selector of a target matches; none when the target is not there."""
+        """Filter pods by the target's selector. A missing target has no pods."""
         resource = self.resource_of(target)
         if resource is None or self.absence_of(namespace, target):
             return []
@@ -80,7 +78,7 @@ class Traffic:
             text = self._cluster.scale(resource, target.name, namespace)["status"].get("selector", "")
             selector = parse_label_selector(text)
         except (ApiError, ValueError):
-            # A custom resource may lack replicas, and show any text as its selector.
+            # A custom resource may have no replicas field or an invalid selector.
             return []
         if not text:
             return []
@@ -91,18 +89,18 @@ class Traffic:
         ]
 
     def absence_of(self, namespace: str, target: Target) -> str:
-        """Why a target has no pods that could be found, empty when it may have some."""
+        """Return why a target cannot be used, or an empty string if it exists and is scalable."""
         resource = self.resource_of(target)
         if resource is None:
-            return f"the lab has no kind {target.kind}"
+            return f"the lab does not support kind {target.kind}"
         if self._cluster.world.registry.preferred(resource).resource.scale is None:
-            return f"a {target.kind} has no scale"
+            return f"{target.kind} has no scale subresource"
         if self._cluster.glance(resource, target.name, namespace) is None:
-            return f"there is no {target.kind} {target.name} in namespace {namespace}"
+            return f"{target.kind} {namespace}/{target.name} not found"
         return ""
 
     def resource_of(self, target: Target) -> str | None:
-        """The resource of a target, as `deployments.apps`; None when the lab does not serve its kind."""
+        """Return the target's resource, such as `deployments.apps`, or None if its kind is not served."""
         registry = self._cluster.world.registry
         if target.api_version:
             group = target.api_version.rpartition("/")[0]
@@ -125,7 +123,6 @@ class Traffic:
         else:
             total.rate = rate
 
-    # --- measuring ---
 
     def _scrape(self, running: Sequence[Object]) -> None:
         alive = {pod["metadata"]["uid"] for pod in running}
@@ -144,7 +141,7 @@ class Traffic:
         self._scraped(running, served)
 
     def _know_series(self) -> None:
-        """A metric whose pods have not been measured yet is known and empty, as at an adapter."""
+        """Register the metrics, so that queries before the first scrape do not get 404."""
         for load in self._loads:
             if load.spec.service is not None and load.spec.service.pods_metric:
                 self._cluster.metrics.custom.setdefault(load.spec.service.pods_metric, {})
@@ -172,7 +169,7 @@ class Traffic:
                     )
 
     def _show_equivalent(self, load: Load, pods: Sequence[Object]) -> None:
-        """Set every metric of the HPAs on a target to what so many pods' worth of load gives."""
+        """Publish every metric of the target's HPAs for an `equivalent` load."""
         amount = self.outcomes[load.namespace, load.name].rate
         ready = sum(is_ready(pod) for pod in pods)
         for hpa in self._cluster.view(HPAS, load.namespace):
@@ -198,7 +195,7 @@ class Traffic:
     def _set(self, namespace: str, metric: Object, pods: Sequence[Object], amount: float, ready: int) -> None:
         timestamp, feed = self._cluster.clock.timestamp(), self._cluster.metrics
         if (source := metric.get("pods")) is not None:
-            value = float(equivalent.per_pod(source, amount, ready))
+            value = equivalent.per_pod(source, amount, ready)
             names = {pod["metadata"]["name"] for pod in pods if is_ready(pod)}
             feed.custom.setdefault(source["metric"]["name"], {})
             self._meter.forget_series_of(namespace, source["metric"]["name"], names)
@@ -208,7 +205,7 @@ class Traffic:
         source = metric.get("object") or metric.get("external")
         if source is None:
             return
-        value = float(equivalent.total(source, amount, ready))
+        value = equivalent.total(source, amount, ready)
         labels = equivalent.label_values(source["metric"].get("selector"))
         sample = Sample(milli(value), labels, timestamp=timestamp)
         if metric.get("external") is not None:
@@ -219,7 +216,7 @@ class Traffic:
         feed.set_custom(source["metric"]["name"], key, sample)
 
     def _key(self, namespace: str, kind: str, name: str, api_version: str) -> ObjectKey:
-        """How a custom metric names an object; a kind that the lab does not serve gets the usual plural."""
+        """Return the custom metrics key of an object. The plural of an unknown kind is guessed."""
         group = api_version.rpartition("/")[0]
         found = self._cluster.world.registry.by_kind(group, kind)
         if found is None:

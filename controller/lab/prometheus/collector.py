@@ -1,12 +1,8 @@
-"""What a scrape of the lab's cluster finds: usage of containers, requests served, and what the metrics APIs know.
+"""Scrapes the lab cluster into Prometheus series.
 
-| series | labels | |
-| --- | --- | --- |
-| `container_cpu_usage_seconds_total` | namespace, pod, container | as cadvisor has it |
-| `container_memory_working_set_bytes` | namespace, pod, container | as cadvisor has it |
-| `http_requests_total` | namespace, pod, service (the Load's name) | for pods of a `service` load |
-| custom metrics of the lab | namespace, the resource's singular, those of the metric | a gauge of the metric's name |
-| external metrics of the lab | namespace, those of the metric | the same |
+- `container_cpu_usage_seconds_total` and `container_memory_working_set_bytes`, by namespace, pod and container.
+- `http_requests_total` for `service` loads, by namespace, pod and service (the Load's name).
+- A gauge for each custom and external metric, with its own labels, the namespace and any described object.
 """
 
 from __future__ import annotations
@@ -14,8 +10,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from controller.lab.apiserver.objects.quantity import parse as parse_quantity
-from controller.lab.prometheus.promql import NAME_LABEL
+from controller.lab.units import parse_quantity
+from controller.lab.prometheus.series import NAME_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -34,17 +30,17 @@ _Found = tuple[dict[str, str], float]
 
 
 class Collector:
-    """Scrapes the cluster into a store whenever pods have been measured."""
+    """Copies the cluster's metrics into a `SeriesStore`."""
 
     def __init__(self, cluster: Cluster, store: SeriesStore) -> None:
         self._cluster = cluster
         self._store = store
         self._cpu_s: dict[tuple[str, str, str], float] = {}
-        """What each container has used since it was first seen."""
+        """Cumulative CPU seconds by namespace, pod and container."""
         self._scraped_s = cluster.clock.monotonic_s()
 
     def scrape(self, running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> None:
-        """Write down everything; `served` has the Load and the requests since the beginning by the pod's uid."""
+        """Record one scrape. `served` maps pod UIDs to (Load name, total requests)."""
         now_s = self._cluster.clock.monotonic_s()
         passed_s, self._scraped_s = now_s - self._scraped_s, now_s
         found = [*self._containers(running, passed_s), *_requests(running, served), *self._known()]
@@ -59,12 +55,12 @@ class Collector:
                 key = namespace, name, container
                 labels = {"namespace": namespace, "pod": name, "container": container}
                 used = {} if usage is None else usage.containers.get(container, {})
-                # What was measured is a rate, which held since the scrape before.
-                total_s = before.get(key, 0.0) + passed_s * _number(used.get("cpu", "0"))
+                # The feed holds a rate, so integrate it to get a counter.
+                total_s = before.get(key, 0.0) + passed_s * parse_quantity(used.get("cpu", "0"))
                 self._cpu_s[key] = total_s
                 yield {NAME_LABEL: CPU, **labels}, total_s
                 if "memory" in used:
-                    yield {NAME_LABEL: MEMORY, **labels}, _number(used["memory"])
+                    yield {NAME_LABEL: MEMORY, **labels}, parse_quantity(used["memory"])
 
     def _known(self) -> Iterator[_Found]:
         feed = self._cluster.metrics
@@ -95,12 +91,10 @@ def _requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]
 
 
 def _gauge(metric: str, labels: dict[str, str], value: str) -> Iterator[_Found]:
-    """The series, if Prometheus could have one of this name; labels that it could not have are left out."""
+    """Yield a gauge unless its name is reserved or invalid in Prometheus. Invalid label names are dropped."""
     if metric in (CPU, MEMORY, REQUESTS) or not _NAME.fullmatch(metric):
         return
     kept = {label: text for label, text in labels.items() if _LABEL.fullmatch(label)}
-    yield {NAME_LABEL: metric, **kept}, _number(value)
+    yield {NAME_LABEL: metric, **kept}, parse_quantity(value)
 
 
-def _number(quantity: str) -> float:
-    return float(parse_quantity(quantity))

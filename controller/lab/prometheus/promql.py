@@ -1,296 +1,214 @@
-"""The part of PromQL that the lab knows: selectors, rates over a range, and aggregations.
+"""Evaluation of a subset of PromQL, parsed with promql-parser."""
 
-EXPR        = AGGREGATION | RATE | SELECTOR | "(" EXPR ")"
-AGGREGATION = ("sum" | "avg" | "min" | "max" | "count") [GROUPING] "(" EXPR ")" [GROUPING]
-GROUPING    = ("by" | "without") "(" [LABEL {"," LABEL}] ")"
-RATE        = ("rate" | "increase") "(" SELECTOR "[" DURATION "]" ")"
-SELECTOR    = NAME ["{" MATCHERS "}"] | "{" MATCHERS "}"
-"""
-
-from __future__ import annotations
-
+import itertools
+import math
+import operator
 import re
-from typing import TYPE_CHECKING, Final
+import statistics
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Final
 
-import msgspec
+import promql_parser as ast
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+from controller.lab.prometheus.series import NAME_LABEL, Labels, Series, SeriesStore, sample_at, values_within
 
-NAME_LABEL: Final = "__name__"
-AGGREGATIONS: Final = ("sum", "avg", "min", "max", "count")
-RATES: Final = ("rate", "increase")
-TIMESTAMP: Final = "timestamp"
-QUERY_CHARACTERS_MAX: Final = 100_000
-_DEPTH_MAX: Final = 50
-_TOKEN: Final = re.compile(
-    r"""\s*(?:
-        (?P<word>[A-Za-z_:][A-Za-z0-9_:]*)
-      | (?P<text>"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`[^`]*`)
-      | (?P<range>\[[^\]]*\])
-      | (?P<sign>=~|!~|!=|=|[{}(),])
-    )""",
-    re.VERBOSE,
-)
-_ESCAPE: Final = re.compile(r"\\(x[0-9A-Fa-f]{2}|u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8}|.)", re.DOTALL)
-_ESCAPES: Final = {
-    **{sign: sign for sign in "\\\"'"},
-    **dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True)),
+Vector = dict[Labels, float]
+"""An instant vector: the value of each series."""
+
+_AGGREGATIONS: Final[Mapping[str, Callable[[list[float]], float]]] = {
+    "sum": sum,
+    "avg": statistics.mean,
+    "min": min,
+    "max": max,
+    "count": len,
 }
-_DURATION: Final = re.compile(r"(?:(\d+)d)?(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?(?:(\d+)ms)?")
-_DURATION_S: Final = (86_400.0, 3_600.0, 60.0, 1.0, 0.001)
-_KNOWN: Final = (
-    f"the lab knows selectors, {' and '.join(RATES)} over a range, {TIMESTAMP} of a selector, and "
-    f"{', '.join(AGGREGATIONS)} with by or without"
-)
+_ARITHMETIC: Final[Mapping[str, Callable[[float, float], float]]] = {
+    "+": operator.add,
+    "-": operator.sub,
+    "*": operator.mul,
+    "/": lambda left, right: left / right if right else left * math.inf,  # 0/0 is NaN, as in Prometheus
+}
+_SUPPORTED: Final = "selectors, rate, increase, timestamp, vector, sum, avg, min, max, count, + - * /, and, or, unless"
+_EXTRAPOLATION_THRESHOLD: Final = 1.1
+"""The largest gap at the edge of a range that is fully extrapolated, in average sample intervals."""
 
 
 class QueryError(ValueError):
-    """A query that the lab cannot answer; the message says where and why."""
+    """The query is invalid."""
 
 
-class Matcher(msgspec.Struct, frozen=True):
-    """A condition on one label; a label that is missing counts as empty."""
+class UnsupportedQueryError(QueryError):
+    """The query is valid PromQL, but the lab cannot evaluate it."""
 
-    label: str
-    sign: str
-    value: str
-    test: Callable[[str], bool]
+    def __init__(self, construct: str) -> None:
+        super().__init__(f"the lab does not support {construct}; its PromQL subset is {_SUPPORTED}")
 
 
-class Selector(msgspec.Struct, frozen=True):
-    """Series by their labels, the name being one of them."""
-
-    matchers: tuple[Matcher, ...]
-
-    def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether a series with these labels is meant."""
-        return all(matcher.test(labels.get(matcher.label, "")) for matcher in self.matchers)
+def evaluate(query: str, store: SeriesStore, at_s: float) -> Vector | float:
+    """Evaluate an instant query at a Unix time, to a vector or a scalar. Raise `QueryError` if that fails."""
+    return _Evaluator(store, at_s).evaluate(_parse(query))
 
 
-class Rate(msgspec.Struct, frozen=True):
-    """The growth of counters over a range up to now; `per_second` is `rate`, otherwise it is `increase`."""
-
-    selector: Selector
-    range_s: float
-    per_second: bool
-
-
-class SampleTime(msgspec.Struct, frozen=True):
-    """When the series were sampled last, in Unix seconds."""
-
-    selector: Selector
+def select_series(query: str, store: SeriesStore) -> list[Series]:
+    """Return the series that match a `match[]` parameter. Raise `QueryError` if it is not a selector."""
+    selector = _parse(query)
+    if not isinstance(selector, ast.VectorSelector):
+        raise QueryError(f"invalid match[] {query!r}: expected a series selector")
+    return list(_select(selector, store))
 
 
-class Aggregation(msgspec.Struct, frozen=True):
-    """One value for each group of series; grouped by the labels, or with `without` by all others."""
+def extrapolated_increase(samples: list[tuple[float, float]], start_s: float, end_s: float) -> float | None:
+    """Compute a counter's increase over a range from (time, value) samples, like Prometheus's `extrapolatedRate`.
 
-    operation: str
-    inner: Expression
-    labels: tuple[str, ...]
-    without: bool
-
-
-Expression = Selector | Rate | SampleTime | Aggregation
-
-
-def parse(query: str) -> Expression:
-    """What a query asks for. Raises QueryError."""
-    if len(query) > QUERY_CHARACTERS_MAX:
-        raise QueryError(f"the query is longer than {QUERY_CHARACTERS_MAX} characters")
-    parser = _Parser(query)
-    found = parser.expression()
-    parser.end()
-    return found
-
-
-def parse_selector(text: str) -> Selector:
-    """The selector of a listing (`match[]`). Raises QueryError."""
-    found = parse(text)
-    if not isinstance(found, Selector):
-        raise QueryError("a listing takes a selector, no expression")
-    return found
+    A decrease counts as a counter reset. Return None for fewer than two samples.
+    """
+    if len(samples) <= 1:
+        return None
+    (first_s, first), (last_s, last) = samples[0], samples[-1]
+    resets = [before for (_, before), (_, after) in itertools.pairwise(samples) if after < before]
+    increase = last - first + math.fsum(resets)
+    sampled_s = last_s - first_s
+    interval_s = sampled_s / (len(samples) - 1)
+    before_s, after_s = (
+        gap_s if gap_s < _EXTRAPOLATION_THRESHOLD * interval_s else interval_s / 2
+        for gap_s in (first_s - start_s, end_s - last_s)
+    )
+    if increase > 0 and first >= 0:
+        # Do not extrapolate back past the point where the counter was zero.
+        before_s = min(before_s, sampled_s * first / increase)
+    return increase * (sampled_s + before_s + after_s) / sampled_s
 
 
-class _Parser:
-    def __init__(self, query: str) -> None:
-        self._query = query
-        self._position = 0
-        self._depth = 0
+class _Evaluator:
+    def __init__(self, store: SeriesStore, at_s: float) -> None:
+        self._store = store
+        self._at_s = at_s
 
-    def expression(self) -> Expression:
-        self._depth += 1
-        if self._depth > _DEPTH_MAX:
-            raise self._error(f"more than {_DEPTH_MAX} expressions in each other")
-        kind, text = self._look()
-        lowered = text.lower()
-        if text == "(":
-            self._take("(")
-            found = self.expression()
-            self._take(")")
-        elif kind == "word" and lowered in AGGREGATIONS and self._follows("(", "by", "without"):
-            found = self._aggregation(lowered)
-        elif kind == "word" and lowered in RATES and self._follows("("):
-            found = self._rate(lowered)
-        elif lowered == TIMESTAMP and self._follows("("):
-            found = self._sample_time()
-        elif kind == "word" and self._follows("("):
-            raise self._error(f"{text}() is not known here: {_KNOWN}")
-        elif kind == "word" or text == "{":
-            found = self._selector()
-        else:
-            raise self._error(f"{self._shown()} is not known here: {_KNOWN}")
-        self._depth -= 1
-        return found
+    def evaluate(self, node: ast.Expr) -> Vector | float:
+        match node:
+            case ast.NumberLiteral():
+                return node.val
+            case ast.ParenExpr():
+                return self.evaluate(node.expr)
+            case ast.VectorSelector():
+                return {labels: value for labels, _, value in self._latest_samples(node)}
+            case ast.Call():
+                return self._call(node)
+            case ast.AggregateExpr():
+                return _aggregate(node, _as_vector(self.evaluate(node.expr)))
+            case ast.BinaryExpr():
+                return _apply_operator(node, self.evaluate(node.lhs), self.evaluate(node.rhs))
+            case _:
+                raise UnsupportedQueryError(f"the expression {node}")
 
-    def end(self) -> None:
-        if self._query[self._position :].strip():
-            raise self._error(f"{self._shown()} is not known here: {_KNOWN}")
+    def _latest_samples(self, selector: ast.VectorSelector) -> Iterator[tuple[Labels, float, float]]:
+        for series in _select(selector, self._store):
+            if sample := sample_at(series, self._at_s):
+                yield frozenset(series.labels.items()), *sample
 
-    def _aggregation(self, operation: str) -> Aggregation:
-        self._next()
-        grouping = self._grouping()
-        self._take("(")
-        inner = self.expression()
-        self._take(")")
-        labels, without = grouping or self._grouping() or ((), False)
-        return Aggregation(operation, inner, labels, without)
-
-    def _grouping(self) -> tuple[tuple[str, ...], bool] | None:
-        word = self._look()[1].lower()
-        if word not in ("by", "without"):
-            return None
-        self._next()
-        self._take("(")
-        labels: list[str] = []
-        while self._look()[1] != ")":
-            labels.append(self._label())
-            if self._look()[1] != ")":
-                self._take(",")
-        self._take(")")
-        return tuple(labels), word == "without"
-
-    def _rate(self, name: str) -> Rate:
-        self._next()
-        self._take("(")
-        selector = self._selector()
-        kind, text = self._look()
-        if kind != "range":
-            raise self._error(f"{name} needs a range such as [1m] after its selector")
-        self._next()
-        range_s = self._range_s(text[1:-1].strip())
-        self._take(")")
-        return Rate(selector, range_s, name == "rate")
-
-    def _sample_time(self) -> SampleTime:
-        self._next()
-        self._take("(")
-        selector = self._selector()
-        self._take(")")
-        return SampleTime(selector)
-
-    def _range_s(self, text: str) -> float:
-        matched = _DURATION.fullmatch(text)
-        if matched is None or not text:
-            raise self._error(f"[{text}] is no range such as [30s] or [1m30s]; subqueries are not known here")
-        found = sum(int(count) * unit for count, unit in zip(matched.groups(), _DURATION_S, strict=True) if count)
-        if found <= 0:
-            raise self._error("a range must be longer than 0s")
-        return found
-
-    def _selector(self) -> Selector:
-        matchers: list[Matcher] = []
-        kind, text = self._look()
-        if kind == "word":
-            self._next()
-            matchers.append(_matcher(NAME_LABEL, "=", text))
-        elif text != "{":
-            raise self._error(f"a selector is needed, not {self._shown()}")
-        if self._look()[1] == "{":
-            self._take("{")
-            while self._look()[1] != "}":
-                matchers.append(self._matcher())
-                if self._look()[1] != "}":
-                    self._take(",")
-            self._take("}")
-        if all(matcher.test("") for matcher in matchers):
-            raise self._error("a selector needs a matcher that the empty text does not match")
-        return Selector(tuple(matchers))
-
-    def _matcher(self) -> Matcher:
-        label = self._label()
-        sign = self._next()[1]
-        if sign not in ("=", "!=", "=~", "!~"):
-            raise self._error(f"after the label {label} one of = != =~ !~ is needed")
-        kind, text = self._next()
-        if kind != "text":
-            raise self._error(f"a text in quotes is needed after {label}{sign}")
-        try:
-            return _matcher(label, sign, _unquoted(text))
-        except (ValueError, OverflowError, RecursionError, re.error) as error:
-            raise self._error(f"the matcher {label}{sign}{text} cannot be used: {error}") from error
-
-    def _label(self) -> str:
-        kind, text = self._look()
-        if kind != "word" or ":" in text:
-            raise self._error(f"a label is needed, not {self._shown()}")
-        self._next()
-        return text
-
-    # --- tokens ---
-
-    def _look(self) -> tuple[str, str]:
-        """Kind and text of what comes next; empty at the end and before what is none of ours."""
-        matched = _TOKEN.match(self._query, self._position)
-        if matched is None or matched.lastgroup is None:
-            return "", ""
-        return matched.lastgroup, matched[matched.lastgroup]
-
-    def _next(self) -> tuple[str, str]:
-        found = self._look()
-        matched = _TOKEN.match(self._query, self._position)
-        if matched is not None:
-            self._position = matched.end()
-        return found
-
-    def _take(self, text: str) -> None:
-        if self._look()[1] != text:
-            raise self._error(f"{text!r} is needed, not {self._shown()}")
-        self._next()
-
-    def _follows(self, *texts: str) -> bool:
-        """Whether one of the texts comes after the next token."""
-        kept = self._position
-        self._next()
-        found = self._look()[1].lower() in texts
-        self._position = kept
-        return found
-
-    def _shown(self) -> str:
-        rest = self._query[self._position :].split()
-        return repr(rest[0][:40]) if rest else "the end"
-
-    def _error(self, message: str) -> QueryError:
-        rest = self._query[self._position :]
-        place = len(self._query) - len(rest.lstrip()) + 1
-        return QueryError(f"1:{place}: parse error: {message}")
+    def _call(self, node: ast.Call) -> Vector:
+        match node.func.name, node.args:
+            case "vector", [argument]:
+                return _as_vector(self.evaluate(argument))
+            case "timestamp", [ast.VectorSelector() as selector]:
+                return _drop_names((labels, at_s) for labels, at_s, _ in self._latest_samples(selector))
+            case "rate" | "increase", [ast.MatrixSelector() as matrix]:
+                range_s = matrix.range.total_seconds()
+                window = self._at_s - range_s, self._at_s
+                return _drop_names(
+                    (frozenset(series.labels.items()), increase / (range_s if node.func.name == "rate" else 1))
+                    for series in _select(matrix.vector_selector, self._store)
+                    if (increase := extrapolated_increase(values_within(series, *window), *window)) is not None
+                )
+            case _:
+                raise UnsupportedQueryError(f"the call {node}")
 
 
-def _matcher(label: str, sign: str, value: str) -> Matcher:
-    if sign in ("=", "!="):
-        return Matcher(label, sign, value, lambda found: (found == value) is (sign == "="))
-    pattern = re.compile(value, re.DOTALL)
-    return Matcher(label, sign, value, lambda found: (pattern.fullmatch(found) is not None) is (sign == "=~"))
+def _parse(query: str) -> ast.Expr:
+    try:
+        return ast.parse(query)
+    except ValueError as error:
+        raise QueryError(f"parse error: {error}") from error
 
 
-def _unquoted(text: str) -> str:
-    return text[1:-1] if text[0] == "`" else _ESCAPE.sub(_unescaped, text[1:-1])
+def _select(selector: ast.VectorSelector, store: SeriesStore) -> Iterator[Series]:
+    if selector.offset or selector.at or selector.matchers.or_matchers:
+        raise UnsupportedQueryError(f"the modifier in {selector}")
+    name, matchers = selector.name, selector.matchers.matchers
+    for series in store:
+        if name in (None, series.labels[NAME_LABEL]) and all(_matches(item, series.labels) for item in matchers):
+            yield series
 
 
-def _unescaped(matched: re.Match[str]) -> str:
-    escape = matched[1]
-    if escape in _ESCAPES:
-        return _ESCAPES[escape]
-    if escape[0] in "xuU" and len(escape) > 1:
-        return chr(int(escape[1:], 16))
-    raise ValueError(f"\\{escape} is no escape")
+def _matches(matcher: ast.Matcher, labels: Mapping[str, str]) -> bool:
+    value = labels.get(matcher.name, "")
+    if matcher.op in (ast.MatchOp.Equal, ast.MatchOp.NotEqual):
+        return (value == matcher.value) == (matcher.op == ast.MatchOp.Equal)
+    try:
+        return bool(re.fullmatch(matcher.value, value, re.DOTALL)) == (matcher.op == ast.MatchOp.Re)
+    except re.error as error:
+        raise UnsupportedQueryError(f"the regular expression {matcher.value!r}") from error
+
+
+def _aggregate(node: ast.AggregateExpr, vector: Vector) -> Vector:
+    function = _AGGREGATIONS.get(str(node.op))
+    if function is None:
+        raise UnsupportedQueryError(f"the aggregation {node.op}")
+    modifier = node.modifier or ast.AggModifier(ast.AggModifierType.By, [])
+    groups: dict[Labels, list[float]] = {}
+    for labels, value in vector.items():
+        key = _project(labels, modifier.labels, keep=modifier.type == ast.AggModifierType.By)
+        groups.setdefault(key, []).append(value)
+    return {labels: float(function(values)) for labels, values in groups.items()}
+
+
+def _apply_operator(node: ast.BinaryExpr, left: Vector | float, right: Vector | float) -> Vector | float:
+    symbol = str(node.op)
+    if symbol not in (*_ARITHMETIC, "and", "or", "unless"):
+        raise UnsupportedQueryError(f"the operator {symbol}")
+    if isinstance(left, dict):
+        if isinstance(right, dict):
+            return _match_vectors(node, left, right)
+        return _drop_names((labels, _ARITHMETIC[symbol](value, right)) for labels, value in left.items())
+    if isinstance(right, dict):
+        return _drop_names((labels, _ARITHMETIC[symbol](left, value)) for labels, value in right.items())
+    return _ARITHMETIC[symbol](left, right)
+
+
+def _match_vectors(node: ast.BinaryExpr, left: Vector, right: Vector) -> Vector:
+    symbol, modifier = str(node.op), node.modifier
+    if modifier and modifier.card in (ast.VectorMatchCardinality.ManyToOne, ast.VectorMatchCardinality.OneToMany):
+        raise UnsupportedQueryError("group_left and group_right")
+    matching = (modifier.matching if modifier else None) or ast.LabelModifier(ast.LabelModifierType.Exclude, [])
+
+    def signature(labels: Labels) -> Labels:
+        return _project(labels, matching.labels, keep=matching.type == ast.LabelModifierType.Include)
+
+    if symbol == "or":
+        present = set(map(signature, left))
+        return left | {labels: value for labels, value in right.items() if signature(labels) not in present}
+    operands = {signature(labels): value for labels, value in right.items()}
+    if symbol in ("and", "unless"):
+        return {labels: value for labels, value in left.items() if (signature(labels) in operands) == (symbol == "and")}
+    if len(operands) < len(right):
+        raise QueryError(f"many-to-many matching: the right side of {symbol} has duplicate series")
+    pairs = ((signature(labels), value) for labels, value in left.items())
+    return _drop_names((key, _ARITHMETIC[symbol](value, operands[key])) for key, value in pairs if key in operands)
+
+
+def _project(labels: Labels, names: list[str], *, keep: bool) -> Labels:
+    """Keep only the named labels (`by`, `on`), or drop them and the metric name (`without`, `ignoring`)."""
+    listed = names if keep else [*names, NAME_LABEL]
+    return frozenset(pair for pair in labels if (pair[0] in listed) == keep)
+
+
+def _drop_names(samples: Iterable[tuple[Labels, float]]) -> Vector:
+    unnamed = [(_project(labels, [], keep=False), value) for labels, value in samples]
+    vector = dict(unnamed)
+    if len(vector) < len(unnamed):
+        raise QueryError("vector cannot contain metrics with the same labelset")
+    return vector
+
+
+def _as_vector(value: Vector | float) -> Vector:
+    return value if isinstance(value, dict) else {frozenset(): value}

@@ -1,4 +1,4 @@
-"""What has been scraped in the last minutes, by series."""
+"""An in-memory time series store."""
 
 from __future__ import annotations
 
@@ -10,43 +10,39 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from controller.lab.prometheus.promql import Selector
 
+NAME_LABEL: Final = "__name__"
 KEPT_S: Final = 900.0
-"""How long samples are kept."""
 
 LOOK_BACK_S: Final = 300.0
-"""How old the last sample of a series may be to count as its value now, as in Prometheus."""
+"""The maximum age of a sample in an instant query, like Prometheus's lookback delta."""
 
 Labels = frozenset[tuple[str, str]]
 
 
 class Sample(msgspec.Struct, frozen=True):
-    """A value at a Unix time; None marks that the series was no longer there."""
+    """A value at a Unix time. None is a staleness marker."""
 
     at_s: float
     value: float | None
 
 
 class Series(msgspec.Struct, frozen=True):
-    """The labels of one series, with its name among them, and its samples, oldest first."""
+    """A series' labels, including `__name__`, and its samples, oldest first."""
 
     labels: Mapping[str, str]
     samples: deque[Sample]
 
 
 class SeriesStore:
-    """Samples of all series; one scrape at a time comes in."""
+    """Holds the samples of the last `RETENTION_S` seconds."""
 
     def __init__(self) -> None:
         self._series: dict[Labels, Series] = {}
         self._present: set[Labels] = set()
 
     def scraped(self, at_s: float, found: Iterable[tuple[Mapping[str, str], float]]) -> None:
-        """Take in all that one scrape has found; of two for one series the first counts.
-
-        Series that were there before and are not now end.
-        """
+        """Append one scrape. Duplicate series are ignored, and series missing from the scrape are marked stale."""
         present: set[Labels] = set()
         for labels, value in found:
             key = frozenset(labels.items())
@@ -62,12 +58,8 @@ class SeriesStore:
         self._present = present
         self._forget(at_s - KEPT_S)
 
-    def select(self, selector: Selector) -> Iterator[Series]:
-        """All series that a selector matches, also those that have ended."""
-        return (series for series in self._series.values() if selector.matches(series.labels))
 
-    def everything(self) -> Iterator[Series]:
-        """All series that are kept."""
+    def __iter__(self) -> Iterator[Series]:
         return iter(self._series.values())
 
     def _forget(self, before_s: float) -> None:
@@ -80,7 +72,7 @@ class SeriesStore:
 
 
 def sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
-    """Time and value of a series' last sample until a time; None if the series has ended or the sample is too old."""
+    """Return the latest (time, value) up to `at_s`, or None if the series is stale or the sample is too old."""
     for sample in reversed(series.samples):
         if sample.at_s <= at_s:
             return (
@@ -90,7 +82,7 @@ def sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
 
 
 def values_within(series: Series, begin_s: float, end_s: float) -> list[tuple[float, float]]:
-    """Times and values of a range, its begin excluded; marks of an end are left out."""
+    """Return the (time, value) samples in (`start_s`, `end_s`], without staleness markers."""
     return [
         (sample.at_s, sample.value)
         for sample in series.samples
@@ -99,5 +91,5 @@ def values_within(series: Series, begin_s: float, end_s: float) -> list[tuple[fl
 
 
 def seen_between(series: Series, begin_s: float, end_s: float) -> bool:
-    """Whether a series has a value in a time."""
+    """Return whether a series has a value in the inclusive range."""
     return any(sample.value is not None and begin_s <= sample.at_s <= end_s for sample in series.samples)

@@ -1,4 +1,4 @@
-"""The HTTP API of the lab's Prometheus: instant queries, and what there is to query."""
+"""The Prometheus HTTP API for instant queries and series metadata."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ import msgspec
 from aiohttp import web
 
 from controller.lab.listening import Listener
-from controller.lab.prometheus.evaluation import evaluate
-from controller.lab.prometheus.promql import QueryError, parse, parse_selector
+from controller.lab.prometheus.promql import QueryError, UnsupportedQueryError, evaluate, select_series
 from controller.lab.prometheus.series import SeriesStore, seen_between
 
 if TYPE_CHECKING:
@@ -23,11 +22,10 @@ if TYPE_CHECKING:
 _API: Final = "/api/v1/"
 _HEALTH: Final = ("/-/healthy", "/-/ready")
 _SERVED: Final = "query, series, labels and label/NAME/values"
-_BODY_BYTES_MAX: Final = 1024 * 1024
 
 
 class _Refused(Exception):
-    """A request that is answered with an error."""
+    """An error response. `kind` is its `errorType`."""
 
     def __init__(self, message: str, kind: str = "bad_data", status: int = 400) -> None:
         super().__init__(message)
@@ -36,17 +34,7 @@ class _Refused(Exception):
 
 
 class LabPrometheus:
-    """A Prometheus over a store of series, from `start` to `stop`.
-
-    Attributes:
-        store: What it knows.
-
-    Args:
-        clock: Says which time it is where a query names none.
-        store: What it answers from; filled by somebody else.
-        port: On 127.0.0.1; a free one when 0. It stays the same over restarts.
-
-    """
+    """Serves a `SeriesStore` on 127.0.0.1. `clock` gives the default query time; port 0 picks a free port."""
 
     def __init__(self, clock: LabClock, store: SeriesStore, port: int = 0) -> None:
         self.store = store
@@ -55,15 +43,15 @@ class LabPrometheus:
 
     @property
     def url(self) -> str:
-        """Where it is found, without a slash at the end; the port is known after the first start."""
+        """The base URL, without a trailing slash. Valid after `start`."""
         return f"http://127.0.0.1:{self._listener.port}"
 
     async def start(self) -> None:
-        """Listen; raises OSError when the port is taken and RuntimeError when it is running already."""
+        """Start listening. Raise `OSError` if the port is in use."""
         await self._listener.start()
 
     async def stop(self) -> None:
-        """Stop listening and cut all connections; nothing happens when it does not run."""
+        """Stop listening and reset all connections. Safe to call twice."""
         await self._listener.stop()
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -71,6 +59,8 @@ class LabPrometheus:
             return web.Response(text="The lab's Prometheus is ready.\n")
         try:
             data = self._answer(request.path, await _parameters(request))
+        except UnsupportedQueryError as error:
+            return _error(str(error), "execution", 422)
         except QueryError as error:
             return _error(str(error), "bad_data", 400)
         except _Refused as error:
@@ -91,27 +81,26 @@ class LabPrometheus:
             case ["label", name, "values"]:
                 return sorted({series.labels[name] for series in self._listed(asked) if name in series.labels})
             case _:
-                text = f"{path} is not served: the lab's Prometheus has {_SERVED} below {_API}"
+                text = f"the lab does not support {path}; it serves {_SERVED} under {_API}"
                 raise _Refused(text, "not_found", 404)
 
     def _query(self, asked: Mapping[str, list[str]]) -> Any:
         at_s = self._time_s(asked, "time", self._clock.now().timestamp())
         query = asked.get("query", [""])[0]
-        vector = evaluate(parse(query), self.store, at_s)
-        result = [{"metric": one.labels, "value": [round(at_s, 3), _number(one.value)]} for one in vector]
-        return {"resultType": "vector", "result": result}
+        result = evaluate(query, self.store, at_s)
+        at_s = round(at_s, 3)
+        if not isinstance(result, dict):
+            return {"resultType": "scalar", "result": [at_s, _number(result)]}
+        vector = [{"metric": dict(sorted(key)), "value": [at_s, _number(value)]} for key, value in result.items()]
+        return {"resultType": "vector", "result": vector}
 
     def _listed(self, asked: Mapping[str, list[str]]) -> Iterable[Series]:
-        """The series that any `match[]` matches, all without one, as far as they have a value in the time."""
+        """Return the series that have samples in the time range and match any `match[]` selector."""
         begin_s = self._time_s(asked, "start", -math.inf)
         end_s = self._time_s(asked, "end", math.inf)
-        selectors = [parse_selector(text) for text in asked.get("match[]", [])]
-        return [
-            series
-            for series in self.store.everything()
-            if (not selectors or any(selector.matches(series.labels) for selector in selectors))
-            and seen_between(series, begin_s, end_s)
-        ]
+        selectors = asked.get("match[]", ['{__name__!=""}'])
+        matches = {id(series): series for selector in selectors for series in select_series(selector, self.store)}
+        return [series for series in matches.values() if seen_between(series, begin_s, end_s)]
 
     def _time_s(self, asked: Mapping[str, list[str]], name: str, otherwise_s: float) -> float:
         if name not in asked:
@@ -125,18 +114,16 @@ class LabPrometheus:
             except ValueError as error:
                 raise _Refused(f"invalid parameter {name!r}: cannot parse {text!r} to a valid timestamp") from error
         if not math.isfinite(found_s):
-            raise _Refused(f"invalid parameter {name!r}: {text!r} is no time")
+            raise _Refused(f"invalid parameter {name!r}: {text!r} is not a finite timestamp")
         return found_s
 
 
 async def _parameters(request: web.BaseRequest) -> dict[str, list[str]]:
-    """Those of the address, and of a form that was posted."""
+    """Merge the URL query parameters with a POSTed form."""
     if request.method not in ("GET", "POST"):
-        raise _Refused(f"{request.method} is not served", "bad_data", 405)
+        raise _Refused(f"method {request.method} is not allowed", "bad_data", 405)
     pairs: list[tuple[str, Any]] = list(request.query.items())
     if request.method == "POST":
-        if (request.content_length or 0) > _BODY_BYTES_MAX:
-            raise _Refused(f"the form is larger than {_BODY_BYTES_MAX} bytes", status=413)
         pairs += (await request.post()).items()
     found: dict[str, list[str]] = {}
     for name, value in pairs:
@@ -153,7 +140,7 @@ def _json(content: Any, status: int) -> web.Response:
 
 
 def _number(value: float) -> str:
-    """A number as Prometheus writes it."""
+    """Format a sample value for the Prometheus API."""
     if math.isfinite(value):
-        return str(int(value)) if value.is_integer() and abs(value) < 1e15 else repr(value)  # noqa: PLR2004 - as exact
+        return repr(value).removesuffix(".0")
     return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"

@@ -1,4 +1,4 @@
-"""Faults by name, as `--fault` takes them; each comes and goes, so that there are quiet times between."""
+"""The faults of `--fault`, and the schedule that turns them on and off."""
 
 from __future__ import annotations
 
@@ -38,10 +38,7 @@ EMPTY: Final = "metrics-empty"
 
 
 class Named(msgspec.Struct, frozen=True):
-    """A fault of the server: what happens to which requests; `share` of them are hit.
-
-    `once` is for things that happen at a moment instead of going on for a while.
-    """
+    """A description and the faults to inject. `once` marks a momentary fault, such as a restart."""
 
     text: str
     faults: tuple[tuple[Fault, Target], ...] = ()
@@ -56,13 +53,13 @@ def _on_metrics(fault: Fault) -> tuple[tuple[Fault, Target], ...]:
 _WATCHES: Final = Target(verb="watch")
 
 NAMED: Final[dict[str, Named]] = {
-    "watch-drop": Named("all watches are cut", ((Cut(), _WATCHES),), once=True),
-    "watch-half-open": Named("watches stay open and say nothing more", ((Silence(), _WATCHES),)),
-    "watch-reorder": Named("neighbouring watch events change places", ((Reorder(), _WATCHES),)),
-    "watch-duplicate": Named("watch events come twice", ((Duplicate(), _WATCHES),)),
-    "watch-expired": Named("watches end with 410 Gone", ((Expire(), _WATCHES),), once=True),
+    "watch-drop": Named("reset all watch connections", ((Cut(), _WATCHES),), once=True),
+    "watch-half-open": Named("keep watches open but stop sending events", ((Silence(), _WATCHES),)),
+    "watch-reorder": Named("swap adjacent watch events", ((Reorder(), _WATCHES),)),
+    "watch-duplicate": Named("send each watch event twice", ((Duplicate(), _WATCHES),)),
+    "watch-expired": Named("end watches with 410 Gone", ((Expire(), _WATCHES),), once=True),
     "conflict": Named(
-        "half of the writes of scales and statuses are answered 409 Conflict",
+        "reject half of scale and status updates with 409 Conflict",
         (
             (Refuse(409), Target(verb="update", subresource="scale")),
             (Refuse(409), Target(verb="update", subresource="status")),
@@ -70,44 +67,33 @@ NAMED: Final[dict[str, Named]] = {
         share=0.5,
     ),
     "throttle": Named(
-        "half of the requests are answered 429 with Retry-After: 1",
+        "reject half of gets and updates with 429 and Retry-After: 1",
         ((Refuse(429, retry_after_s=1), Target(verb="get")), (Refuse(429, retry_after_s=1), Target(verb="update"))),
         share=0.5,
     ),
-    "api-slow": Named("every answer takes two seconds longer", ((Delay(2.0), Target()),)),
-    "api-drop": Named("a third of the connections are cut instead of an answer", ((Drop(), Target()),), share=1 / 3),
-    RESTART: Named("the API server is gone for three seconds", once=True),
-    "metrics-slow": Named("metrics take four seconds", _on_metrics(Delay(4.0))),
-    "metrics-fail": Named("metrics APIs answer 503", _on_metrics(Refuse(503))),
-    "metrics-garbage": Named("metrics APIs answer with something that is no JSON", _on_metrics(Garbage())),
-    EMPTY: Named("metrics APIs know nothing about any pod or object"),
+    "api-slow": Named("delay every response by 2s", ((Delay(2.0), Target()),)),
+    "api-drop": Named("reset the connection on a third of requests", ((Drop(), Target()),), share=1 / 3),
+    RESTART: Named("stop the API server for 3s", once=True),
+    "metrics-slow": Named("delay metrics API responses by 4s", _on_metrics(Delay(4.0))),
+    "metrics-fail": Named("fail metrics API requests with 503", _on_metrics(Refuse(503))),
+    "metrics-garbage": Named("return invalid JSON from the metrics APIs", _on_metrics(Garbage())),
+    EMPTY: Named("return no samples from the metrics APIs"),
 }
 
 
-class UnknownFaultError(ValueError):
-    """No fault has this name; the message lists them."""
 
 
-def check(names: Sequence[str]) -> None:
-    """Raises UnknownFaultError unless all are known."""
-    for name in names:
-        if name not in NAMED:
-            raise UnknownFaultError(f"{name!r} is no fault; there are {', '.join(NAMED)}")
 
 
 class FaultSchedule:
-    """Switches the named faults on and off as time passes.
-
-    Each is on for about eight seconds and then off for about twenty; the first comes after about twenty. `names` were
-    `check`ed.
+    """Cycles each fault: off for about 20 s, then on for about 8 s (1 s if it is momentary).
 
     Args:
-        names: Faults, each may be there once.
-        server: What they happen to.
-        restart: Called to restart the server.
-        announce: Called with the name and `begins` or `ends` for every change.
-        seed: Determines the times.
-
+        names: Keys of `NAMED_FAULTS`.
+        server: The server to inject the faults into.
+        restart: Restarts the server.
+        notify: Called with the fault's name and `begins` or `ends`.
+        seed: The seed for the jitter in the schedule.
     """
 
     def __init__(
@@ -129,11 +115,11 @@ class FaultSchedule:
 
     @property
     def active(self) -> tuple[str, ...]:
-        """The names of what goes on now."""
+        """The names of the active faults."""
         return tuple(self._on)
 
     def step(self) -> None:
-        """Switch what is due."""
+        """Start or end the faults that are due."""
         now_s = self._server.cluster.clock.monotonic_s()
         for name, due_s in self._next_s.items():
             if due_s > now_s:
@@ -144,12 +130,12 @@ class FaultSchedule:
             else:
                 self._begin(name)
             self._next_s[name] = now_s + self._length_s(name, self._rounds[name])
-        # What lets metrics vanish has to do so again after each measurement.
+        # Each scrape refills the metrics, so clear them on every step.
         if EMPTY in self._on:
             self._empty()
 
     def stop(self) -> None:
-        """Switch everything off."""
+        """End all faults permanently."""
         for name in list(self._on):
             self._end(name)
         self._next_s.clear()

@@ -1,4 +1,4 @@
-"""What a scenario consists of: Kubernetes manifests, and what the lab does with them."""
+"""The scenario file format. Field names are the snake_case forms of the YAML keys."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from controller.lab.durations import parse_duration
+from controller.lab.units import parse_duration_s
 from controller.lab.load.curves import Curve
 from controller.lab.load.equivalent import Equivalent
 from controller.lab.load.models import Queue, Service
@@ -16,11 +16,11 @@ _METRICS_GROUPS: Final = (RESOURCE_METRICS, CUSTOM_METRICS, EXTERNAL_METRICS)
 
 
 class ScenarioError(ValueError):
-    """A scenario that cannot be used; the message names file, line and field."""
+    """A scenario is invalid. The message includes the file and line."""
 
 
 class Target(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """A workload by kind and name; without `api_version` it is the built-in kind of that name."""
+    """A reference to a workload. Without `api_version`, the first served kind with that name is used."""
 
     kind: str
     name: str
@@ -28,7 +28,7 @@ class Target(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="ca
 
 
 class LoadSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One of three kinds of load on a target."""
+    """The spec of a `Load`: a target and exactly one load model."""
 
     target: Target
     service: Service | None = None
@@ -36,9 +36,8 @@ class LoadSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     equivalent: Equivalent | None = None
 
     def __post_init__(self) -> None:
-        """Raises ValueError unless there is exactly one kind."""
         if sum(model is not None for model in (self.service, self.queue, self.equivalent)) != 1:
-            raise ValueError("a Load has one of service, queue and equivalent")
+            raise ValueError("set exactly one of service, queue and equivalent")
 
     @property
     def curve(self) -> Curve:
@@ -47,54 +46,58 @@ class LoadSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             return self.service.requests_per_second
         if self.queue is not None:
             return self.queue.arrivals_per_second
-        assert self.equivalent is not None  # noqa: S101 - see above
+        assert self.equivalent is not None  # noqa: S101  # checked in __post_init__
         return self.equivalent.pods
 
 
 class Load(msgspec.Struct, frozen=True):
-    """A load and where its target is; `where` it was written, empty for one that nobody wrote."""
+    """A `Load` object. `location` is its `file:line`, or empty for a generated load."""
 
     namespace: str
     name: str
     spec: LoadSpec
     where: str = ""
 
+    @property
+    def target_key(self) -> tuple[str, str, str]:
+        """The namespace, kind and name of the target."""
+        return self.namespace, self.spec.target.kind, self.spec.target.name
+
 
 class SetImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A rolling update: another image for the first container."""
+    """Change the first container's image, which starts a rollout."""
 
     target: Target
     image: str
 
 
 class SetReplicas(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What `kubectl scale` does."""
+    """Scale a workload, like `kubectl scale`."""
 
     target: Target
     replicas: Annotated[int, msgspec.Meta(ge=0)]
 
 
 class DeletePods(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """So many pods of a target are deleted, the oldest first."""
+    """Delete the oldest `count` pods of a workload."""
 
     target: Target
     count: Annotated[int, msgspec.Meta(ge=1)] = 1
 
 
 class Metrics(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A metrics API answers, or answers no more."""
+    """Make a metrics API available or unavailable."""
 
     group: str
     available: bool
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a group that the lab does not serve."""
         if self.group not in _METRICS_GROUPS:
-            raise ValueError(f"{self.group!r} is none of {', '.join(_METRICS_GROUPS)}")
+            raise ValueError(f"invalid group {self.group!r}: expected one of {', '.join(_METRICS_GROUPS)}")
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """Something that happens at a time after the beginning."""
+    """One action, at an offset from the start such as `30s`."""
 
     at: str
     set_image: SetImage | None = None
@@ -103,35 +106,33 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="came
     metrics: Metrics | None = None
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a time that is none, or unless one thing happens."""
-        parse_duration(self.at)
+        parse_duration_s(self.at)
         if sum(what is not None for what in (self.set_image, self.set_replicas, self.delete_pods, self.metrics)) != 1:
-            raise ValueError("a step has one of setImage, setReplicas, deletePods and metrics")
+            raise ValueError("set exactly one of setImage, setReplicas, deletePods and metrics")
 
 
 class TimelineSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """Steps in any order; with `repeat_every` they happen again and again."""
+    """The spec of a `Timeline`: steps in any order, and an optional repeat interval."""
 
     steps: tuple[Step, ...]
     repeat_every: str = ""
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a period that is none."""
-        if self.repeat_every and parse_duration(self.repeat_every) <= 0:
-            raise ValueError("repeatEvery must be longer than 0s")
+        if self.repeat_every and parse_duration_s(self.repeat_every) <= 0:
+            raise ValueError("repeatEvery must be greater than 0s")
 
 
 class Timeline(msgspec.Struct, frozen=True):
-    """A time line and the namespace of its targets, empty for that of the first load."""
+    """A `Timeline` object. An empty `namespace` means the namespace of the first load."""
 
     namespace: str
     spec: TimelineSpec
 
 
 class AskedPrometheus(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The families of metrics that a controller should ask the lab's Prometheus for, and the file with its rules.
+    """The metric types that the controller reads from the lab's Prometheus, and the rules file to use.
 
-    In a scenario the file is named as seen from there; once loaded, as seen from where the program runs.
+    In the file, `rules` is relative to the scenario. The loader resolves it.
     """
 
     rules: str
@@ -139,7 +140,11 @@ class AskedPrometheus(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
-    """The lab itself, and what a controller should be told; empty durations mean the controller's own defaults."""
+    """The spec of a `Lab`: cluster settings and controller flags.
+
+    An empty duration uses the controller's default. `scale_to_zero` overrides the HPAScaleToZero feature gate in
+    both the API server and the controller.
+    """
 
     nodes: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 3
     scrape_interval: str = "15s"
@@ -147,11 +152,10 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="
     downscale_stabilization: str = ""
     cpu_initialization_period: str = ""
     initial_readiness_delay: str = ""
-    scale_to_zero: bool = False
+    scale_to_zero: bool | None = None
     prometheus: AskedPrometheus | None = None
 
     def __post_init__(self) -> None:
-        """Raises ValueError for a duration that is none."""
         for text in (
             self.scrape_interval,
             self.sync_period,
@@ -160,13 +164,13 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="
             self.initial_readiness_delay,
         ):
             if text:
-                parse_duration(text)
-        if parse_duration(self.scrape_interval) <= 0:
-            raise ValueError("scrapeInterval must be longer than 0s")
+                parse_duration_s(text)
+        if parse_duration_s(self.scrape_interval) <= 0:
+            raise ValueError("scrapeInterval must be greater than 0s")
 
 
 class Placed(msgspec.Struct, frozen=True):
-    """An object and where it was written, as `file:line`."""
+    """An object from a scenario file, with its `file:line` location."""
 
     where: str
     value: dict[str, Any]
@@ -179,7 +183,7 @@ class Placed(msgspec.Struct, frozen=True):
 
 
 class Scenario(msgspec.Struct, frozen=True):
-    """Everything a lab needs to begin."""
+    """A loaded scenario."""
 
     objects: tuple[Placed, ...] = ()
     loads: tuple[Load, ...] = ()

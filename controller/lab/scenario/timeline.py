@@ -1,4 +1,4 @@
-"""What happens in a scenario at its times, carried out as a user or an accident would."""
+"""Execution of timeline steps."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.objects.resources import nested
 from controller.lab.controllers.pod_status import is_leaving
-from controller.lab.durations import parse_duration
+from controller.lab.units import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -19,19 +19,18 @@ if TYPE_CHECKING:
 
 
 class _ImpossibleError(Exception):
-    """A step that cannot be done; the message says why."""
+    """A step cannot be executed."""
 
 
 class Steps:
-    """Carries out the steps of timelines as their times come.
+    """Executes timeline steps when they are due.
 
     Args:
-        cluster: Where things happen.
-        traffic: Finds the pods of targets.
-        timelines: What happens when.
-        namespace: Of the targets of timelines that name none.
-        announce: Called with the subject and what happened to it.
-
+        cluster: The cluster to modify.
+        traffic: Resolves targets and their pods.
+        timelines: The timelines to run.
+        namespace: The namespace for timelines that do not set one.
+        notify: Called with the subject and a message after each step.
     """
 
     def __init__(
@@ -48,8 +47,8 @@ class Steps:
         begin_s = cluster.clock.monotonic_s()
         self._due = [
             (
-                begin_s + parse_duration(step.at),
-                parse_duration(timeline.spec.repeat_every or "0"),
+                begin_s + parse_duration_s(step.at),
+                parse_duration_s(timeline.spec.repeat_every or "0"),
                 timeline.namespace or namespace,
                 step,
             )
@@ -58,7 +57,7 @@ class Steps:
         ]
 
     def step(self) -> None:
-        """Do what is due; what cannot be done is announced and left."""
+        """Execute the steps that are due. A failed step is reported and skipped."""
         now_s = self._cluster.clock.monotonic_s()
         due = sorted((entry for entry in self._due if entry[0] <= now_s), key=lambda entry: entry[0])
         self._due = [entry for entry in self._due if entry[0] > now_s]
@@ -74,11 +73,11 @@ class Steps:
         if (image := step.set_image) is not None:
             resource = self._resource(image.target)
             self._cluster.modify(resource, image.target.name, lambda obj: _set_image(obj, image.image), namespace)
-            self._announce(_named(image.target), f"gets image {image.image}")
+            self._announce(_named(image.target), f"image set to {image.image}")
         if (wanted := step.set_replicas) is not None:
             resource = self._resource(wanted.target)
             self._cluster.set_replicas(resource, wanted.target.name, wanted.replicas, namespace)
-            self._announce(_named(wanted.target), f"is scaled by hand to {wanted.replicas}")
+            self._announce(_named(wanted.target), f"manually scaled to {wanted.replicas}")
         if (deleted := step.delete_pods) is not None:
             if absence := self._traffic.absence_of(namespace, deleted.target):
                 raise _ImpossibleError(absence)
@@ -87,16 +86,16 @@ class Steps:
             oldest = sorted(present, key=lambda pod: (pod["metadata"]["creationTimestamp"], pod["metadata"]["name"]))
             for pod in oldest[: deleted.count]:
                 self._cluster.delete("pods", pod["metadata"]["name"], namespace)
-            self._announce(_named(deleted.target), f"loses {_counted(min(deleted.count, len(oldest)))}")
+            self._announce(_named(deleted.target), f"deleted {_counted(min(deleted.count, len(oldest)))}")
         if (metrics := step.metrics) is not None:
             unavailable = self._cluster.metrics.unavailable
             (unavailable.discard if metrics.available else unavailable.add)(metrics.group)
-            self._announce(metrics.group, "answers again" if metrics.available else "answers no more")
+            self._announce(metrics.group, "API is available" if metrics.available else "API is unavailable")
 
     def _resource(self, target: Target) -> str:
         found = self._traffic.resource_of(target)
         if found is None:
-            raise _ImpossibleError(f"the lab has no kind {target.kind}")
+            raise _ImpossibleError(f"the lab does not support kind {target.kind}")
         return found
 
 
@@ -108,7 +107,7 @@ def _set_image(obj: Object, image: str) -> None:
 
 
 def _counted(pods: int) -> str:
-    return "one pod" if pods == 1 else f"{pods} pods"
+    return "1 pod" if pods == 1 else f"{pods} pods"
 
 
 def _named(target: Target) -> str:

@@ -1,4 +1,4 @@
-# How the built-in scenario's metrics are found in Prometheus: the format of prometheus-adapter's configuration.
+# Prometheus rules for the built-in scenario, in prometheus-adapter's configuration format.
 rules:
 - seriesQuery: 'http_requests_total{namespace!="",pod!=""}'
   resources: {overrides: {namespace: {resource: namespace}, pod: {resource: pod}}}

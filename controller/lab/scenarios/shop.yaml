@@ -1,4 +1,4 @@
-# What `hpa-controller lab` shows when no file is given: two minutes see every kind of movement.
+# The default scenario of `hpa-controller lab`. Workloads scale up, down and to zero within two minutes.
 apiVersion: lab.hpa-controller.io/v1alpha1
 kind: Lab
 spec:
@@ -8,10 +8,10 @@ spec:
   cpuInitializationPeriod: 10s
   initialReadinessDelay: 5s
   scaleToZero: true
-  # Custom metrics come from queries of the lab's Prometheus.
+  # Read custom metrics from the lab's Prometheus.
   prometheus: {rules: prometheus-rules.yaml, families: [custom]}
 ---
-# A web application under a CPU target.
+# A web application that scales on CPU.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, namespace: shop}
@@ -49,7 +49,7 @@ spec:
     idleCpu: 10m
     startUpCpu: 150m
 ---
-# A worker that has nothing to do between batches, and then needs no pods at all.
+# A queue worker that scales to zero between batches.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: worker, namespace: shop}
@@ -89,7 +89,7 @@ spec:
     perPod: 5
     externalMetric: {name: queue_messages_ready, labels: {queue: orders}}
 ---
-# An API under a rate that PromQL makes of a counter. It may grow fast, and shrinks by one pod at a time: behavior.
+# An API that scales on a request rate from Prometheus. Its behavior adds two pods or removes one every 6 seconds.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: api, namespace: shop}
@@ -130,7 +130,7 @@ spec:
     cpuPerRequest: 3m
     podsMetric: http_requests_per_second
 ---
-# Broken on purpose: a utilization is a share of the request, and there is no request.
+# Deliberately broken: the HPA targets CPU utilization, but the container has no CPU request.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: legacy, namespace: shop}
@@ -153,7 +153,7 @@ spec:
   - type: Resource
     resource: {name: cpu, target: {type: Utilization, averageUtilization: 50}}
 ---
-# A new version in the middle of the first rise.
+# Roll out a new image during the first traffic peak.
 apiVersion: lab.hpa-controller.io/v1alpha1
 kind: Timeline
 spec:

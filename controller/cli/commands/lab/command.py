@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, Final, TextIO
 
 from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
-from controller.lab.durations import parse_duration
 from controller.lab.scenario.faults import NAMED
+from controller.lab.units import parse_duration_s
 from controller.manager import options as settings
 from controller.util.files import describe_error
 from controller.util.flags import count, file_path, parse_int_in_range
@@ -140,7 +140,7 @@ class _Named(io.FileIO):
 
 def _duration(text: str) -> float:
     try:
-        seconds = parse_duration(text)
+        seconds = parse_duration_s(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     if seconds <= 0:

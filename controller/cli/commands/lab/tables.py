@@ -7,7 +7,7 @@ from rich.table import Table
 from rich.text import Text
 
 from controller.cli.commands.lab.board import Board, Seen
-from controller.lab.durations import format_duration
+from controller.lab.units import format_duration_s
 from controller.lab.snapshot import HpaView, Summary
 
 NOISE: Final = frozenset(("SuccessfulCreate", "SuccessfulDelete", "Scheduled", "Started", "Killing"))
@@ -86,7 +86,7 @@ def summary_table(summary: Summary, board: Board, width: int) -> Group:
             "DOWNS": str(tally.downs),
             "REPLICAS": f"{tally.least}–{tally.most}",
             "AVERAGE": f"{tally.average:.1f}",
-            "AT MAX": format_duration(tally.at_max_s),
+            "AT MAX": format_duration_s(tally.at_max_s),
             "UNSERVED": f"{tally.unserved_share:.1%}",
         }
         for key, tally in sorted(summary.tallies.items())
@@ -102,7 +102,7 @@ def summary_table(summary: Summary, board: Board, width: int) -> Group:
         table.add_row(*(row[name] for name in shown))
     reasons = ", ".join(f"{reason} ×{count}" for reason, count in summary.events.most_common() if reason not in NOISE)
     return Group(
-        Text(f"{format_duration(summary.duration_s)} of the lab's time"), table, Text(f"events: {reasons or 'none'}")
+        Text(f"{format_duration_s(summary.duration_s)} of the lab's time"), table, Text(f"events: {reasons or 'none'}")
     )
 
 

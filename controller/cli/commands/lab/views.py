@@ -11,9 +11,9 @@ from rich.text import Text
 from controller.cli.commands.lab.board import Board, Seen
 from controller.cli.commands.lab.tables import NOISE, explain_command, hpa_table, summary_table, troubles
 from controller.cli.output import SafeWriter
-from controller.lab.durations import format_duration
 from controller.lab.lab import Happening, Lab
 from controller.lab.snapshot import Summary
+from controller.lab.units import format_duration_s
 
 _LINES_WIDTH: Final = 100
 _EVENTS_MIN: Final = 4
@@ -184,7 +184,7 @@ class LiveView:
         faults = self._lab.active_faults
         text = Text(overflow="fold")
         text.append(f" {_clock(self._lab.passed_s)} ", style="reverse")
-        text.append(f" ×{self._speed:g}  sync every {format_duration(self._board.period_s)}  Ctrl-C ends it\n")
+        text.append(f" ×{self._speed:g}  sync every {format_duration_s(self._board.period_s)}  Ctrl-C ends it\n")
         text.append(f" kubectl --kubeconfig {self._lab.kubeconfig} get hpa -w\n", style="cyan")
         if explain:
             text.append(f" {explain}\n", style="cyan")

@@ -1,1 +1,1 @@
-"""What is particular to single kinds: defaults, validation, conversions, custom resources."""
+"""Per-kind defaulting, validation and conversion, like upstream's pkg/apis and pkg/registry."""

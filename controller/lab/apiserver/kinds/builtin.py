@@ -1,12 +1,12 @@
-"""The kinds that are served from the start."""
+"""The built-in resources and their API versions."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from controller.lab.apiserver.kinds import custom, events, fields, hpa_defaults, hpa_v1, hpa_validation, validation
+from controller.analysis.lint import names
+from controller.lab.apiserver.kinds import custom, fields, hpa, hpa_v1, validation
 from controller.lab.apiserver.kinds import workload_defaults as defaults
-from controller.lab.apiserver.objects import names
 from controller.lab.apiserver.objects.resources import Endpoint, Resource, Rules, ScalePaths
 from controller.lab.apiserver.schema import autoscaling, cluster_kinds, control_plane, pods, workloads
 
@@ -36,10 +36,11 @@ HPA = _resource(
     "horizontalpodautoscalers",
     "HorizontalPodAutoscaler",
     Rules(
-        canonicalize=hpa_defaults.canonicalize,
-        on_create=hpa_defaults.clear_status,
-        validate=hpa_validation.validate,
-        validate_status=hpa_validation.validate_status,
+        canonicalize=hpa.set_defaults,
+        on_create=hpa.clear_status,
+        validate=hpa.validate,
+        validate_status=hpa.validate_status,
+        generation="spec",
         has_status=True,
     ),
     group="autoscaling",
@@ -60,7 +61,7 @@ def _workload(plural: str, kind: str, *, group: str = "apps", annotations: bool 
         kind,
         Rules(
             on_create=clear_status,
-            validate=validation.replication_controller if controller else validation.selector_workload(immutable=True),
+            validate=validation.replication_controller if controller else validation.validate_workload,
             generation="spec and annotations" if annotations else "spec",
             has_status=True,
             status_keeps=("labels",) if kind == "Deployment" else (),
@@ -89,7 +90,7 @@ _POD = _resource(
 _EVENT = _resource(
     "events",
     "Event",
-    Rules(validate=validation.event, create_on_update=True, time_to_live_s=events.TIME_TO_LIVE_S),
+    Rules(validate=validation.event, create_on_update=True, time_to_live_s=3600),
     field_labels=fields.EVENT_FIELDS,
 )
 _NAMESPACE = _resource(
@@ -97,7 +98,7 @@ _NAMESPACE = _resource(
     "Namespace",
     Rules(
         on_create=defaults.start_namespace,
-        name_problems=names.label_problems,
+        name_problems=names.validate_dns_label,
         has_status=True,
         returns_deleted=True,
     ),
@@ -108,7 +109,7 @@ _NODE = _resource("nodes", "Node", Rules(has_status=True), namespaced=False, fie
 _SERVICE = _resource(
     "services",
     "Service",
-    Rules(name_problems=names.label_problems, has_status=True, create_on_update=True, returns_deleted=True),
+    Rules(name_problems=names.validate_dns_label, has_status=True, create_on_update=True, returns_deleted=True),
 )
 _DEFINITION = _resource(
     "customresourcedefinitions",
@@ -132,7 +133,7 @@ _INGRESS = _resource(
 
 
 def endpoints() -> list[Endpoint]:
-    """Every built-in endpoint, the preferred version of each group first."""
+    """Return the built-in endpoints, with each group's preferred version first."""
     core = [
         Endpoint("", "v1", _POD, "pod", pods.POD, ("po",), _ALL, default=defaults.pod),
         Endpoint("", "v1", _SERVICE, "service", pods.SERVICE, ("svc",), _ALL, default=defaults.service),
@@ -192,14 +193,12 @@ def _other_groups() -> list[Endpoint]:
         namespaced=False,
     )
     return [
-        Endpoint("events.k8s.io", "v1", _EVENT, "event", control_plane.EVENT_V1, ("ev",),
-                 to_hub=events.to_hub, from_hub=events.from_hub, field_labels=fields.REGARDING_FIELDS),
         Endpoint("authorization.k8s.io", "v1", review, "selfsubjectaccessreview",
                  control_plane.SELF_SUBJECT_ACCESS_REVIEW, verbs=("create",)),
         Endpoint("autoscaling", "v2", HPA, singular, autoscaling.HPA_V2, short, _ALL,
-                 default=hpa_defaults.set_defaults),
+                 default=hpa.set_defaults),
         Endpoint("autoscaling", "v1", HPA, singular, autoscaling.HPA_V1, short, _ALL,
-                 default=hpa_defaults.set_minimum, to_hub=hpa_v1.to_hub, from_hub=hpa_v1.from_hub),
+                 to_hub=hpa_v1.to_hub, from_hub=hpa_v1.from_hub),
         Endpoint("apiextensions.k8s.io", "v1", _DEFINITION, "customresourcedefinition",
                  control_plane.CUSTOM_RESOURCE_DEFINITION, ("crd", "crds"), ("api-extensions",),
                  default=custom.set_defaults),

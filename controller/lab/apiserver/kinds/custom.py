@@ -1,24 +1,23 @@
-"""CustomResourceDefinitions: what they must contain, and the endpoints they make the server serve."""
+"""CustomResourceDefinition validation, and the endpoints that a CRD adds."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
 from controller.lab.apiserver.kinds.fields import METADATA_FIELDS
-from controller.lab.apiserver.objects import names
+from controller.analysis.lint import names
 from controller.lab.apiserver.objects.errors import FieldError, invalid, not_supported, required
 from controller.lab.apiserver.objects.resources import Endpoint, Object, Resource, Rules, ScalePaths, nested
 
 if TYPE_CHECKING:
-    from controller.lab.apiserver.objects.resources import ValidationSettings
+    from controller.api.spec import Gates
 
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-"""The resource whose objects make the server serve further resources."""
 
 
 def set_defaults(definition: Object) -> None:
-    """Fill in a definition: singular and list names, and conversion None."""
+    """Default the singular name, list kind and conversion strategy, in place."""
     spec = definition["spec"]
     naming = spec["names"]
     kind = naming.get("kind", "")
@@ -27,8 +26,8 @@ def set_defaults(definition: Object) -> None:
     spec.setdefault("conversion", {"strategy": "None"})
 
 
-def validate(new: Object, old: Object | None, _: ValidationSettings) -> list[FieldError]:
-    """What is wrong with a definition."""
+def validate(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
+    """Validate a new or updated CRD."""
     spec = new["spec"]
     naming, versions = spec["names"], spec.get("versions") or []
     plural, group = naming.get("plural", ""), spec["group"]
@@ -36,7 +35,7 @@ def validate(new: Object, old: Object | None, _: ValidationSettings) -> list[Fie
     if new["metadata"]["name"] != f"{plural}.{group}":
         reason = 'must be spec.names.plural+"."+spec.group'
         errors.append(invalid("metadata.name", new["metadata"]["name"], reason))
-    if "." not in group or names.subdomain_problems(group):
+    if "." not in group or names.validate_dns_subdomain(group):
         errors.append(invalid("spec.group", group, "should be a domain with at least one dot"))
     if spec["scope"] not in ("Namespaced", "Cluster"):
         errors.append(not_supported("spec.scope", spec["scope"], ("Cluster", "Namespaced")))
@@ -72,7 +71,7 @@ def _version(version: Object, path: str) -> list[FieldError]:
 
 
 def established(definition: Object, timestamp: str) -> Object:
-    """The status of a definition whose names are free: accepted and served at once."""
+    """Build the status of an established CRD. The lab establishes CRDs immediately."""
     spec = definition["spec"]
     conditions = [
         {
@@ -92,10 +91,7 @@ def established(definition: Object, timestamp: str) -> Object:
 
 
 def endpoints(definition: Object) -> list[Endpoint]:
-    """The endpoints of a definition, the version of highest priority first; they share one stored resource.
-
-    Subresources are those of each version; objects of all versions are the same but for their apiVersion.
-    """
+    """Return one endpoint per served version, highest priority first. All versions share their objects."""
     spec = definition["spec"]
     naming = spec["names"]
     served = [version for version in spec["versions"] if version.get("served")]
@@ -109,7 +105,7 @@ def endpoints(definition: Object) -> list[Endpoint]:
             namespaced=spec["scope"] == "Namespaced",
             rules=Rules(
                 generation="all but metadata",
-                on_create=_without_status if has_status else _as_it_is,
+                on_create=_without_status if has_status else lambda _: None,
                 has_status=has_status,
                 status_keeps=("*",),
                 unconditional_update=False,
@@ -136,8 +132,6 @@ def _without_status(obj: Object) -> None:
     obj.pop("status", None)
 
 
-def _as_it_is(_: Object) -> None:
-    """Keep what was sent, as there is no subresource for the status."""
 
 
 def _scale_paths(scale: Object | None) -> ScalePaths | None:
@@ -157,7 +151,7 @@ def _split(path: str) -> tuple[str, ...]:
 
 
 def _priority(version: str) -> tuple[Any, ...]:
-    """Order of versions as discovery prefers them: v2, v1, v1beta2, v1beta1, v1alpha1, then anything else."""
+    """Return a sort key that ranks GA above beta, beta above alpha, and alpha above other version names."""
     stages = {"": 3, "beta": 2, "alpha": 1}
     body = version.removeprefix("v")
     for stage in ("alpha", "beta"):

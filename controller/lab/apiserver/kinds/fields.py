@@ -1,4 +1,4 @@
-"""What field selectors may name, kind by kind."""
+"""The fields that each kind supports in field selectors."""
 
 from __future__ import annotations
 
@@ -37,12 +37,4 @@ EVENT_FIELDS = {
         "type",
     ),
     "source": ("source", "component"),
-}
-REGARDING_FIELDS = {
-    **_fields("reason", "type"),
-    "reportingController": ("reportingComponent",),
-    **{
-        f"regarding.{name}": ("involvedObject", name)
-        for name in ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
-    },
 }

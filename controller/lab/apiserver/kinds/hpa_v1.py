@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscaler v1 from and to the stored v2 form (docs/behaviour.md §22)."""
+"""Conversion of HPAs between autoscaling/v1 and the stored autoscaling/v2 form."""
 
 from __future__ import annotations
 
@@ -7,51 +7,30 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.apiserver.kinds.hpa_defaults import (
-    DEFAULT_CPU_UTILIZATION,
-    ROUND_TRIP_ANNOTATIONS,
-    cpu_metric,
-    is_cpu_utilization,
-)
-from controller.lab.apiserver.kinds.hpa_v1_metrics import (
-    current_from_hub,
-    current_to_hub,
-    metric_from_hub,
-    metric_to_hub,
-)
+from controller.analysis.lint.convert import convert_v1_spec
+from controller.lab.apiserver.kinds.hpa_v1_metrics import current_from_hub, current_to_hub, metric_from_hub
 from controller.lab.apiserver.objects.resources import nested
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object
 
-_METRICS, _CURRENT_METRICS, _CONDITIONS, _BEHAVIOR = ROUND_TRIP_ANNOTATIONS[:4]
+_METRICS = "autoscaling.alpha.kubernetes.io/metrics"
+_CURRENT_METRICS = "autoscaling.alpha.kubernetes.io/current-metrics"
+_CONDITIONS = "autoscaling.alpha.kubernetes.io/conditions"
+_BEHAVIOR = "autoscaling.alpha.kubernetes.io/behavior"
 
 _STATUS_FIELDS = ("observedGeneration", "lastScaleTime", "currentReplicas", "desiredReplicas")
 
 
 def to_hub(hpa: Object) -> Object:
-    """The stored form of a v1 object; annotations that cannot be read are ignored, as the API server does."""
-    spec, status = hpa["spec"], hpa["status"]
-    metadata = dict(hpa["metadata"])
-    annotations: dict[str, str] = dict(metadata.get("annotations") or {})
-    cpu = spec.get("targetCPUUtilizationPercentage")
-    metrics = [metric_to_hub(metric) for metric in _read_list(annotations.get(_METRICS))]
-    if cpu is not None:
-        metrics.append(cpu_metric(cpu))
-    new_spec = {key: value for key, value in spec.items() if key != "targetCPUUtilizationPercentage"}
-    new_spec["metrics"] = metrics or [cpu_metric(DEFAULT_CPU_UTILIZATION)]
-    behavior = _behavior_to_hub(annotations.get(_BEHAVIOR))
-    if behavior:
-        new_spec["behavior"] = behavior
-    kept = {key: value for key, value in annotations.items() if key not in ROUND_TRIP_ANNOTATIONS}
-    metadata.pop("annotations", None)
-    if kept:
-        metadata["annotations"] = kept
-    return {**hpa, "metadata": metadata, "spec": new_spec, "status": _status_to_hub(status, annotations)}
+    """Convert a v1 HPA to v2. Malformed annotations are ignored, as in kube-apiserver."""
+    annotations = hpa["metadata"].get("annotations", {})
+    spec = convert_v1_spec(hpa["spec"], annotations).spec
+    return {**hpa, "spec": spec, "status": _status_to_hub(hpa["status"], annotations)}
 
 
 def from_hub(hpa: Object) -> Object:
-    """The v1 form of a stored object; what v1 has no field for stands in annotations."""
+    """Convert a v2 HPA to v1, moving the fields that v1 lacks into annotations."""
     spec, status = hpa["spec"], hpa["status"]
     metadata = dict(hpa["metadata"])
     annotations: dict[str, str] = dict(metadata.get("annotations") or {})
@@ -109,10 +88,7 @@ def _status_to_hub(status: Object, annotations: dict[str, str]) -> Object:
 
 
 def _behavior_from_hub(behavior: Object | None) -> Object | None:
-    """The behavior with the capitalised names under which the annotation carries it.
-
-    Absent fields are null.
-    """
+    """Convert `spec.behavior` to the annotation's format: capitalized names, and null for unset fields."""
     if behavior is None:
         return None
     return {_upper(direction): _rules_from_hub(behavior.get(direction)) for direction in ("scaleUp", "scaleDown")}
@@ -133,28 +109,13 @@ def _rules_from_hub(rules: Object | None) -> Object | None:
     }
 
 
-def _behavior_to_hub(text: str | None) -> Object | None:
-    try:
-        content = json.loads(text) if text else None
-    except ValueError:
-        return None
-    lowered = _lowered(content)
-    if not isinstance(lowered, dict):
-        return None
-    return {name: lowered[name] for name in ("scaleUp", "scaleDown") if isinstance(lowered.get(name), dict)}
+def is_cpu_utilization(metric: Object) -> bool:
+    """Return whether v1 can express the metric as `targetCPUUtilizationPercentage`."""
+    resource = metric.get("resource", {})
+    return resource.get("name") == "cpu" and "averageUtilization" in resource["target"]
 
 
 def _upper(name: str) -> str:
     return name[0].upper() + name[1:]
 
 
-def _lowered(content: Any) -> Any:
-    """The content with field names beginning in lower case, as v2 writes them, and without nulls."""
-    match content:
-        case dict():
-            lowered = {key[:1].lower() + key[1:]: _lowered(value) for key, value in content.items()}
-            return {key: value for key, value in lowered.items() if value is not None}
-        case list():
-            return [_lowered(item) for item in content]
-        case _:
-            return content

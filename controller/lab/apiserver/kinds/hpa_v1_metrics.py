@@ -1,10 +1,9 @@
-"""Metrics of a HorizontalPodAutoscaler, targets and current values, from v1 to v2 and back (docs/behaviour.md §22)."""
+"""Conversion of metric specs and statuses for the autoscaling/v1 round-trip annotations."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from controller.lab.apiserver.objects import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -14,66 +13,10 @@ if TYPE_CHECKING:
 _SOURCES = ("object", "pods", "resource", "containerResource", "external")
 
 
-def metric_to_hub(metric: Object) -> Object:
-    """A metric of v1's annotation in the form of v2; quantities that cannot be read count as missing."""
-    converted: Object = {"type": metric.get("type", "")}
-    for name in _SOURCES:
-        source = metric.get(name)
-        if isinstance(source, dict):
-            converted[name] = _SOURCE_TO_HUB[name](source)
-    return converted
-
-
-def _object_to_hub(source: Object) -> Object:
-    average, value = _canonical(source.get("averageValue")), _canonical(source.get("targetValue")) or "0"
-    if average is None:
-        target = {"type": "Value", "value": value}
-    else:
-        # v1 cannot leave the value out; its zero means that there is none.
-        target = _without_none(type="AverageValue", value=value if value != "0" else None, averageValue=average)
-    described = source.get("target") or {}
-    described = {"kind": described.get("kind", ""), "name": described.get("name", ""), **described}
-    return {"describedObject": described, "target": target, "metric": _identifier(source)}
-
-
-def _pods_to_hub(source: Object) -> Object:
-    average = _canonical(source.get("targetAverageValue")) or "0"
-    return {"metric": _identifier(source), "target": {"type": "AverageValue", "averageValue": average}}
-
-
-def _resource_to_hub(source: Object) -> Object:
-    utilization, average = (
-        source.get("targetAverageUtilization"),
-        _canonical(source.get("targetAverageValue")),
-    )
-    kind = "AverageValue" if utilization is None else "Utilization"
-    target = _without_none(type=kind, averageValue=average, averageUtilization=utilization)
-    converted = {"name": source.get("name", ""), "target": target}
-    return {**converted, "container": source["container"]} if "container" in source else converted
-
-
-def _container_to_hub(source: Object) -> Object:
-    return {**_resource_to_hub(source), "container": source.get("container", "")}
-
-
-def _external_to_hub(source: Object) -> Object:
-    value, average = _canonical(source.get("targetValue")), _canonical(source.get("targetAverageValue"))
-    kind = "AverageValue" if value is None else "Value"
-    target = _without_none(type=kind, value=value, averageValue=average)
-    return {"metric": _identifier(source, "metricSelector"), "target": target}
-
-
-_SOURCE_TO_HUB: dict[str, Callable[[Object], Object]] = {
-    "object": _object_to_hub,
-    "pods": _pods_to_hub,
-    "resource": _resource_to_hub,
-    "containerResource": _container_to_hub,
-    "external": _external_to_hub,
-}
 
 
 def metric_from_hub(metric: Object) -> Object:
-    """A metric in the form that v1's annotation carries; where v1 cannot leave a value out, zero says there is none."""
+    """Convert a v2 metric spec to v1. Unset values that v1 requires become zero."""
     return _from_hub(metric, _source_from_hub)
 
 
@@ -111,7 +54,7 @@ def _source_from_hub(name: str, source: Object) -> Object:
 
 
 def current_to_hub(metric: Object) -> Object:
-    """A metric's current value from v1's annotation in the form of v2, its quantities as they were written."""
+    """Convert a v1 metric status to v2."""
     converted: Object = {"type": metric.get("type", "")}
     for name in _SOURCES:
         source = metric.get(name)
@@ -135,7 +78,7 @@ def current_to_hub(metric: Object) -> Object:
 
 
 def current_from_hub(metric: Object) -> Object:
-    """A metric's current value in the form that v1's annotation carries."""
+    """Convert a v2 metric status to v1."""
     return _from_hub(metric, _current_source_from_hub)
 
 
@@ -185,9 +128,3 @@ def _without_none(**fields: Any) -> Object:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _canonical(value: Any) -> str | None:
-    """A quantity from an annotation in canonical form; None when it is absent or cannot be read."""
-    try:
-        return None if value is None else quantity.canonical(str(value))
-    except ValueError:
-        return None

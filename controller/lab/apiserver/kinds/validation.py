@@ -1,51 +1,36 @@
-"""Validation of metadata for all kinds, and of what keeps workloads consistent."""
+"""Validation of object metadata, workloads, pods, Leases and Events."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from controller.lab.apiserver.objects import names, selectors
-from controller.lab.apiserver.objects.errors import FieldError, invalid, not_supported, required
+from controller.analysis.lint import metadata as metadata_rules
+from controller.analysis.lint import names
+from controller.api.spec import Gates
+from controller.lab.apiserver.objects import selectors
+from controller.lab.apiserver.objects.errors import FieldError, from_lint, invalid, not_supported, required
 from controller.lab.apiserver.objects.resources import nested
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from controller.lab.apiserver.objects.resources import Object, Resource, ValidationSettings
+    from controller.lab.apiserver.objects.resources import Object, Resource
 
-_ANNOTATIONS_MAX_BYTES = 256 * 1024
-_STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
 _IMMUTABLE = "field is immutable"
-_MISMATCH = "must be selected by the selector"
+_MISMATCH = "must match spec.selector"
 
 
 def validate_metadata(resource: Resource, new: Object) -> list[FieldError]:
-    """What is wrong with name, namespace, labels, annotations, finalizers and owners."""
-    metadata = new["metadata"]
-    name = metadata.get("name", "")
-    problems_of = resource.rules.name_problems or names.subdomain_problems
-    if name:
-        errors = [invalid("metadata.name", name, problem) for problem in problems_of(name)]
-    else:
-        errors = [required("metadata.name", "name or generateName is required")]
-    namespace = metadata.get("namespace", "")
-    if resource.namespaced and not namespace:
-        errors.append(required("metadata.namespace"))
-    elif resource.namespaced:
-        errors += [invalid("metadata.namespace", namespace, problem) for problem in names.label_problems(namespace)]
-    errors += validate_labels(metadata.get("labels"), "metadata.labels")
-    errors += _annotations(metadata.get("annotations") or {})
-    for index, finalizer in enumerate(metadata.get("finalizers") or ()):
-        problems = names.qualified_name_problems(finalizer)
-        errors += [invalid("metadata.finalizers", finalizer, problem) for problem in problems]
-        if "/" not in finalizer and finalizer not in _STANDARD_FINALIZERS:
-            text = "must be fully qualified, as example.com/name"
-            errors.append(invalid(f"metadata.finalizers[{index}]", finalizer, text))
-    return errors + _owners(metadata.get("ownerReferences") or ())
+    """Validate `metadata`, like upstream's `ValidateObjectMeta`."""
+    errors = [from_lint(error) for error in metadata_rules.validate_metadata(new["metadata"])]
+    if errors or resource.rules.name_problems is None:
+        return errors
+    name = new["metadata"]["name"]
+    return [invalid("metadata.name", name, problem) for problem in resource.rules.name_problems(name)]
 
 
 def validate_metadata_update(new: Object, old: Object) -> list[FieldError]:
-    """What of the metadata was changed that cannot be."""
+    """Report changes to immutable metadata fields."""
     errors = []
     for field in ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp"):
         value, before = new["metadata"].get(field), old["metadata"].get(field)
@@ -55,96 +40,50 @@ def validate_metadata_update(new: Object, old: Object) -> list[FieldError]:
 
 
 def validate_labels(labels: dict[str, str] | None, path: str) -> list[FieldError]:
-    """What is wrong with the keys and values of labels."""
+    """Validate label keys and values, reporting errors at `path`."""
     errors = []
     for key, value in (labels or {}).items():
-        errors += [invalid(path, key, problem) for problem in names.qualified_name_problems(key)]
-        errors += [invalid(path, value, problem) for problem in names.label_value_problems(value)]
+        errors += [invalid(path, key, problem) for problem in names.validate_qualified_name(key)]
+        errors += [invalid(path, value, problem) for problem in names.validate_label_value(value)]
     return errors
 
 
-def _annotations(annotations: dict[str, str]) -> list[FieldError]:
-    errors = [
-        invalid("metadata.annotations", key, problem)
-        for key in annotations
-        for problem in names.qualified_name_problems(key.lower())
-    ]
-    if sum(len(key.encode()) + len(value.encode()) for key, value in annotations.items()) > _ANNOTATIONS_MAX_BYTES:
-        text = f"Too long: may not be more than {_ANNOTATIONS_MAX_BYTES} bytes"
-        errors.append(FieldError("metadata.annotations", "FieldValueTooLong", text))
-    return errors
 
 
-def _owners(owners: Any) -> list[FieldError]:
-    errors = [
-        invalid(f"metadata.ownerReferences.{field}", "", "must not be empty")
-        for owner in owners
-        for field in ("apiVersion", "kind", "name", "uid")
-        if not owner.get(field)
-    ]
-    controllers = [owner for owner in owners if owner.get("controller")]
-    if len(controllers) > 1:
-        reason = "only one reference can have Controller set to true"
-        errors.append(invalid("metadata.ownerReferences", len(controllers), reason))
-    return errors
 
 
-def selector_workload(*, immutable: bool) -> Callable[[Object, Object | None, ValidationSettings], list[FieldError]]:
-    """The validation of a kind with a LabelSelector and a template.
-
-    `immutable` selectors cannot be changed.
-    """
-
-    def validate(new: Object, old: Object | None, _: ValidationSettings) -> list[FieldError]:
-        spec = new["spec"]
-        errors = _replicas(spec)
-        structured = spec.get("selector")
-        labels = nested(spec, "template", "metadata", "labels") or {}
-        if structured is None:
-            errors.append(required("spec.selector"))
-            errors.append(invalid("spec.template.metadata.labels", labels, _MISMATCH))
-        elif not structured.get("matchLabels") and not structured.get("matchExpressions"):
-            errors.append(invalid("spec.selector", structured, "empty selector is invalid"))
-        else:
-            errors += _matching(structured, labels)
-        if immutable and old is not None and old["spec"].get("selector") != structured:
-            errors.append(invalid("spec.selector", structured, _IMMUTABLE))
-        return errors + _template(spec["template"])
-
-    return validate
+def validate_workload(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
+    """Validate a Deployment, ReplicaSet or StatefulSet."""
+    spec = new["spec"]
+    errors = _replicas(spec) + _validate_selector(spec.get("selector"), spec["template"])
+    if old is not None and old["spec"].get("selector") != spec.get("selector"):
+        errors.append(invalid("spec.selector", spec.get("selector"), _IMMUTABLE))
+    return errors + _template(spec["template"])
 
 
-def _matching(structured: Object, labels: dict[str, str]) -> list[FieldError]:
-    problems = validate_labels(structured.get("matchLabels"), "spec.selector.matchLabels")
-    if problems:
-        return [*problems, invalid("spec.selector", structured, "invalid label selector")]
+def _validate_selector(structured: Object | None, template: Object) -> list[FieldError]:
     try:
         selector = selectors.structured_selector(structured)
     except ValueError as error:
         return [invalid("spec.selector", structured, f"invalid label selector: {error}")]
-    if selector is not None and not selector.matches(labels):
-        return [invalid("spec.template.metadata.labels", labels, _MISMATCH)]
-    return []
+    if not selector.requirements:
+        return [required("spec.selector")]
+    labels = template["metadata"].get("labels", {})
+    return [] if selector.matches(labels) else [invalid("spec.template.metadata.labels", labels, _MISMATCH)]
 
 
-def replication_controller(new: Object, _: Object | None, __: ValidationSettings) -> list[FieldError]:
-    """What is wrong with a ReplicationController."""
+def replication_controller(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
+    """Validate a ReplicationController."""
     spec = new["spec"]
     errors = _replicas(spec)
-    selector = spec.get("selector") or {}
-    if not selector:
-        errors.append(required("spec.selector"))
-    template = spec.get("template")
-    if template is None:
+    if "template" not in spec:
         return [*errors, required("spec.template")]
-    labels = template["metadata"].get("labels") or {}
-    if selector and not selectors.plain_selector(selector).matches(labels):
-        errors.append(invalid("spec.template.metadata.labels", labels, _MISMATCH))
-    return errors + _template(template)
+    errors += _validate_selector({"matchLabels": spec.get("selector")}, spec["template"])
+    return errors + _template(spec["template"])
 
 
-def pod(new: Object, old: Object | None, _: ValidationSettings) -> list[FieldError]:
-    """What is wrong with a Pod; its containers may only change their image."""
+def pod(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
+    """Validate a pod. An update may change only container images and a few other spec fields."""
     errors = _containers(new["spec"], "spec")
     if old is not None and _frozen(new["spec"]) != _frozen(old["spec"]):
         reason = (
@@ -157,10 +96,7 @@ def pod(new: Object, old: Object | None, _: ValidationSettings) -> list[FieldErr
 
 
 def _frozen(spec: Object) -> Object:
-    """The part of a pod spec that cannot change.
-
-    Binding to a node counts as free, since the lab has no scheduler.
-    """
+    """Return the immutable part of a pod spec. `nodeName` is mutable because the lab has no binding subresource."""
     free = ("activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds", "nodeName")
     frozen = {name: value for name, value in spec.items() if name not in free}
     for name in ("containers", "initContainers"):
@@ -195,7 +131,7 @@ def _containers(spec: Object, path: str) -> list[FieldError]:
         where, name = f"{path}.containers[{index}]", container["name"]
         if not name:
             errors.append(required(f"{where}.name"))
-        errors += [invalid(f"{where}.name", name, problem) for problem in names.label_problems(name) if name]
+        errors += [invalid(f"{where}.name", name, problem) for problem in names.validate_dns_label(name) if name]
         if name in seen:
             errors.append(FieldError(f"{where}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
         seen.add(name)
@@ -204,8 +140,8 @@ def _containers(spec: Object, path: str) -> list[FieldError]:
     return errors
 
 
-def lease(new: Object, _: Object | None, __: ValidationSettings) -> list[FieldError]:
-    """What is wrong with a Lease."""
+def lease(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
+    """Validate a Lease."""
     duration = new["spec"].get("leaseDurationSeconds")
     if duration is not None and duration <= 0:
         return [invalid("spec.leaseDurationSeconds", duration, "must be greater than 0")]
@@ -215,8 +151,8 @@ def lease(new: Object, _: Object | None, __: ValidationSettings) -> list[FieldEr
     return []
 
 
-def event(new: Object, _: Object | None, __: ValidationSettings) -> list[FieldError]:
-    """What is wrong with an Event: where it lies, and what the newer form requires."""
+def event(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
+    """Validate an Event's namespace, and the fields that are required when `eventTime` is set."""
     namespace, about = new["metadata"].get("namespace"), new["involvedObject"].get("namespace", "")
     if (about and about != namespace) or (not about and namespace not in ("default", "kube-system")):
         return [invalid("involvedObject.namespace", about, "does not match event.namespace")]

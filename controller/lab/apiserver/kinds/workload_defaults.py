@@ -1,4 +1,4 @@
-"""Defaults of pods, of what owns pods, and of the small core kinds, as far as somebody sees them."""
+"""Defaulting for workloads and core kinds. The functions modify their argument in place."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def _fill(target: Object, **defaults: object) -> None:
 
 
 def pod_spec(spec: Object) -> None:
-    """Fill in a pod spec, also that of a template."""
+    """Default the spec of a pod or pod template."""
     _fill(
         spec,
         restartPolicy="Always",
@@ -48,7 +48,7 @@ def _container(container: Object) -> None:
 
 
 def pod(obj: Object) -> None:
-    """Fill in a Pod: what a template gets, and requests from limits."""
+    """Default a pod. Unlike in a template, missing requests default to the limits."""
     spec = obj["spec"]
     pod_spec(spec)
     _fill(spec, enableServiceLinks=True)
@@ -59,19 +59,19 @@ def pod(obj: Object) -> None:
 
 
 def start_pod(obj: Object) -> None:
-    """Give a new Pod the status it starts with."""
+    """Set the initial status of a new pod."""
     obj["status"] = {"phase": "Pending", "qosClass": quality_of_service(obj["spec"])}
 
 
 def keep_quality_of_service(new: Object, old: Object) -> None:
-    """Put back the class of a Pod when a status was written without it."""
+    """Restore `qosClass` if a status update omits it."""
     known = old["status"].get("qosClass")
     if known:
         new["status"].setdefault("qosClass", known)
 
 
 def quality_of_service(spec: Object) -> str:
-    """The class a pod belongs to by its requests and limits of CPU and memory."""
+    """Compute the QoS class from CPU and memory requests and limits."""
     every = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
     resources = [container.get("resources", {}) for container in every]
     relevant = [
@@ -88,7 +88,7 @@ def quality_of_service(spec: Object) -> str:
 
 
 def deployment(obj: Object) -> None:
-    """Fill in a Deployment."""
+    """Default a Deployment."""
     spec = obj["spec"]
     _fill(spec, replicas=1, revisionHistoryLimit=10, progressDeadlineSeconds=600)
     _fill(spec["strategy"], type="RollingUpdate")
@@ -99,13 +99,13 @@ def deployment(obj: Object) -> None:
 
 
 def replica_set(obj: Object) -> None:
-    """Fill in a ReplicaSet."""
+    """Default a ReplicaSet."""
     _fill(obj["spec"], replicas=1)
     pod_spec(obj["spec"]["template"]["spec"])
 
 
 def stateful_set(obj: Object) -> None:
-    """Fill in a StatefulSet."""
+    """Default a StatefulSet."""
     spec = obj["spec"]
     _fill(spec, replicas=1, revisionHistoryLimit=10, podManagementPolicy="OrderedReady")
     _fill(spec, persistentVolumeClaimRetentionPolicy={"whenDeleted": "Retain", "whenScaled": "Retain"})
@@ -118,7 +118,7 @@ def stateful_set(obj: Object) -> None:
 
 
 def replication_controller(obj: Object) -> None:
-    """Fill in a ReplicationController, whose selector and labels come from its template."""
+    """Default a ReplicationController. Its selector and labels default to the template's labels."""
     spec = obj["spec"]
     _fill(spec, replicas=1)
     template = spec.get("template")
@@ -132,7 +132,7 @@ def replication_controller(obj: Object) -> None:
 
 
 def service(obj: Object) -> None:
-    """Fill in a Service."""
+    """Default a Service."""
     spec = obj["spec"]
     _fill(spec, type="ClusterIP", sessionAffinity="None")
     if spec["type"] != "ExternalName":
@@ -144,7 +144,7 @@ def service(obj: Object) -> None:
 
 
 def namespace(obj: Object) -> None:
-    """Fill in a Namespace: its phase and the label that names it."""
+    """Default a Namespace's phase and add its name label."""
     _fill(obj["status"], phase="Active")
     name = obj["metadata"].get("name")
     if name:
@@ -153,13 +153,13 @@ def namespace(obj: Object) -> None:
 
 
 def start_namespace(obj: Object) -> None:
-    """Give a new Namespace the status and the finalizer it starts with."""
+    """Set the initial status and finalizer of a new Namespace."""
     obj["status"] = {"phase": "Active"}
     obj["spec"]["finalizers"] = ["kubernetes"]
 
 
 def secret(obj: Object) -> None:
-    """Fill in a Secret; plain texts move into its data."""
+    """Default a Secret and merge `stringData` into `data`."""
     _fill(obj, type="Opaque")
     texts = obj.pop("stringData", None)
     if texts:
@@ -168,7 +168,7 @@ def secret(obj: Object) -> None:
 
 
 def node(obj: Object) -> None:
-    """Fill in a Node: what can be allocated is what there is, unless it says otherwise."""
+    """Default a Node's allocatable resources to its capacity."""
     capacity = obj["status"].get("capacity")
     if capacity:
         _fill(obj["status"], allocatable=dict(capacity))

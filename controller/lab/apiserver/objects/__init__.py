@@ -1,1 +1,1 @@
-"""What objects, names, selectors, quantities and refusals are, whatever the kind."""
+"""Types shared by all kinds: resources, selectors, scales and errors, like k8s.io/apimachinery."""

@@ -1,4 +1,4 @@
-"""Refusals in the form of the API server: a `Status` object with code, reason and details."""
+"""API errors and their `Status` responses, like apimachinery's api/errors and field packages."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from controller.analysis.lint import findings
+from controller.analysis.lint.tree import format_path
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
 
 class FieldError(msgspec.Struct, frozen=True):
-    """One thing that is wrong with one field.
-
-    `kind` is the cause as clients see it (`FieldValueRequired`, …); `text` is the message without the path.
-    """
+    """A validation error. `kind` is the cause type, such as `FieldValueRequired`; `text` excludes the field path."""
 
     field: str
     kind: str
@@ -24,23 +24,26 @@ class FieldError(msgspec.Struct, frozen=True):
         return f"{self.field}: {self.text}"
 
 
+def from_lint(error: findings.FieldError) -> FieldError:
+    """Convert a validation error found by the `lint` rules."""
+    return FieldError(format_path(error.path), error.kind, error.message)
 def required(field: str, detail: str = "") -> FieldError:
-    """The field must be given."""
+    """Report a missing field."""
     return FieldError(field, "FieldValueRequired", "Required value" + (f": {detail}" if detail else ""))
 
 
 def invalid(field: str, value: object, detail: str) -> FieldError:
-    """The field has a value that cannot be accepted; `value` is quoted in the message."""
+    """Report an invalid value."""
     return FieldError(field, "FieldValueInvalid", f"Invalid value: {_quote(value)}: {detail}")
 
 
 def forbidden(field: str, detail: str) -> FieldError:
-    """The field must not be given here."""
+    """Report a field that must not be set."""
     return FieldError(field, "FieldValueForbidden", f"Forbidden: {detail}")
 
 
 def not_supported(field: str, value: object, supported: Sequence[str]) -> FieldError:
-    """The field has none of the values it may have."""
+    """Report a value that is not one of `supported`."""
     choices = ", ".join(f'"{choice}"' for choice in supported)
     text = f"Unsupported value: {_quote(value)}" + (f": supported values: {choices}" if choices else "")
     return FieldError(field, "FieldValueNotSupported", text)
@@ -53,15 +56,14 @@ def _quote(value: object) -> str:
 
 
 class ApiError(Exception):
-    """A request that is answered with a Failure status.
+    """An error that the server returns as a Failure `Status`.
 
     Attributes:
-        code: HTTP status.
-        reason: machine-readable reason (`NotFound`, `Conflict`, …); empty for none.
-        message: for humans.
-        details: the `details` of the Status; None leaves them out.
-        continue_token: for an expired list that may go on from another state; empty otherwise.
-
+        code: The HTTP status code.
+        reason: The machine-readable reason, such as `NotFound`. May be empty.
+        message: The human-readable message.
+        details: `Status.details`, or None to omit it.
+        continue_token: For an expired list, a token that continues from the current state.
     """
 
     def __init__(
@@ -82,12 +84,12 @@ class ApiError(Exception):
 
     @property
     def retry_after_s(self) -> int:
-        """Seconds after which the client may try again; 0 means that nothing is said about it."""
+        """The Retry-After delay in seconds, or 0 if unset."""
         seconds = (self.details or {}).get("retryAfterSeconds", 0)
         return seconds if isinstance(seconds, int) else 0
 
     def status(self) -> dict[str, Any]:
-        """The Status object that carries this refusal."""
+        """Build the `Status` object."""
         document: dict[str, Any] = {
             "kind": "Status",
             "apiVersion": "v1",
@@ -104,7 +106,7 @@ class ApiError(Exception):
 
 
 def qualified(group: str, plural: str) -> str:
-    """A resource as messages name it: `deployments.apps`, or `pods` for the core group."""
+    """Return the group-qualified resource name, such as `deployments.apps` or `pods`."""
     return f"{plural}.{group}" if group else plural
 
 
@@ -113,50 +115,50 @@ def _details(group: str, kind: str, name: str) -> dict[str, Any]:
 
 
 def not_found(group: str, plural: str, name: str) -> ApiError:
-    """404: no object of that name."""
+    """Build a 404 error for a missing object."""
     text = f'{qualified(group, plural)} "{name}" not found'
     return ApiError(404, "NotFound", text, details=_details(group, plural, name))
 
 
 def unknown_resource() -> ApiError:
-    """404: the API version is served, the resource or subresource is not."""
+    """Build a 404 error for an unknown resource or subresource."""
     return ApiError(404, "NotFound", "the server could not find the requested resource", details={})
 
 
 def already_exists(group: str, plural: str, name: str) -> ApiError:
-    """409: the name is taken."""
+    """Build a 409 error for a duplicate name."""
     text = f'{qualified(group, plural)} "{name}" already exists'
     return ApiError(409, "AlreadyExists", text, details=_details(group, plural, name))
 
 
 STALE = "the object has been modified; please apply your changes to the latest version and try again"
-"""What a write with an old resourceVersion is told; clients show it, and some look for it."""
+"""The message for a stale resourceVersion. Some clients match on it."""
 
 
 def conflict(group: str, plural: str, name: str, cause: str = STALE) -> ApiError:
-    """409: the object is not what the writer believed it to be."""
+    """Build a 409 error for a failed precondition."""
     text = f'Operation cannot be fulfilled on {qualified(group, plural)} "{name}": {cause}'
     return ApiError(409, "Conflict", text, details=_details(group, plural, name))
 
 
 def bad_request(message: str) -> ApiError:
-    """400: the request makes no sense as it stands."""
+    """Build a 400 error for a malformed request."""
     return ApiError(400, "BadRequest", message)
 
 
 def forbidden_request(group: str, plural: str, name: str, cause: str) -> ApiError:
-    """403: understood and refused."""
+    """Build a 403 error."""
     named = f'{qualified(group, plural)} "{name}"' if name else qualified(group, plural)
     return ApiError(403, "Forbidden", f"{named} is forbidden: {cause}", details=_details(group, plural, name))
 
 
 def unauthorized() -> ApiError:
-    """401: the caller did not say who it is, or is not known."""
+    """Build a 401 error for missing or invalid credentials."""
     return ApiError(401, "Unauthorized", "Unauthorized")
 
 
 def unprocessable(group: str, kind: str, name: str, errors: Sequence[FieldError]) -> ApiError:
-    """422: the object was understood and has wrong fields; every one of them is listed as a cause."""
+    """Build a 422 error with one cause per field error."""
     causes = [{"reason": error.kind, "message": error.text, "field": error.field} for error in errors]
     texts = list(dict.fromkeys(str(error) for error in errors))
     listing = texts[0] if len(texts) == 1 else "[" + ", ".join(texts) + "]"
@@ -165,42 +167,42 @@ def unprocessable(group: str, kind: str, name: str, errors: Sequence[FieldError]
 
 
 def expired(message: str, *, continue_token: str = "") -> ApiError:
-    """410: the state that was asked for is no longer known."""
+    """Build a 410 error for a compacted resourceVersion."""
     return ApiError(410, "Expired", message, continue_token=continue_token)
 
 
 def too_large_resource_version(wanted: int, current: int) -> ApiError:
-    """504: the caller has seen a state that this server has not."""
+    """Build a 504 error for a resourceVersion that the server has not reached."""
     text = f"Too large resource version: {wanted}, current: {current}"
     causes = [{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}]
     return ApiError(504, "Timeout", f"Timeout: {text}", details={"causes": causes, "retryAfterSeconds": 1})
 
 
 def method_not_supported() -> ApiError:
-    """405: the path exists, but not for this method."""
+    """Build a 405 error."""
     text = "the server does not allow this method on the requested resource"
     return ApiError(405, "MethodNotAllowed", text, details={})
 
 
 def unsupported_media_type(accepted: Sequence[str], details: dict[str, Any] | None = None) -> ApiError:
-    """415: the body is of a type that nobody here reads."""
+    """Build a 415 error for an unsupported Content-Type."""
     text = "the body of the request was in an unknown format - accepted media types include: " + ", ".join(accepted)
     return ApiError(415, "UnsupportedMediaType", text, details=details)
 
 
 def not_acceptable(accepted: Sequence[str]) -> ApiError:
-    """406: none of the media types the client accepts can be produced."""
+    """Build a 406 error for an unsupported Accept header."""
     text = "only the following media types are accepted: " + ", ".join(accepted)
     return ApiError(406, "NotAcceptable", text, details={})
 
 
 def service_unavailable(message: str) -> ApiError:
-    """503: somebody behind the server does not answer."""
+    """Build a 503 error for an unavailable aggregated API."""
     return ApiError(503, "ServiceUnavailable", message)
 
 
 def internal_error(message: str) -> ApiError:
-    """500: the server itself failed."""
+    """Build a 500 error."""
     return ApiError(
         500,
         "InternalError",

@@ -1,4 +1,4 @@
-"""The resources the lab serves: what is stored, under which API versions, and by which rules."""
+"""Resource descriptions and the registry of served API versions."""
 
 from __future__ import annotations
 
@@ -12,65 +12,53 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from controller.lab.apiserver.objects.errors import FieldError
+    from controller.api.spec import Gates
     from controller.lab.apiserver.schema.types import Message
 
 Object = dict[str, Any]
-"""A Kubernetes object as JSON has it. Stored ones lack apiVersion and kind and are never changed in place."""
+"""A Kubernetes object as decoded JSON. Stored objects have no apiVersion or kind and must not be mutated."""
 
 GenerationRule = Literal["never", "spec", "spec and annotations", "all but metadata"]
-"""What makes metadata.generation grow; `never` means that the kind has none."""
+"""The changes that increment `metadata.generation`. With `never`, the field is not set."""
 
 
-class ValidationSettings(msgspec.Struct, frozen=True):
-    """Feature gates that change what is valid."""
-
-    scale_to_zero: bool = False
 
 
-def _nothing(_: Object) -> None:
-    """Leave the object as it is."""
+def _noop(*_: object) -> None:
+    pass
 
 
-def _nothing_lost(_: Object, __: Object) -> None:
-    """Take the status as it was sent."""
-
-
-def _no_errors(_: Object, __: Object | None, ___: ValidationSettings) -> list[FieldError]:
-    return []
-
-
-def _no_status_errors(_: Object) -> list[FieldError]:
+def _no_errors(*_: object) -> list[FieldError]:
     return []
 
 
 class Rules(msgspec.Struct, frozen=True, eq=False):
-    """How objects of one resource come to be and change.
+    """Create, update and delete rules for one resource, like upstream's REST strategies.
 
     Attributes:
-        canonicalize: gives a valid new or changed object its stored form, in place.
-        on_create: sets what the server sets on creation (a Pod's phase), in place.
-        validate: everything wrong with a new object, given the one it replaces (None on creation).
-        validate_status: everything wrong with a status that was written.
-        name_problems: why a name cannot be used.
-        generation: what makes `metadata.generation` grow.
-        has_status: whether /status is served, so that neither side touches the other's half.
-        on_status: puts back what a status write may not lose, given new and old, in place.
-        status_keeps: metadata that a write to /status cannot change; `*` means all of it.
-        unconditional_update: whether a PUT may come without a resourceVersion.
-        create_on_update: whether a PUT creates what does not exist.
-        returns_deleted: whether DELETE answers with the object rather than with a Status.
-        graceful: whether deletion first marks the object and waits for somebody to let it go.
-        time_to_live_s: seconds after its last write at which an object vanishes; 0 means never.
-
+        canonicalize: Normalizes a validated object in place.
+        on_create: Sets server-owned fields of a new object in place.
+        validate: Validates an object, given its previous version (None on create).
+        validate_status: Validates a status update.
+        validate_name: An extra name check, beyond being a DNS subdomain.
+        generation: The changes that increment `metadata.generation`.
+        has_status: Whether the status subresource is served.
+        on_status: Adjusts a status update in place, given the new and old object.
+        status_keeps: Metadata fields that a status update cannot change; `*` means all.
+        unconditional_update: Whether PUT may omit the resourceVersion.
+        create_on_update: Whether PUT creates a missing object.
+        returns_deleted: Whether DELETE returns the object instead of a Status.
+        graceful: Whether deletion has a grace period.
+        time_to_live_s: Seconds from the last write until expiry; 0 means never.
     """
 
-    canonicalize: Callable[[Object], None] = _nothing
-    on_create: Callable[[Object], None] = _nothing
-    validate: Callable[[Object, Object | None, ValidationSettings], list[FieldError]] = _no_errors
-    validate_status: Callable[[Object], list[FieldError]] = _no_status_errors
+    canonicalize: Callable[[Object], None] = _noop
+    on_create: Callable[[Object], None] = _noop
+    validate: Callable[[Object, Object | None, Gates], list[FieldError]] = _no_errors
+    validate_status: Callable[[Object], list[FieldError]] = _no_errors
     name_problems: Callable[[str], list[str]] | None = None
     generation: GenerationRule = "never"
-    on_status: Callable[[Object, Object], None] = _nothing_lost
+    on_status: Callable[[Object, Object], None] = _noop
     has_status: bool = False
     status_keeps: tuple[str, ...] = ()
     unconditional_update: bool = True
@@ -81,10 +69,10 @@ class Rules(msgspec.Struct, frozen=True, eq=False):
 
 
 class ScalePaths(msgspec.Struct, frozen=True):
-    """Where a resource keeps what its scale subresource shows.
+    """The field paths behind a scale subresource.
 
-    `selector` is None for a custom resource without a selector; `selector_form` says what is found there: a
-    LabelSelector, a plain map, or the text itself.
+    `selector` is None for a custom resource without a selector. `selector_form` is the field's type: a
+    LabelSelector, a label map or a string.
     """
 
     spec_replicas: tuple[str, ...] = ("spec", "replicas")
@@ -94,10 +82,7 @@ class ScalePaths(msgspec.Struct, frozen=True):
 
 
 class Resource(msgspec.Struct, frozen=True, eq=False):
-    """One kind of stored object.
-
-    `group` is that of the storage; `field_labels` maps what field selectors may name to where it is found.
-    """
+    """A stored resource. `field_labels` maps field selector names to field paths."""
 
     group: str
     plural: str
@@ -110,17 +95,19 @@ class Resource(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def key(self) -> str:
-        """The name under which it is stored and asked for: `pods`, `deployments.apps`."""
+        """The group-qualified name, such as `pods` or `deployments.apps`."""
         return errors.qualified(self.group, self.plural)
 
 
 class Endpoint(msgspec.Struct, frozen=True, eq=False):
-    """One resource as one API version serves it.
+    """One API version of a resource.
 
-    `default` fills in the stored form, in place, before it is validated. `to_hub` and `from_hub` convert
-    between this version and the stored form; None means they are the same. `schema` is None for custom
-    resources, whose fields nobody checks; `published` is what OpenAPI says about those instead.
-    `field_labels` are those of this version, None when they are those of the resource.
+    Attributes:
+        schema: The fields to decode. None for custom resources, whose fields are not validated.
+        default: Defaults an object in place before validation.
+        to_hub: Converts this version to the storage version. None if the two are the same.
+        from_hub: Converts the storage version to this version.
+        published: The OpenAPI schema of a custom resource.
     """
 
     group: str
@@ -133,20 +120,19 @@ class Endpoint(msgspec.Struct, frozen=True, eq=False):
     verbs: tuple[str, ...] = (
         "create", "delete", "deletecollection", "get", "list", "patch", "update", "watch",
     )  # fmt: skip
-    default: Callable[[Object], None] = _nothing
+    default: Callable[[Object], None] = _noop
     to_hub: Callable[[Object], Object] | None = None
     from_hub: Callable[[Object], Object] | None = None
     published: Mapping[str, Any] | None = None
-    field_labels: Mapping[str, tuple[str, ...]] | None = None
 
     @property
     def api_version(self) -> str:
-        """Group and version as objects carry them: `apps/v1`, or `v1`."""
+        """The `apiVersion`, such as `apps/v1` or `v1`."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
     def plural(self) -> str:
-        """The name in paths."""
+        """The resource name in URLs."""
         return self.resource.plural
 
     @property
@@ -156,19 +142,19 @@ class Endpoint(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def subresources(self) -> tuple[str, ...]:
-        """`status` and `scale` as far as they are served."""
+        """The names of the served subresources."""
         served = (("scale", self.resource.scale is not None), ("status", self.resource.rules.has_status))
         return tuple(name for name, present in served if present)
 
 
 class Registry:
-    """Every endpoint that is served now; custom resources come and go."""
+    """The served endpoints. CRDs add and remove endpoints at run time."""
 
     def __init__(self) -> None:
         self._endpoints: dict[tuple[str, str], dict[str, Endpoint]] = {}
 
     def add(self, endpoint: Endpoint) -> None:
-        """Serve an endpoint; it replaces one of the same group, version and plural."""
+        """Add or replace an endpoint."""
         self._endpoints.setdefault((endpoint.group, endpoint.version), {})[endpoint.plural] = endpoint
 
     def remove(self, group: str, plural: str) -> None:
@@ -180,42 +166,39 @@ class Registry:
                     del self._endpoints[served_group, version]
 
     def find(self, group: str, version: str, plural: str) -> Endpoint | None:
-        """The endpoint of a path, or None."""
+        """Return an endpoint, or None if it is not served."""
         return self._endpoints.get((group, version), {}).get(plural)
 
     def preferred(self, key: str) -> Endpoint:
-        """The endpoint to speak for a resource named as `pods` or `deployments.apps`.
-
-        Raises KeyError if unknown.
-        """
+        """Return the preferred version of a resource such as `deployments.apps`. Raise `KeyError` if it is unknown."""
         plural, _, group = key.partition(".")
-        for endpoint in self:
-            if endpoint.group == group and endpoint.plural == plural:
-                return endpoint
-        raise KeyError(f"the lab serves no resource {key!r}; known are {', '.join(sorted(self.keys()))}")
+        for (served_group, _), endpoints in self._endpoints.items():
+            if served_group == group and plural in endpoints:
+                return endpoints[plural]
+        raise KeyError(f"unknown resource {key!r}: expected one of {', '.join(sorted(self.keys()))}")
 
     def by_kind(self, group: str, kind: str) -> Endpoint | None:
-        """The preferred endpoint of a kind, or None."""
+        """Return the preferred endpoint of a kind, or None."""
         return next((found for found in self if (found.group, found.kind) == (group, kind)), None)
 
     def keys(self) -> set[str]:
-        """The names of all resources."""
+        """Return the group-qualified names of all resources."""
         return {errors.qualified(endpoint.group, endpoint.plural) for endpoint in self}
 
     def group_versions(self) -> dict[str, list[str]]:
-        """Served groups in order of registration, each with its versions, the preferred one first."""
+        """Return the versions of each group, preferred version first."""
         groups: dict[str, list[str]] = {}
         for group, version in self._endpoints:
             groups.setdefault(group, []).append(version)
         return groups
 
     def of(self, group: str, version: str) -> list[Endpoint]:
-        """The endpoints of an API version, by plural."""
+        """Return the endpoints of an API version, sorted by name."""
         endpoints = self._endpoints.get((group, version), {})
         return [endpoints[plural] for plural in sorted(endpoints)]
 
     def resources(self) -> list[Resource]:
-        """Everything that is stored, once each."""
+        """Return each stored resource once."""
         return list({endpoint.resource.key: endpoint.resource for endpoint in self}.values())
 
     def __iter__(self) -> Iterator[Endpoint]:
@@ -224,7 +207,7 @@ class Registry:
 
 
 def nested(value: Any, *path: str) -> Any:
-    """What stands at a path of fields, or None as soon as one of them is missing."""
+    """Return the value at a field path, or None if any field is missing."""
     for name in path:
         if not isinstance(value, dict):
             return None
@@ -233,6 +216,6 @@ def nested(value: Any, *path: str) -> Any:
 
 
 def copied(value: Object) -> Object:
-    """A deep copy, through JSON."""
+    """Return a deep copy of a JSON object."""
     result: Object = msgspec.json.decode(msgspec.json.encode(value))
     return result

@@ -1,10 +1,10 @@
-"""The scale subresource: read from an object, and written back into it."""
+"""The scale subresource, like upstream's `ScaleREST`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from controller.lab.apiserver.objects import errors, names, selectors
+from controller.lab.apiserver.objects import errors, selectors
 from controller.lab.apiserver.objects.errors import FieldError, invalid, required
 from controller.lab.apiserver.objects.resources import Object, Resource, ScalePaths, copied, nested
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 _COPIED_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 _UNSET = -(2**31)
-"""Stands for replicas that a custom resource does not have, so that a patch which sets none is noticed."""
+"""Marks unset replicas in a custom resource, to detect a patch that leaves them unset."""
 
 
 def read_scale(resource: Resource, stored: Stored) -> Object:
-    """The Scale of an object as GET gives it; raises `ApiError` when it has no replicas to speak of."""
+    """Return an object's Scale. Raise `ApiError` if the object has no replicas field."""
     scale, found = _scale(resource, stored)
     if not found:
         path = "." + ".".join(_paths(resource, stored).spec_replicas)
@@ -26,7 +26,7 @@ def read_scale(resource: Resource, stored: Stored) -> Object:
 
 
 def read_for_update(resource: Resource, stored: Stored) -> Object:
-    """The Scale that a patch is applied to; replicas that are missing are a number no write may contain."""
+    """Return the Scale to apply a patch to, with a sentinel for unset replicas."""
     scale, found = _scale(resource, stored)
     if not found:
         scale["spec"]["replicas"] = _UNSET
@@ -34,18 +34,19 @@ def read_for_update(resource: Resource, stored: Stored) -> Object:
 
 
 def write_scale(resource: Resource, stored: Stored, scale: Object) -> Object:
-    """A copy of the object with the replicas, and as preconditions namespace and resourceVersion, of a Scale.
+    """Return a copy of the object with the Scale's replicas, namespace and resourceVersion.
 
-    Raises `ApiError`: 422 for an invalid Scale, 409 when its uid is that of another object.
+    Raises:
+        ApiError: 422 for negative replicas, 409 for a UID mismatch.
     """
     metadata = scale.get("metadata") or {}
     replicas = nested(scale, "spec", "replicas") or 0
     path = _paths(resource, stored).spec_replicas
     if replicas == _UNSET:
         raise errors.bad_request(f'the spec replicas field ".{".".join(path)}" cannot be empty')
-    problems = _validate(scale, replicas)
-    if problems:
-        raise errors.unprocessable("autoscaling", "Scale", stored.name, problems)
+    if replicas < 0:
+        error = invalid("spec.replicas", replicas, "must be greater than or equal to 0")
+        raise errors.unprocessable("autoscaling", "Scale", stored.name, [error])
     uid = metadata.get("uid", "")
     if uid and uid != stored.uid:
         cause = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored.uid}"
@@ -72,7 +73,7 @@ def _scale(resource: Resource, stored: Stored) -> tuple[Object, bool]:
     replicas = nested(value, *paths.spec_replicas)
     if replicas is not None and type(replicas) is not int:
         path = ".".join(paths.spec_replicas)
-        raise errors.internal_error(f'the spec replicas field ".{path}" is no whole number: {replicas}')
+        raise errors.internal_error(f'the spec replicas field ".{path}" is not an integer: {replicas}')
     metadata = value["metadata"]
     scale = {
         "kind": "Scale",
@@ -88,7 +89,7 @@ def _scale(resource: Resource, stored: Stored) -> tuple[Object, bool]:
 
 
 def selector_text(resource: Resource, stored: Stored) -> str:
-    """The selector of an object's pods as its Scale prints it; empty when it has none."""
+    """Return the Scale's `status.selector`, or an empty string if the object has no selector."""
     paths = _paths(resource, stored)
     if paths.selector is None:
         return ""
@@ -97,16 +98,13 @@ def selector_text(resource: Resource, stored: Stored) -> str:
         case "text":
             return found if isinstance(found, str) else ""
         case "map":
-            return str(selectors.plain_selector(found))
+            return selectors.plain_selector(found).text
         case _:
-            try:
-                return str(selectors.structured_selector(found) or "")
-            except ValueError as error:
-                raise errors.bad_request(str(error)) from error
+            return selectors.structured_selector(found).text
 
 
 def _printed(scale: Object) -> Object:
-    """The Scale with what is zero left out, as it is sent."""
+    """Omit zero values, like Go's `omitempty`."""
     if not scale["spec"]["replicas"]:
         scale["spec"] = {}
     if not scale["status"]["selector"]:
@@ -114,11 +112,3 @@ def _printed(scale: Object) -> Object:
     return scale
 
 
-def _validate(scale: Object, replicas: int) -> list[FieldError]:
-    name = nested(scale, "metadata", "name") or ""
-    problems = [invalid("metadata.name", name, text) for text in names.subdomain_problems(name)]
-    if not name:
-        problems = [required("metadata.name", "name or generateName is required")]
-    if replicas < 0:
-        problems.append(invalid("spec.replicas", replicas, "must be greater than or equal to 0"))
-    return problems

@@ -1,1 +1,1 @@
-"""What can be done with objects, by the rules of the API server, without any HTTP."""
+"""The API verbs, independent of HTTP, like upstream's generic registry `Store`."""

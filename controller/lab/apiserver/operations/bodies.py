@@ -1,4 +1,4 @@
-"""Objects in requests: read, checked against their schema, brought into their stored form."""
+"""Decoding of request objects and conversion to the storage version."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ if TYPE_CHECKING:
 
 
 class Body(msgspec.Struct, frozen=True):
-    """An object that was sent, in the version of the request, and what its sender is warned of."""
+    """A decoded request object and the warnings to return to the client."""
 
     value: Object
     warnings: tuple[str, ...] = ()
 
 
 def checked(value: Object, kind: str, api_version: str, schema: Message | None, field_validation: str) -> Body:
-    """The object without apiVersion and kind, with types checked and unknown fields dropped.
+    """Check field types, and drop unknown fields, apiVersion and kind.
 
-    Raises a BadRequest `ApiError` for another kind or version, for values of the wrong type and, when
-    `field_validation` is Strict, for unknown fields.
+    Raises:
+        ApiError: 400 for a wrong kind, version or type, or for unknown fields if `field_validation` is Strict.
     """
     version = value.get("apiVersion") or api_version
     if version != api_version:
@@ -53,24 +53,12 @@ def checked(value: Object, kind: str, api_version: str, schema: Message | None, 
         listing = ", ".join(f'unknown field "{name}"' for name in unknown)
         raise errors.bad_request(f"{origin}: strict decoding error: {listing}")
     warnings = () if field_validation == "Ignore" else tuple(f'unknown field "{name}"' for name in unknown)
-    return Body(content, (*warnings, *_without_equal_owners(content["metadata"])))
+    return Body(content, warnings)
 
 
-def _without_equal_owners(metadata: Object) -> tuple[str, ...]:
-    """Keep references to owners once, in place; what the sender is warned of."""
-    kept: list[Object] = []
-    again: list[Object] = []
-    for owner in metadata.get("ownerReferences") or ():
-        # Two that differ in anything but their uid are both kept, as the API server keeps them.
-        (again if owner in kept else kept).append(owner)
-    if not again:
-        return ()
-    metadata["ownerReferences"] = kept
-    uids = ", ".join(dict.fromkeys(owner["uid"] for owner in again))
-    return (f"metadata.ownerReferences has the same entry more than once, which is kept once: uid {uids}",)
 
 
 def to_hub(endpoint: Endpoint, value: Object, field_validation: str) -> Body:
-    """The stored form of an object of an endpoint; raises as `checked` does."""
+    """Decode an object with `decode_body` and convert it to the storage version."""
     body = checked(value, endpoint.kind, endpoint.api_version, endpoint.schema, field_validation)
     return msgspec.structs.replace(body, value=endpoint.to_hub(body.value)) if endpoint.to_hub else body

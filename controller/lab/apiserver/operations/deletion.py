@@ -1,4 +1,4 @@
-"""Deletion: graceful for pods, held up by finalizers, spreading to what is owned or lies in a namespace."""
+"""Deletion with grace periods and finalizers. Garbage collection and namespace cleanup run synchronously."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _PERMANENT_NAMESPACES = frozenset({"default", "kube-system", "kube-public", "kub
 
 
 class DeleteOptions(msgspec.Struct, frozen=True):
-    """How to delete; `grace_period_s` None means what the object says, empty preconditions mean none."""
+    """Options for a delete. A `grace_period_s` of None uses the pod's own; empty preconditions are not checked."""
 
     grace_period_s: int | None = None
     propagation: Propagation = ""
@@ -34,17 +34,14 @@ class DeleteOptions(msgspec.Struct, frozen=True):
 
 
 class Deleted(msgspec.Struct, frozen=True):
-    """The last state of an object; one that is not `gone` waits for a grace period or finalizers."""
+    """The result of a delete. `gone` is False while a grace period or finalizers are pending."""
 
     stored: Stored
     gone: bool
 
 
 def delete(world: World, endpoint: Endpoint, current: Stored, options: DeleteOptions) -> Deleted:
-    """The outcome of deleting an object.
-
-    Raises `ApiError` when a precondition fails or it may not be deleted.
-    """
+    """Delete an object. Raise `ApiError` if a precondition fails or the object is a system namespace."""
     _check_preconditions(endpoint, current, options)
     if endpoint.resource.key == "namespaces" and current.name in _PERMANENT_NAMESPACES:
         raise errors.forbidden_request("", "namespaces", current.name, "this namespace may not be deleted")
@@ -77,21 +74,21 @@ def delete(world: World, endpoint: Endpoint, current: Stored, options: DeleteOpt
 
 
 def is_finished(value: Object) -> bool:
-    """Whether an object that is being deleted has nothing left to wait for."""
+    """Return whether a terminating object has no finalizers or grace period left."""
     metadata = value["metadata"]
     waiting = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
     return bool(metadata.get("deletionTimestamp")) and not waiting and not nested(value, "spec", "finalizers")
 
 
 def finish(world: World, current: Stored, last: Object, *, dry_run: bool) -> Stored:
-    """The last state of an object whose final write took away what it was waiting for; it is removed."""
+    """Remove an object whose last finalizer was cleared, and return its final state."""
     if not dry_run:
         _remove(world, current)
     return Stored(current.resource, last, current.revision)
 
 
 def _release(world: World, owner: Stored) -> None:
-    """Let an owner in foreground deletion go when nothing that blocks it is left."""
+    """Remove the foreground deletion finalizer once no dependent blocks the owner."""
     if FOREGROUND not in (owner.value["metadata"].get("finalizers") or ()):
         return
     if any(_blocks(dependent, owner.uid) for dependent in world.store.dependents(owner.uid)):
@@ -160,7 +157,7 @@ def _remove(world: World, current: Stored) -> Stored:
 
 
 def _delete_dependent(world: World, dependent: Stored, uid: str, propagation: Propagation) -> None:
-    """Delete what only this owner held; what has another owner only loses the reference."""
+    """Delete a dependent, or only remove the owner reference if it has another owner."""
     fresh = world.store.get(dependent.resource, dependent.namespace, dependent.name)
     if fresh is None or fresh.uid != dependent.uid:
         return
@@ -218,7 +215,7 @@ def _delete_namespace(world: World, current: Stored, value: Object) -> Deleted:
 
 
 def _finish_namespace(world: World, name: str) -> None:
-    """Remove a terminating namespace once nothing is left in it."""
+    """Remove a terminating namespace once it is empty."""
     namespaces = world.registry.preferred("namespaces").resource
     namespace = world.store.get(namespaces, "", name) if name else None
     if namespace is None or "deletionTimestamp" not in namespace.value["metadata"]:

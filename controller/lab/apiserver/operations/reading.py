@@ -1,4 +1,4 @@
-"""Reading: one object, or a list of those that are selected, as they are now or were at a revision."""
+"""Get and list, with selectors, pagination and reads at past revisions."""
 
 from __future__ import annotations
 
@@ -10,12 +10,9 @@ import msgspec
 
 from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.objects.resources import nested
-from controller.lab.apiserver.objects.selectors import (
-    FieldRequirement,
-    LabelSelector,
-    parse_field_selector,
-    parse_label_selector,
-)
+from controller.api.selectors import Selector
+from controller.api.selectors import parse as parse_label_selector
+from controller.lab.apiserver.objects.selectors import FieldRequirement, parse_field_selector
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -25,29 +22,29 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.storage.stored import Stored
 
 CONTINUE_EXPIRED = (
-    "the list this continue parameter belongs to is no longer remembered. Start over without it, or go on "
-    "with the token in this response, which shows the rest as it is now and may miss or repeat objects."
+    "the continue token has expired: restart the list, or use the token in this response "
+    "to get the remaining items from the current state, which may be inconsistent with earlier pages"
 )
 _ANY_REVISION = -1
 
 
 class Selection(msgspec.Struct, frozen=True):
-    """Which objects of a resource are meant; `namespace` is None for all namespaces."""
+    """The namespace and selectors of a list or watch. A `namespace` of None means all namespaces."""
 
-    namespace: str | None = None
-    labels: LabelSelector = LabelSelector()
+    namespace: str | None
+    labels: Selector
     fields: tuple[tuple[FieldRequirement, tuple[str, ...]], ...] = ()
 
     @property
     def selects_by_content(self) -> bool:
-        """Whether more than the namespace decides."""
-        return bool(self.labels) or bool(self.fields)
+        """Whether a label or field selector is set."""
+        return bool(self.labels.requirements or self.fields)
 
     def matches(self, stored: Stored) -> bool:
-        """Whether an object is meant."""
+        """Return whether the object is selected."""
         if self.namespace is not None and stored.namespace != self.namespace:
             return False
-        if self.labels and not self.labels.matches(stored.labels):
+        if not self.labels.matches(stored.labels):
             return False
         return all(
             (_text(nested(stored.value, *path)) == requirement.value) != requirement.negated
@@ -66,10 +63,7 @@ def _text(value: object) -> str:
 
 
 def select(endpoint: Endpoint, namespace: str | None, label_selector: str = "", field_selector: str = "") -> Selection:
-    """The selection that the parameters of a request ask for.
-
-    Raises a BadRequest `ApiError` when they cannot be read.
-    """
+    """Parse the selectors of a request. Raise a 400 `ApiError` if they are invalid."""
     try:
         labels = parse_label_selector(label_selector)
     except ValueError as error:
@@ -78,20 +72,16 @@ def select(endpoint: Endpoint, namespace: str | None, label_selector: str = "", 
         requirements = parse_field_selector(field_selector)
     except ValueError as error:
         raise errors.bad_request(str(error)) from error
-    known: Mapping[str, tuple[str, ...]] = endpoint.field_labels or endpoint.resource.field_labels
+    known = endpoint.resource.field_labels
     for requirement in requirements:
         if requirement.field not in known:
-            raise errors.bad_request(
-                f'Unable to find "{endpoint.api_version}, Resource={endpoint.plural}" that match label '
-                f'selector "{label_selector}", field selector "{field_selector}": '
-                f"field label not supported: {requirement.field}; supported are {', '.join(known)}"
-            )
+            raise errors.bad_request(f"field label not supported: {requirement.field}; use one of {', '.join(known)}")
     fields = tuple((requirement, known[requirement.field]) for requirement in requirements)
     return Selection(namespace, labels, fields)
 
 
 def get(world: World, endpoint: Endpoint, namespace: str, name: str) -> Stored:
-    """The object of that name; raises a NotFound `ApiError` when there is none."""
+    """Return an object, or raise a 404 `ApiError`."""
     stored = world.store.get(endpoint.resource, namespace, name)
     if stored is None:
         raise errors.not_found(endpoint.group, endpoint.plural, name)
@@ -99,7 +89,7 @@ def get(world: World, endpoint: Endpoint, namespace: str, name: str) -> Stored:
 
 
 class ListOptions(msgspec.Struct, frozen=True):
-    """How to list: `limit` 0 means everything; `resource_version` and `match` as in the API."""
+    """Options for a list. A `limit` of 0 disables pagination; `match` is `resourceVersionMatch`."""
 
     limit: int = 0
     continue_token: str = ""
@@ -108,9 +98,9 @@ class ListOptions(msgspec.Struct, frozen=True):
 
 
 class Page(msgspec.Struct, frozen=True):
-    """A list or a part of one: all parts of a list show the state at one revision.
+    """One page of a list. All pages share one revision.
 
-    `remaining` is how many objects follow, None when nothing follows or selectors make it unknown.
+    `remaining` counts the items after this page. It is None on the last page and when selectors are set.
     """
 
     items: Sequence[Stored]
@@ -120,10 +110,7 @@ class Page(msgspec.Struct, frozen=True):
 
 
 def list_objects(world: World, endpoint: Endpoint, selection: Selection, options: ListOptions) -> Page:
-    """The selected objects, or one page of them.
-
-    Raises `ApiError` for options that contradict each other or expired.
-    """
+    """Return a page of the selected objects. Raise `ApiError` for invalid options or an expired revision."""
     if options.continue_token:
         return _continued(world, endpoint, selection, options)
     wanted = parse_revision(options.resource_version)
@@ -133,11 +120,11 @@ def list_objects(world: World, endpoint: Endpoint, selection: Selection, options
         everything = world.store.snapshot(endpoint.resource, wanted)
         revision = wanted
     else:
-        # Reading first lets expired objects go, which counts as a write.
+        # Read the items first: reading removes expired objects, which advances the revision.
         everything = world.store.items(endpoint.resource, selection.namespace)
         revision = world.store.revision
     found = [item for item in everything if selection.matches(item)]
-    # A server that answers version 0 from its cache ignores the limit; clients must be ready for that.
+    # kube-apiserver serves resourceVersion=0 from its watch cache and ignores the limit.
     limit = 0 if options.resource_version == "0" else options.limit
     return _page(found, revision, limit, selection)
 
@@ -157,12 +144,9 @@ def _check_options(options: ListOptions) -> None:
 
 
 def parse_revision(text: str) -> int:
-    """The number in a resourceVersion parameter, 0 for none.
-
-    Raises a BadRequest `ApiError` for anything else.
-    """
+    """Parse a resourceVersion parameter; empty means 0. Raise a 400 `ApiError` if it is not a number."""
     if text and not (text.isascii() and text.isdigit()):
-        raise errors.bad_request(f"invalid resource version {text!r}: it must be a number that this server gave out")
+        raise errors.bad_request(f"invalid resource version {text!r}: expected a non-negative integer")
     return int(text or 0)
 
 
@@ -202,5 +186,5 @@ def _decode_token(token: str) -> tuple[int, str]:
     except (binascii.Error, msgspec.DecodeError, KeyError, TypeError) as error:
         raise errors.bad_request(f"continue key is not valid: {error}") from error
     if not isinstance(revision, int) or not isinstance(start, str):
-        raise errors.bad_request("continue key is not valid: it was not made by this server")
+        raise errors.bad_request("continue key is not valid: it was not issued by this server")
     return revision, start

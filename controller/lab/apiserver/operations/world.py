@@ -1,4 +1,4 @@
-"""What every operation needs: clock, state, kinds, and the source of what would else be random."""
+"""The state that all API operations share."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ import uuid
 from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.kinds import builtin
-from controller.lab.apiserver.objects.resources import Registry, ValidationSettings
+from controller.api.gates import resolve_gates
+from controller.api.spec import Gates
+from controller.lab.apiserver.objects.resources import Registry
 from controller.lab.apiserver.storage.store import Store
 
 if TYPE_CHECKING:
@@ -19,16 +21,7 @@ _GENERATED_MAX = 63
 
 
 class World:
-    """The lab's state and the rules that are in force.
-
-    Args:
-        clock: Gives timestamps and drives expiry.
-        seed: Determines every uid and generated name.
-        history_limit: Changes remembered per resource; fewer make 410 more likely.
-        first_revision: The resourceVersion before the first write.
-        settings: Feature gates that change what is valid.
-
-    """
+    """The API server's store, registry, clock and feature gates. See `Cluster` for the arguments."""
 
     def __init__(
         self,
@@ -37,21 +30,25 @@ class World:
         seed: int = 1,
         history_limit: int = 10_000,
         first_revision: int = 1,
-        settings: ValidationSettings | None = None,
+        gates: Gates | None = None,
     ) -> None:
         self.clock = clock
-        self.settings = settings or ValidationSettings()
+        self.gates = gates or resolve_gates()
         self.store = Store(clock.monotonic_s, first_revision, history_limit)
         self.registry = Registry()
-        self._random = random.Random(seed)  # noqa: S311 - repeatable on purpose, nothing secret comes from it
+        self._random = random.Random(seed)  # noqa: S311  # seeded for reproducibility
         for endpoint in builtin.endpoints():
             self.registry.add(endpoint)
 
+    @property
+    def git_version(self) -> str:
+        """The Kubernetes version that the server reports, such as `v1.37.0`."""
+        return f"v{self.gates.version}.0"
     def new_uid(self) -> str:
-        """A uid that no other object has, the same in every run with the same seed."""
+        """Generate a UID from the seeded random source."""
         return str(uuid.UUID(int=self._random.getrandbits(128), version=4))
 
     def generated_name(self, prefix: str) -> str:
-        """A name from a prefix (`generateName`) and five characters."""
+        """Append five random characters to a `generateName` prefix."""
         kept = prefix[: _GENERATED_MAX - _SUFFIX_LENGTH]
         return kept + "".join(self._random.choice(_SUFFIX_ALPHABET) for _ in range(_SUFFIX_LENGTH))

@@ -1,4 +1,4 @@
-"""Creating and changing objects: who may set what, when a write conflicts, and when it is none."""
+"""Create and update, with preconditions, defaulting, validation and generations."""
 
 from __future__ import annotations
 
@@ -6,15 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.apiserver.kinds import custom
+from controller.lab.apiserver.kinds import builtin, custom
 from controller.lab.apiserver.kinds.validation import validate_metadata, validate_metadata_update
 from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.operations import deletion
-from controller.lab.apiserver.patching.ownership import track_update
 from controller.lab.apiserver.storage.stored import Stored
 
 if TYPE_CHECKING:
-    from controller.lab.apiserver.objects.resources import Endpoint, Object, Resource
+    from controller.lab.apiserver.objects.resources import Endpoint, GenerationRule, Object, Resource
     from controller.lab.apiserver.operations.world import World
 
 _GENERATED_ATTEMPTS = 8
@@ -22,20 +21,15 @@ _SET_BY_SERVER = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGrac
 
 
 class WriteOptions(msgspec.Struct, frozen=True):
-    """How to write.
-
-    `manager` names the writer whose fields are tracked, empty to track nothing; `managed_fields` are given by
-    server-side apply, which tracks by itself.
-    """
+    """Options for a write. `manager` is the name to record in managedFields; empty records nothing."""
 
     dry_run: bool = False
     subresource: str = ""
     manager: str = ""
-    managed_fields: list[Any] | None = None
 
 
 def create(world: World, endpoint: Endpoint, value: Object, namespace: str, options: WriteOptions) -> Stored:
-    """A new object from its stored form, which is changed and kept; raises `ApiError` when it cannot be."""
+    """Create an object, taking ownership of `value`. Raise `ApiError` if it is invalid or already exists."""
     resource, metadata = endpoint.resource, value["metadata"]
     _match_namespace(resource, metadata, namespace)
     _check_namespace(world, endpoint, metadata)
@@ -54,10 +48,10 @@ def create(world: World, endpoint: Endpoint, value: Object, namespace: str, opti
     endpoint.default(value)
     metadata["uid"] = world.new_uid()
     metadata["creationTimestamp"] = world.clock.timestamp()
-    if resource.rules.generation != "never":
+    if _generation_rule(world, resource) != "never":
         metadata["generation"] = 1
     resource.rules.on_create(value)
-    problems = validate_metadata(resource, value) + resource.rules.validate(value, None, world.settings)
+    problems = validate_metadata(resource, value) + resource.rules.validate(value, None, world.gates)
     if problems:
         raise errors.unprocessable(resource.group, endpoint.kind, metadata.get("name", ""), problems)
     if world.store.get(resource, metadata.get("namespace", ""), metadata["name"]) is not None:
@@ -72,10 +66,12 @@ def create(world: World, endpoint: Endpoint, value: Object, namespace: str, opti
 
 
 def update(world: World, endpoint: Endpoint, current: Stored, new: Object, options: WriteOptions) -> Stored:
-    """The object after a change to its stored form, which is kept; the current one when nothing changed.
+    """Update an object, taking ownership of `new`.
 
-    `new` carries the writer's preconditions: uid and resourceVersion. Raises `ApiError` when they fail or the
-    result is invalid. An object whose last finalizer is gone is deleted.
+    An update without changes returns `current`. Clearing the last finalizer of a terminating object removes it.
+
+    Raises:
+        ApiError: The UID or resourceVersion in `new` does not match, or the result is invalid.
     """
     resource, metadata, old = endpoint.resource, new["metadata"], current.value
     _match_namespace(resource, metadata, current.namespace)
@@ -88,6 +84,8 @@ def update(world: World, endpoint: Endpoint, current: Stored, new: Object, optio
     if problems:
         raise errors.unprocessable(resource.group, endpoint.kind, current.name, problems)
     resource.rules.canonicalize(new)
+    if options.subresource != "status" and _increments_generation(new, old, _generation_rule(world, resource)):
+        new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     _manage(world, endpoint, old, new, options)
     if deletion.is_finished(new):
         return deletion.finish(world, current, new, dry_run=options.dry_run)
@@ -99,7 +97,7 @@ def update(world: World, endpoint: Endpoint, current: Stored, new: Object, optio
 
 
 def _put(world: World, resource: Resource, value: Object) -> Stored:
-    # Whoever hears of a definition may use what it defines, so it is served before it is stored.
+    # Register the endpoints first, so that subscribers notified of the CRD can use them.
     if resource.key == custom.DEFINITIONS:
         world.registry.remove(value["spec"]["group"], value["spec"]["names"]["plural"])
         for served in custom.endpoints(value):
@@ -151,7 +149,7 @@ def _check_preconditions(endpoint: Endpoint, current: Stored, metadata: Object) 
 
 
 def _keep(new: Object, old: Object, resource: Resource, subresource: str) -> None:
-    """Put back what this write cannot change."""
+    """Restore the fields that a write to this subresource cannot change."""
     rules, metadata, before = resource.rules, new["metadata"], old["metadata"]
     if subresource == "status":
         kept = [name for name in old if name not in ("metadata", "status")]
@@ -170,8 +168,6 @@ def _keep(new: Object, old: Object, resource: Resource, subresource: str) -> Non
             new.pop("status", None)
     for name in (*_SET_BY_SERVER, "generation"):
         _restore(metadata, before, name)
-    if subresource != "status" and _generation_grows(new, old, resource):
-        metadata["generation"] = before.get("generation", 0) + 1
 
 
 def _restore(metadata: Object, before: Object, name: str) -> None:
@@ -181,8 +177,12 @@ def _restore(metadata: Object, before: Object, name: str) -> None:
         del metadata[name]
 
 
-def _generation_grows(new: Object, old: Object, resource: Resource) -> bool:
-    match resource.rules.generation:
+def _generation_rule(world: World, resource: Resource) -> GenerationRule:
+    return "never" if resource is builtin.HPA and not world.gates.generation else resource.rules.generation
+
+
+def _increments_generation(new: Object, old: Object, rule: GenerationRule) -> bool:
+    match rule:
         case "never":
             return False
         case "spec":
@@ -204,29 +204,29 @@ def _problems(world: World, resource: Resource, new: Object, old: Object, subres
             problems.append(errors.forbidden("metadata.finalizers", reason))
     if subresource == "status":
         return problems + resource.rules.validate_status(new)
-    return problems + resource.rules.validate(new, old, world.settings)
+    return problems + resource.rules.validate(new, old, world.gates)
 
 
 def _manage(world: World, endpoint: Endpoint, old: Object | None, new: Object, options: WriteOptions) -> None:
-    """Bring metadata.managedFields up to date; whatever the writer sent there does not count."""
+    """Record the manager, time and subresource of a write that changes the object.
+
+    This is all that foreign-writer detection reads. The lab does not track ownership of individual fields.
+    """
     metadata = new["metadata"]
-    before = old["metadata"].get("managedFields") if old else None
-    metadata.pop("managedFields", None)
-    entries = before
-    if options.managed_fields is not None:
-        entries = options.managed_fields
-    elif options.manager:
-        # Nobody owns the status that the server itself gives to a new object.
-        given = old is not None or not endpoint.resource.rules.has_status
-        entries = track_update(
-            before or [],
-            old or {},
-            new if given else {name: value for name, value in new.items() if name != "status"},
-            manager=options.manager,
-            subresource=options.subresource,
-            api_version=endpoint.api_version,
-            schema=world.registry.preferred(endpoint.resource.key).schema,
-            timestamp=world.clock.timestamp(),
-        )
-    if entries:
-        metadata["managedFields"] = entries
+    _restore(metadata, old["metadata"] if old else {}, "managedFields")
+    if not options.manager or new == old:
+        return
+    entry = {
+        "manager": options.manager,
+        "operation": "Update",
+        "apiVersion": endpoint.api_version,
+        "time": world.clock.timestamp(),
+    }
+    if options.subresource:
+        entry["subresource"] = options.subresource
+    others = [
+        other
+        for other in metadata.get("managedFields", ())
+        if (other["manager"], other.get("subresource", "")) != (options.manager, options.subresource)
+    ]
+    metadata["managedFields"] = [*others, entry]

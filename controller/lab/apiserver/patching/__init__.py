@@ -1,1 +1,1 @@
-"""The ways in which a client describes a change, and whose fields are whose."""
+"""JSON patch, merge patch and strategic merge patch."""

@@ -1,4 +1,4 @@
-"""Strategic merge patch: a merge patch that merges lists by key where the schema names one."""
+"""Strategic merge patch, which merges lists by the schema's merge keys."""
 
 from __future__ import annotations
 
@@ -21,10 +21,7 @@ _SET = "*"
 
 
 def apply_strategic_patch(original: Object, patch: Object, schema: Type | None) -> Object:
-    """The object after the patch.
-
-    Raises a BadRequest `ApiError` when a directive or a list element makes no sense.
-    """
+    """Return a patched copy. Raise a 400 `ApiError` for an unknown directive or a missing merge key."""
     return _merge(original, patch, schema, "")
 
 
@@ -92,7 +89,7 @@ def _merge_list(original: list[Any], patch: list[Any], kind: Type | None, path: 
     result = list(original)
     for item in patch:
         if not isinstance(item, dict) or key not in item:
-            raise errors.bad_request(f"{path}: an element of the patch lacks its merge key {key!r}")
+            raise errors.bad_request(f"{path}: a list element is missing the merge key {key!r}")
         index = next((index for index, found in enumerate(result) if found.get(key) == item[key]), None)
         if item.get(_PATCH) == "delete":
             result = [found for found in result if found.get(key) != item[key]]
@@ -104,9 +101,9 @@ def _merge_list(original: list[Any], patch: list[Any], kind: Type | None, path: 
 
 
 def _arranged(items: list[Any], wanted: list[Any], original: list[Any], key: str) -> list[Any]:
-    """The items that the patch wants in its order, the others before those that they preceded in the original.
+    """Order a merged list, like upstream's `normalizeElementOrder`.
 
-    New ones have no place in the original, so they come before whatever else is left.
+    Patched items follow the order of the patch. Other items stay ahead of the items that they originally preceded.
     """
     if not key:
         return items

@@ -1,1 +1,1 @@
-"""What the fields of each kind are: the one table behind decoding, patches, field ownership and OpenAPI."""
+"""The fields of each kind, used for decoding, patching and OpenAPI. Only HPA fields have descriptions."""

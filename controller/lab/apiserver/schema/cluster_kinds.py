@@ -1,4 +1,4 @@
-"""Schemas of what a cluster has beside workloads: namespaces, nodes, configuration, service accounts, ingresses."""
+"""Schemas of Namespace, Node, Secret, Ingress, ConfigMap and ServiceAccount."""
 
 from __future__ import annotations
 
@@ -25,129 +25,88 @@ _NETWORKING = "io.k8s.api.networking.v1"
 
 NAMESPACE = top_level(
     f"{_CORE}.Namespace",
-    "A scope for names.",
     {
-        "spec": always(
-            Message(
-                f"{_CORE}.NamespaceSpec",
-                "What is wanted.",
-                {"finalizers": plain(STRINGS, "Names that must be removed before it goes.")},
-            ),
-            "What is wanted.",
-        ),
+        "spec": always(Message(f"{_CORE}.NamespaceSpec", {"finalizers": plain(STRINGS)})),
         "status": always(
             Message(
-                f"{_CORE}.NamespaceStatus",
-                "What there is.",
-                {
-                    "phase": plain(STRING, "Active or Terminating."),
-                    "conditions": conditions(f"{_CORE}.Namespace"),
-                },
-            ),
-            "What there is.",
+                f"{_CORE}.NamespaceStatus", {"phase": plain(STRING), "conditions": conditions(f"{_CORE}.Namespace")}
+            )
         ),
     },
 )
 
 NODE = top_level(
     f"{_CORE}.Node",
-    "A machine that runs pods.",
     {
         "spec": always(
             Message(
                 f"{_CORE}.NodeSpec",
-                "What is wanted.",
                 {
-                    "podCIDR": plain(STRING, "Addresses of its pods."),
-                    "podCIDRs": plain(ListOf(STRING, merge_key="*"), "Addresses of its pods."),
-                    "providerID": plain(STRING, "The machine as its provider knows it."),
-                    "unschedulable": plain(BOOLEAN, "Whether new pods stay away."),
-                    "taints": plain(ListOf(ANY), "What keeps pods away."),
-                    "configSource": pointer(ANY, "No longer used."),
-                    "externalID": plain(STRING, "No longer used."),
+                    "podCIDR": plain(STRING),
+                    "podCIDRs": plain(ListOf(STRING, merge_key="*")),
+                    "providerID": plain(STRING),
+                    "unschedulable": plain(BOOLEAN),
+                    "taints": plain(ListOf(ANY)),
+                    "configSource": pointer(ANY),
+                    "externalID": plain(STRING),
                 },
-            ),
-            "What is wanted.",
+            )
         ),
         "status": always(
             Message(
                 f"{_CORE}.NodeStatus",
-                "What there is.",
                 {
-                    "capacity": plain(QUANTITIES, "Resources of the machine."),
-                    "allocatable": plain(QUANTITIES, "Resources left for pods."),
-                    "phase": plain(STRING, "No longer used."),
-                    "conditions": conditions(
-                        f"{_CORE}.Node", {"lastHeartbeatTime": always(TIME, "When the node reported last.")}
-                    ),
-                    "addresses": plain(ListOf(ANY, merge_key="type", map_keys=("type",)), "Addresses of the machine."),
-                    "daemonEndpoints": always(MapOf(ANY), "Where its kubelet listens."),
-                    "nodeInfo": always(MapOf(ANY), "Versions of what runs on it."),
+                    "capacity": plain(QUANTITIES),
+                    "allocatable": plain(QUANTITIES),
+                    "phase": plain(STRING),
+                    "conditions": conditions(f"{_CORE}.Node", {"lastHeartbeatTime": always(TIME)}),
+                    "addresses": plain(ListOf(ANY, merge_key="type")),
+                    "daemonEndpoints": always(MapOf(ANY)),
+                    "nodeInfo": always(MapOf(ANY)),
                 },
                 open=True,
-            ),
-            "What there is.",
+            )
         ),
     },
 )
 
 SECRET = top_level(
     f"{_CORE}.Secret",
-    "Data that few may see.",
     {
-        "immutable": pointer(BOOLEAN, "Whether it can never be changed."),
-        "data": plain(MapOf(BYTES), "The data, each value in base64."),
-        "stringData": plain(STRING_MAP, "Data as plain text; moved into data on writing."),
-        "type": plain(STRING, "What the data is for."),
+        "immutable": pointer(BOOLEAN),
+        "data": plain(MapOf(BYTES)),
+        "stringData": plain(STRING_MAP),
+        "type": plain(STRING),
     },
 )
 
 INGRESS = top_level(
     f"{_NETWORKING}.Ingress",
-    "The way from outside to services; something object metrics describe. No traffic passes it in the lab.",
     {
         "spec": always(
             Message(
                 f"{_NETWORKING}.IngressSpec",
-                "What is wanted.",
                 {
-                    "ingressClassName": pointer(STRING, "Who carries it out."),
-                    "defaultBackend": pointer(MapOf(ANY), "Where requests go that no rule knows."),
-                    "tls": plain(ListOf(ANY), "Hosts with their certificates."),
-                    "rules": plain(ListOf(ANY), "Hosts and paths with their services."),
+                    "ingressClassName": pointer(STRING),
+                    "defaultBackend": pointer(MapOf(ANY)),
+                    "tls": plain(ListOf(ANY)),
+                    "rules": plain(ListOf(ANY)),
                 },
-            ),
-            "What is wanted.",
+            )
         ),
-        "status": always(
-            Message(
-                f"{_NETWORKING}.IngressStatus",
-                "What there is.",
-                {"loadBalancer": always(MapOf(ANY), "Where the load balancer is.")},
-            ),
-            "What there is.",
-        ),
+        "status": always(Message(f"{_NETWORKING}.IngressStatus", {"loadBalancer": always(MapOf(ANY))})),
     },
 )
 
 CONFIG_MAP = top_level(
-    f"{_CORE}.ConfigMap",
-    "Configuration as text.",
-    {
-        "immutable": pointer(BOOLEAN, "Whether it can never be changed."),
-        "data": plain(STRING_MAP, "The texts."),
-        "binaryData": plain(MapOf(BYTES), "What is not text, in base64."),
-    },
+    f"{_CORE}.ConfigMap", {"immutable": pointer(BOOLEAN), "data": plain(STRING_MAP), "binaryData": plain(MapOf(BYTES))}
 )
 
 SERVICE_ACCOUNT = top_level(
     f"{_CORE}.ServiceAccount",
-    "An identity for pods.",
     {
-        "secrets": plain(
-            ListOf(OBJECT_REFERENCE, merge_key="name", map_keys=("name",)), "Secrets that its pods may use."
-        ),
-        "imagePullSecrets": plain(ListOf(LOCAL_REFERENCE), "Secrets for pulling images."),
-        "automountServiceAccountToken": pointer(BOOLEAN, "Whether its pods see a token."),
+        "secrets": plain(ListOf(OBJECT_REFERENCE, merge_key="name")),
+        "imagePullSecrets": plain(ListOf(LOCAL_REFERENCE)),
+        "automountServiceAccountToken": pointer(BOOLEAN),
     },
 )

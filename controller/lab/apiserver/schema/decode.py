@@ -1,4 +1,4 @@
-"""Turning what clients send into what is stored: types checked, unknown fields dropped, values canonical."""
+"""Schema-driven decoding: check types, drop unknown fields and canonicalize values."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, assert_never
 
 import msgspec
 
-from controller.lab.apiserver.objects import quantity
+from controller.api import quantity
 from controller.lab.apiserver.schema.types import Field, ListOf, MapOf, Message, Scalar, Type
 from controller.lab.clock import format_timestamp, parse_timestamp
 
@@ -22,25 +22,21 @@ _INT_LIMITS = {"int32": 2**31, "int64": 2**63}
 
 
 class DecodeError(ValueError):
-    """A value of the wrong JSON type, or a text that is not what its field needs.
-
-    The message names the field.
-    """
+    """A field has the wrong type or format. The message includes the field path."""
 
 
 class Decoded(msgspec.Struct, frozen=True):
-    """The stored form of an object, and the paths of the fields that nobody knows."""
+    """A decoded object and the paths of its unknown fields."""
 
     value: dict[str, Any]
     unknown: tuple[str, ...]
 
 
 def decode(message: Message, value: object) -> Decoded:
-    """The stored form of `value`, in the order of the schema.
+    """Decode `value` against a schema. Unset `always` fields get their zero value; no defaults are applied.
 
-    Raises DecodeError for values of the wrong type.
-
-    Absent fields that are always written are filled with zero; nothing else is defaulted.
+    Raises:
+        DecodeError: A field has the wrong type or format.
     """
     unknown: list[str] = []
     decoded = _message(message, value, "", unknown)
@@ -150,7 +146,7 @@ def _quantity(_: Scalar, value: object, path: str) -> str:
         raise DecodeError(_mismatch(path, "a quantity", value))
     text = value.strip() if isinstance(value, str) else json.dumps(value)
     try:
-        return quantity.canonical(text)
+        return quantity.stored_form(text)
     except ValueError as error:
         raise DecodeError(f"{path}: {error}") from error
 
@@ -164,7 +160,7 @@ def _time(kind: Scalar, value: object, path: str) -> str:
     except ValueError as error:
         raise DecodeError(f'{path}: parsing time "{text}": expected RFC 3339 such as {example}') from error
     if micro and not _SIX_DIGITS.search(text):
-        raise DecodeError(f'{path}: parsing time "{text}": exactly six digits after the point, as {example}')
+        raise DecodeError(f'{path}: parsing time "{text}": expected six digits after the point, such as {example}')
     return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ") if micro else format_timestamp(moment)
 
 
@@ -197,19 +193,12 @@ _SCALARS: dict[str, Callable[[Scalar, object, str], object]] = {
 
 
 def _mismatch(path: str, expected: str, value: object) -> str:
-    found = {
-        dict: "an object",
-        list: "a list",
-        str: "a string",
-        bool: "a boolean",
-        int: "a number",
-        float: "a number",
-    }
+    found = {dict: "an object", list: "a list", str: "a string", bool: "a boolean", int: "a number", float: "a number"}
     return f"{path or 'the object'}: expected {expected}, got {found.get(type(value), 'null')}"
 
 
 def field_of(kind: Type | None, name: str) -> Type | None:
-    """The type of a field or map entry; None where the schema does not look."""
+    """Return the type of a field or map entry, or None if the schema does not define it."""
     match kind:
         case Message():
             field: Field | None = kind.fields.get(name)
@@ -218,9 +207,3 @@ def field_of(kind: Type | None, name: str) -> Type | None:
             return kind.item
         case _:
             return None
-
-
-def default_of(kind: Type, name: str) -> str:
-    """What stands for a field that is absent; empty when nothing does."""
-    field = kind.fields.get(name) if isinstance(kind, Message) else None
-    return field.default if field else ""

@@ -1,4 +1,4 @@
-"""The vocabulary in which the schemas of the kinds are written."""
+"""Building blocks for schemas."""
 
 from __future__ import annotations
 
@@ -14,43 +14,32 @@ ScalarKind = Literal[
 ]
 
 Presence = Literal["plain", "pointer", "always"]
-"""When a field is stored: unless it is zero, unless it is null, or always (as zero when it was absent)."""
+"""The Go serialization of a field: `omitempty` value, `omitempty` pointer, or always written."""
 
 
 class Scalar(msgspec.Struct, frozen=True):
-    """A value without fields; `any` is JSON that nobody looks into."""
+    """A scalar type. `any` accepts arbitrary JSON."""
 
     kind: ScalarKind
 
 
 class ListOf(msgspec.Struct, frozen=True):
-    """A list.
-
-    `merge_key` is the field by which a strategic merge patch finds elements (empty: the list is replaced; for
-    scalars `*` merges them as a set); `map_keys` are the fields that identify an element for server-side
-    apply.
-    """
+    """A list. A strategic merge patch merges it by `merge_key`, as a set if that is `*`, or replaces it if empty."""
 
     item: Type
     merge_key: str = ""
-    map_keys: tuple[str, ...] = ()
 
 
 class MapOf(msgspec.Struct, frozen=True):
-    """An object whose keys are data, as in labels."""
+    """A map with string keys."""
 
     item: Type
 
 
 class Message(msgspec.Struct, frozen=True, eq=False):
-    """An object with known fields; `name` is its name in OpenAPI.
-
-    An open message keeps fields that are not listed; `replaced` says that a strategic merge patch that names
-    some of its fields drops the others when it says so with `$retainKeys`.
-    """
+    """An object type, with its OpenAPI name. An `open` message preserves unknown fields."""
 
     name: str
-    description: str
     fields: Mapping[str, Field]
     open: bool = False
 
@@ -59,16 +48,12 @@ Type = Scalar | ListOf | MapOf | Message
 
 
 class Field(msgspec.Struct, frozen=True, eq=False):
-    """One field of a message, with what a reader of `kubectl explain` is told about it.
-
-    `default` is what stands for the field in the key of a list element that lacks it; empty for none.
-    """
+    """A field of a message. `kubectl explain` shows the description."""
 
     type: Type
     presence: Presence
     description: str
     required: bool = False
-    default: str = ""
 
 
 STRING = Scalar("string")
@@ -86,16 +71,16 @@ STRING_MAP = MapOf(STRING)
 QUANTITIES = MapOf(QUANTITY)
 
 
-def plain(kind: Type, description: str = "", *, default: str = "") -> Field:
-    """A field that is left out when it is zero: an empty text, 0, false, nothing in the list."""
-    return Field(kind, "plain", description, default=default)
+def plain(kind: Type, description: str = "") -> Field:
+    """Define a field that is omitted when it is zero, false or empty."""
+    return Field(kind, "plain", description)
 
 
 def pointer(kind: Type, description: str = "", *, required: bool = False) -> Field:
-    """A field for which zero is a value of its own: left out only when it is null or absent."""
+    """Define a field that is omitted only when it is null or unset."""
     return Field(kind, "pointer", description, required)
 
 
 def always(kind: Type, description: str = "", *, required: bool = False) -> Field:
-    """A field that is always written, as zero when it was not given (null for a list or a time)."""
+    """Define a field that is always written. If unset it is zero, or null for a list or timestamp."""
     return Field(kind, "always", description, required)

@@ -1,6 +1,6 @@
-"""The numbers under which fields of built-in kinds stand in protobuf bodies.
+"""Protobuf field numbers of the built-in kinds.
 
-Each message is followed by its fields; one without a number has that of the field before it plus one.
+Each message name is followed by its fields. A field without `=N` has the previous field's number plus one.
 """
 
 from __future__ import annotations
@@ -103,12 +103,6 @@ _PACKAGES = {
             currentRevision updateRevision collisionCount=9 conditions availableReplicas
         StatefulSetCondition: type status lastTransitionTime reason message
     """,
-    "io.k8s.api.events.v1": """
-        Event: metadata eventTime series reportingController reportingInstance action reason
-            regarding related note type deprecatedSource deprecatedFirstTimestamp
-            deprecatedLastTimestamp deprecatedCount
-        EventSeries: count lastObservedTime
-    """,
     "io.k8s.api.authorization.v1": """
         SelfSubjectAccessReview: metadata spec status
         SelfSubjectAccessReviewSpec: resourceAttributes nonResourceAttributes
@@ -141,7 +135,7 @@ _PACKAGES = {
         ResourceMetricStatus: name current
         ContainerResourceMetricStatus: name current container
         ExternalMetricStatus: metric current
-        HorizontalPodAutoscalerCondition: type status lastTransitionTime reason message
+        HorizontalPodAutoscalerCondition: type status lastTransitionTime reason message observedGeneration
     """,
     "io.k8s.api.autoscaling.v1": """
         HorizontalPodAutoscaler: metadata spec status
@@ -179,4 +173,4 @@ def _parse(text: str) -> dict[str, dict[int, str]]:
 FIELD_NAMES: dict[str, dict[int, str]] = {
     f"{package}.{name}": fields for package, text in _PACKAGES.items() for name, fields in _parse(text).items()
 }
-"""Number to name of the fields of each message, by its name in OpenAPI."""
+"""Field names by OpenAPI message name and field number."""

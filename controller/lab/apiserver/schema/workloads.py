@@ -1,4 +1,4 @@
-"""Schemas of what owns pods: Deployment, ReplicaSet, StatefulSet, ReplicationController."""
+"""Schemas of Deployment, ReplicaSet, StatefulSet and ReplicationController."""
 
 from __future__ import annotations
 
@@ -24,49 +24,38 @@ from controller.lab.apiserver.schema.types import (
 _APPS = "io.k8s.api.apps.v1"
 _CORE = "io.k8s.api.core.v1"
 
-_REPLICAS = pointer(INT32, "How many pods there should be; 1 when absent.")
-_SELECTOR = pointer(LABEL_SELECTOR, "Which pods belong to it; cannot be changed.", required=True)
-_TEMPLATE = always(POD_TEMPLATE, "What its pods look like.", required=True)
-_MIN_READY = plain(INT32, "Seconds a pod must be ready before it counts as available.")
-_HISTORY = pointer(INT32, "How many old revisions are kept.")
-_COLLISIONS = pointer(INT32, "How often a generated name was taken.")
-_OBSERVED = plain(INT64, "The generation its controller has seen.")
-_READY = plain(INT32, "Pods that are ready.")
-_AVAILABLE = plain(INT32, "Pods that have been ready for long enough.")
-_UPDATED = plain(INT32, "Pods of the present template.")
-_TERMINATING = pointer(INT32, "Pods that are ending.")
-_COUNT = "Pods that belong to it."
+_REPLICAS = pointer(INT32)
+_SELECTOR = pointer(LABEL_SELECTOR, required=True)
+_TEMPLATE = always(POD_TEMPLATE, required=True)
+_MIN_READY = plain(INT32)
+_HISTORY = pointer(INT32)
+_COLLISIONS = pointer(INT32)
+_OBSERVED = plain(INT64)
+_READY = plain(INT32)
+_AVAILABLE = plain(INT32)
+_UPDATED = plain(INT32)
+_TERMINATING = pointer(INT32)
 
 
-def _kind(package: str, kind: str, description: str, spec: dict[str, Field], status: dict[str, Field]) -> Message:
+def _kind(package: str, kind: str, spec: dict[str, Field], status: dict[str, Field]) -> Message:
     return top_level(
         f"{package}.{kind}",
-        description,
         {
-            "spec": always(Message(f"{package}.{kind}Spec", "What is wanted.", spec), "What is wanted."),
-            "status": always(Message(f"{package}.{kind}Status", "What there is.", status), "What there is."),
+            "spec": always(Message(f"{package}.{kind}Spec", spec)),
+            "status": always(Message(f"{package}.{kind}Status", status)),
         },
     )
 
 
 def _rolling(owner: str, pace: str, fields: dict[str, Field]) -> Message:
     return Message(
-        f"{_APPS}.{owner}",
-        "How pods of an old template are replaced.",
-        {
-            "type": plain(STRING, "RollingUpdate, or Recreate (Deployment), or OnDelete (StatefulSet)."),
-            "rollingUpdate": pointer(
-                Message(f"{_APPS}.{pace}", "The pace of a rolling update.", fields),
-                "The pace, for type RollingUpdate.",
-            ),
-        },
+        f"{_APPS}.{owner}", {"type": plain(STRING), "rollingUpdate": pointer(Message(f"{_APPS}.{pace}", fields))}
     )
 
 
 DEPLOYMENT = _kind(
     _APPS,
     "Deployment",
-    "Pods of one template, replaced step by step when it changes.",
     {
         "replicas": _REPLICAS,
         "selector": _SELECTOR,
@@ -75,27 +64,23 @@ DEPLOYMENT = _kind(
             _rolling(
                 "DeploymentStrategy",
                 "RollingUpdateDeployment",
-                {
-                    "maxUnavailable": pointer(INT_OR_STRING, "How many pods may be missing, or which share."),
-                    "maxSurge": pointer(INT_OR_STRING, "How many pods may be too many, or which share."),
-                },
-            ),
-            "How pods are replaced.",
+                {"maxUnavailable": pointer(INT_OR_STRING), "maxSurge": pointer(INT_OR_STRING)},
+            )
         ),
         "minReadySeconds": _MIN_READY,
         "revisionHistoryLimit": _HISTORY,
-        "paused": plain(BOOLEAN, "Whether changes of the template wait."),
-        "progressDeadlineSeconds": pointer(INT32, "Seconds without progress after which a rollout has failed."),
+        "paused": plain(BOOLEAN),
+        "progressDeadlineSeconds": pointer(INT32),
     },
     {
         "observedGeneration": _OBSERVED,
-        "replicas": plain(INT32, _COUNT),
+        "replicas": plain(INT32),
         "updatedReplicas": _UPDATED,
         "readyReplicas": _READY,
         "availableReplicas": _AVAILABLE,
-        "unavailableReplicas": plain(INT32, "Pods that are missing."),
+        "unavailableReplicas": plain(INT32),
         "terminatingReplicas": _TERMINATING,
-        "conditions": conditions(f"{_APPS}.Deployment", {"lastUpdateTime": always(TIME, "When it was updated last.")}),
+        "conditions": conditions(f"{_APPS}.Deployment", {"lastUpdateTime": always(TIME)}),
         "collisionCount": _COLLISIONS,
     },
 )
@@ -103,11 +88,10 @@ DEPLOYMENT = _kind(
 REPLICA_SET = _kind(
     _APPS,
     "ReplicaSet",
-    "A number of equal pods.",
     {"replicas": _REPLICAS, "minReadySeconds": _MIN_READY, "selector": _SELECTOR, "template": _TEMPLATE},
     {
-        "replicas": always(INT32, _COUNT, required=True),
-        "fullyLabeledReplicas": plain(INT32, "Pods that carry all labels of the template."),
+        "replicas": always(INT32, required=True),
+        "fullyLabeledReplicas": plain(INT32),
         "readyReplicas": _READY,
         "availableReplicas": _AVAILABLE,
         "terminatingReplicas": _TERMINATING,
@@ -119,57 +103,51 @@ REPLICA_SET = _kind(
 STATEFUL_SET = _kind(
     _APPS,
     "StatefulSet",
-    "Pods with lasting names and volumes.",
     {
         "replicas": _REPLICAS,
         "selector": _SELECTOR,
         "template": _TEMPLATE,
-        "volumeClaimTemplates": plain(ListOf(ANY), "Volumes of each pod."),
-        "serviceName": always(STRING, "The service that names the pods."),
-        "podManagementPolicy": plain(STRING, "OrderedReady or Parallel."),
+        "volumeClaimTemplates": plain(ListOf(ANY)),
+        "serviceName": always(STRING),
+        "podManagementPolicy": plain(STRING),
         "updateStrategy": always(
             _rolling(
                 "StatefulSetUpdateStrategy",
                 "RollingUpdateStatefulSetStrategy",
-                {
-                    "partition": pointer(INT32, "The ordinal from which pods are updated."),
-                    "maxUnavailable": pointer(INT_OR_STRING, "How many pods may be missing, or which share."),
-                },
-            ),
-            "How pods are replaced.",
+                {"partition": pointer(INT32), "maxUnavailable": pointer(INT_OR_STRING)},
+            )
         ),
         "revisionHistoryLimit": _HISTORY,
         "minReadySeconds": _MIN_READY,
-        "persistentVolumeClaimRetentionPolicy": pointer(ANY, "What becomes of the volumes."),
-        "ordinals": pointer(ANY, "Where counting starts."),
+        "persistentVolumeClaimRetentionPolicy": pointer(ANY),
+        "ordinals": pointer(ANY),
     },
     {
         "observedGeneration": _OBSERVED,
-        "replicas": always(INT32, _COUNT, required=True),
+        "replicas": always(INT32, required=True),
         "readyReplicas": _READY,
-        "currentReplicas": plain(INT32, "Pods of the current revision."),
+        "currentReplicas": plain(INT32),
         "updatedReplicas": _UPDATED,
-        "currentRevision": plain(STRING, "The current revision."),
-        "updateRevision": plain(STRING, "The revision that is being rolled out."),
+        "currentRevision": plain(STRING),
+        "updateRevision": plain(STRING),
         "collisionCount": _COLLISIONS,
         "conditions": conditions(f"{_APPS}.StatefulSet"),
-        "availableReplicas": always(INT32, "Pods that have been ready for long enough."),
+        "availableReplicas": always(INT32),
     },
 )
 
 REPLICATION_CONTROLLER = _kind(
     _CORE,
     "ReplicationController",
-    "A number of equal pods; the oldest form.",
     {
         "replicas": _REPLICAS,
         "minReadySeconds": _MIN_READY,
-        "selector": plain(STRING_MAP, "Labels of its pods."),
-        "template": pointer(POD_TEMPLATE, "What its pods look like."),
+        "selector": plain(STRING_MAP),
+        "template": pointer(POD_TEMPLATE),
     },
     {
-        "replicas": always(INT32, _COUNT, required=True),
-        "fullyLabeledReplicas": plain(INT32, "Pods that carry all labels of the template."),
+        "replicas": always(INT32, required=True),
+        "fullyLabeledReplicas": plain(INT32),
         "readyReplicas": _READY,
         "availableReplicas": _AVAILABLE,
         "observedGeneration": _OBSERVED,

@@ -1,1 +1,1 @@
-"""The HTTP side: requests in, objects, lists, tables and streams of events out."""
+"""The HTTP layer: routing, content negotiation and handlers, like k8s.io/apiserver's endpoints package."""

@@ -1,4 +1,4 @@
-"""Discovery of groups, versions, resources and subresources, in the plain and the aggregated form."""
+"""The version and discovery endpoints. Aggregated discovery is not served; clients fall back to these."""
 
 from __future__ import annotations
 
@@ -13,68 +13,36 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.serving.service import Service
     from controller.lab.metrics_feed import MetricsFeed
 
-VERSION = {
-    "major": "1",
-    "minor": "36",
-    "emulationMajor": "1",
-    "emulationMinor": "36",
-    "minCompatibilityMajor": "1",
-    "minCompatibilityMinor": "35",
-    "gitVersion": "v1.36.3",
-    "gitCommit": "",
-    "gitTreeState": "clean",
-    "buildDate": "",
-    "goVersion": "",
-    "compiler": "",
-    "platform": "linux/amd64",
-}
 _READ_VERBS = ["get", "list"]
 _SUBRESOURCE_VERBS = ["get", "patch", "update"]
 _SCALE_KIND = {"group": "autoscaling", "version": "v1", "kind": "Scale"}
 
 
-def document(service: Service, path: str, accept: str) -> tuple[Object, str] | None:
-    """The discovery document of a path and its media type; None when the path has none.
+def version_info(service: Service) -> Object:
+    """Return the `/version` document."""
+    major, minor = service.world.gates.version.split(".")
+    build = dict.fromkeys(("gitCommit", "gitTreeState", "buildDate", "goVersion", "compiler"), "")
+    return {"major": major, "minor": minor, "gitVersion": service.world.git_version, "platform": "linux/amd64", **build}
 
-    Raises a ServiceUnavailable `ApiError` for a metrics group whose backend is down.
-    """
-    segments = path.strip("/").split("/")
-    plain = "application/json"
-    match segments:
-        case ["api" | "apis"]:
-            version = _aggregated_version(accept)
-            if version:
-                media_type = f"{plain};g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
-                return _aggregated(service, version, core=segments == ["api"]), media_type
-            return (_core_versions() if segments == ["api"] else _group_list(service)), plain
+
+def get_document(service: Service, path: str) -> Object | None:
+    """Return the discovery document at `path`, or None. Raise a 503 `ApiError` for an unavailable metrics API."""
+    match path.strip("/").split("/"):
+        case ["api"]:
+            return _core_versions()
+        case ["apis"]:
+            return _group_list(service)
         case ["api", "v1"]:
-            return _resource_list(service, "", "v1"), plain
+            return _resource_list(service, "", "v1")
         case ["apis", group]:
-            found = [item for item in _groups(service) if item["name"] == group]
-            return ({"kind": "APIGroup", "apiVersion": "v1", **found[0]}, plain) if found else None
-        case ["apis", group, version]:
-            if group in service.feed.unavailable and group in service.feed.groups():
+            matches = [item for item in _groups(service) if item["name"] == group]
+            return {"kind": "APIGroup", "apiVersion": "v1", **matches[0]} if matches else None
+        case ["apis", group, version] if version in _versions(service).get(group, ()):
+            if group in service.feed.unavailable:
                 raise errors.service_unavailable("the server is currently unable to handle the request")
-            if version not in _versions(service).get(group, ()):
-                return None
-            return _resource_list(service, group, version), plain
+            return _resource_list(service, group, version)
         case _:
             return None
-
-
-def _aggregated_version(accept: str) -> str:
-    """The version of aggregated discovery that the client prefers to the plain form.
-
-    Empty for the plain form.
-    """
-    for clause in clauses(accept):
-        if not accepts_json(clause):
-            continue
-        if clause.parameters.get("as") == "APIGroupDiscoveryList":
-            return clause.parameters.get("v", "v2")
-        if "as" not in clause.parameters:
-            return ""
-    return ""
 
 
 def _core_versions() -> Object:
@@ -114,7 +82,7 @@ def _resource_list(service: Service, group: str, version: str) -> Object:
 
 
 def _entries(endpoint: Endpoint) -> list[Object]:
-    """The resource and its subresources as the plain form lists them."""
+    """Return the APIResource entries of a resource and its subresources."""
     entry: dict[str, Any] = {
         "name": endpoint.plural,
         "singularName": endpoint.singular,
@@ -167,47 +135,5 @@ def _metrics_resources(feed: MetricsFeed, group: str) -> list[Object]:
             return []
 
 
-def _aggregated(service: Service, version: str, *, core: bool) -> Object:
-    versions = {"": ["v1"]} if core else _versions(service)
-    return {
-        "kind": "APIGroupDiscoveryList",
-        "apiVersion": f"apidiscovery.k8s.io/{version}",
-        "metadata": {},
-        "items": [
-            {
-                "metadata": {"name": group} if group else {},
-                "versions": [_aggregated_group_version(service, group, served) for served in listed],
-            }
-            for group, listed in versions.items()
-        ],
-    }
 
 
-def _aggregated_group_version(service: Service, group: str, version: str) -> Object:
-    if group in service.feed.unavailable:
-        return {"version": version, "freshness": "Stale"}
-    flat = _resource_list(service, group, version)["resources"]
-    custom = any(item.resource.custom for item in service.world.registry.of(group, version))
-    resources: dict[str, Object] = {}
-    for entry in flat:
-        name, _, subresource = entry["name"].partition("/")
-        # Built-in kinds leave group and version empty where they are those of the list itself.
-        own = ("", "") if not custom else (group, version)
-        kind = {
-            "group": entry.get("group", own[0]),
-            "version": entry.get("version", own[1]),
-            "kind": entry["kind"],
-        }
-        if subresource and name in resources:
-            below = resources[name].setdefault("subresources", [])
-            below.append({"subresource": subresource, "responseKind": kind, "verbs": entry["verbs"]})
-            continue
-        resources[entry["name"]] = {
-            "resource": entry["name"],
-            "responseKind": kind,
-            "scope": "Namespaced" if entry["namespaced"] else "Cluster",
-            "singularResource": entry["singularName"],
-            "verbs": entry["verbs"],
-            **{key: entry[key] for key in ("shortNames", "categories") if key in entry},
-        }
-    return {"version": version, "resources": list(resources.values()), "freshness": "Current"}

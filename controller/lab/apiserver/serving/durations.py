@@ -1,4 +1,4 @@
-"""Ages as `kubectl get` shows them."""
+"""Formatting of the AGE column of `kubectl get`."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ _DAY_S = 86_400
 _YEAR_DAYS = 365
 _SKEW_S = -1
 
-# (below this many seconds, unit in seconds, its letter, smaller unit in seconds, its letter or "" to leave it
-# out)
+# (upper bound in seconds, major unit, its suffix, minor unit, its suffix or "" to omit it)
 _STEPS = (
     (2 * _MINUTE_S, 1, "s", 1, ""),
     (10 * _MINUTE_S, _MINUTE_S, "m", 1, "s"),
@@ -30,7 +29,7 @@ _STEPS = (
 
 
 def human_duration(seconds: float) -> str:
-    """A duration with two or three significant figures: `45s`, `2m5s`, `4h`, `3d7h`."""
+    """Format seconds like upstream's `HumanDuration`: `45s`, `2m5s`, `4h`, `3d7h`."""
     whole = int(seconds)
     if whole < _SKEW_S:
         return "<invalid>"
@@ -44,7 +43,7 @@ def human_duration(seconds: float) -> str:
 
 
 def age(timestamp: str | None, now: datetime) -> str:
-    """How long ago a timestamp was; `<unknown>` without one."""
+    """Format the time since `timestamp`, or return `<unknown>` if it is unset."""
     if not timestamp:
         return "<unknown>"
     return human_duration((now - parse_timestamp(timestamp)).total_seconds())

@@ -1,4 +1,4 @@
-"""The way of every request: identity, faults, the right handler, and errors in the server's own form."""
+"""The request pipeline: authentication, fault injection, dispatch and error responses."""
 
 from __future__ import annotations
 
@@ -49,30 +49,21 @@ _REASONS = {
     504: "Timeout",
 }
 _READ_METHODS = ("GET", "HEAD")
-# A status and a scale are parts of their object: nobody can make or delete them by themselves.
 _SUBRESOURCE_METHODS = ("GET", "PUT", "PATCH")
 
 
 class Front:
-    """Answers requests.
-
-    Args:
-        service: The server's state.
-        log: Where requests are written down.
-        token: The bearer token that is required, or None when anybody may do anything.
-        gzip_threshold_bytes: Answers from this size on are compressed when the client accepts it.
-
-    """
+    """Handles every request to the API server. A `token` of None disables authentication."""
 
     def __init__(self, service: Service, log: RequestLog, token: str | None, gzip_threshold_bytes: int) -> None:
         self._service = service
         self._log = log
         self._token = token
         self._gzip_threshold_bytes = gzip_threshold_bytes
-        self._random = random.Random(0)  # noqa: S311 - numbers requests, protects nothing
+        self._random = random.Random(0)  # noqa: S311  # only for audit IDs
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """The answer to one request; every failure becomes an answer, too."""
+        """Handle and log one request, converting any exception to an error response."""
         raw_path = request.rel_url.raw_path
         path = "/".join(unquote(segment) for segment in raw_path.split("/"))
         route = parse_route(request.method, raw_path, request.query)
@@ -94,8 +85,8 @@ class Front:
         except ConnectionError:
             response = web.Response(status=503)
         except Exception:
-            _LOGGER.exception("the lab failed on %s %s", request.method, path)
-            response = _refusal(errors.internal_error("the lab has a bug; its log has the traceback"))
+            _LOGGER.exception("lab request failed: %s %s", request.method, path)
+            response = _refusal(errors.internal_error("unexpected error in the lab; see the log for the traceback"))
         record.status = response.status
         if not response.prepared:
             response.headers["Audit-Id"] = str(uuid.UUID(int=self._random.getrandbits(128), version=4))
@@ -150,24 +141,19 @@ class Front:
         if path.startswith(_HEALTH):
             return web.Response(text="ok")
         if path == "/version":
-            return json_response(msgspec.json.encode(discovery.VERSION))
+            return json_response(msgspec.json.encode(discovery.version_info(service)))
         if path.startswith("/openapi/"):
             return self._openapi(exchange, path)
-        found = discovery.document(service, path, exchange.accept)
-        if found is None:
+        document = discovery.get_document(service, path)
+        if document is None:
             raise _unknown_document(service, path)
-        content, media_type = found
-        response = json_response(msgspec.json.encode(content))
-        response.headers["Content-Type"] = media_type
-        return response
+        return json_response(msgspec.json.encode(document))
 
     def _openapi(self, exchange: Exchange, path: str) -> web.Response:
         if not any(accepts_json(clause) for clause in clauses(exchange.accept)):
             raise errors.not_acceptable(("application/json",))
         content = None
-        if path == "/openapi/v2":
-            content = openapi.openapi_v2(self._service)
-        elif path == "/openapi/v3":
+        if path == "/openapi/v3":
             content = openapi.openapi_v3_index(self._service)
         elif path.startswith("/openapi/v3/"):
             content = openapi.openapi_v3(self._service, path.removeprefix("/openapi/v3/"))
@@ -207,10 +193,7 @@ class Front:
 
 
 def _unknown_document(service: Service, path: str) -> Exception:
-    """What a path without a document is answered with.
-
-    A Status below groups of built-in kinds, else plain text.
-    """
+    """Return the 404 for an unknown path: a Status within built-in groups, plain text elsewhere."""
     match path.split("/"):
         case ["", "apis", group, _] if any(
             served.group == group and not served.resource.custom for served in service.world.registry

@@ -21,7 +21,7 @@ _FIELD_OF_TYPE = {
 
 
 def targets(specs: list[Object], statuses: list[Object]) -> str:
-    """Current and wanted value of the first two metrics, and how many more there are."""
+    """Format `current/target` for the first two metrics, followed by a count of the rest."""
     if not specs:
         return "<none>"
     texts = [_metric(spec, statuses[index] if index < len(statuses) else {}) for index, spec in enumerate(specs)]

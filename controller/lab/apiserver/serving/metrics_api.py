@@ -1,4 +1,4 @@
-"""The metrics APIs (docs/behaviour.md §18), answered from the feed; read-only."""
+"""The resource, custom and external metrics APIs, served from the `MetricsFeed`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.objects.selectors import LabelSelector, parse_label_selector
+from controller.api.selectors import Selector
+from controller.api.selectors import parse as parse_label_selector
 from controller.lab.apiserver.serving.service import UnknownPathError, json_response
 from controller.lab.metrics_feed import (
     CUSTOM_METRICS,
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def read_metrics(service: Service, exchange: Exchange) -> web.Response:
-    """The answer to a request of one of the metrics APIs; raises `ApiError` as a real one would refuse it."""
+    """Handle a metrics API request. Raise `ApiError` for an unknown metric or an unavailable API."""
     route, feed = exchange.route, service.feed
     if route.version not in feed.groups().get(route.group, ()):
         raise UnknownPathError
@@ -46,7 +47,7 @@ def read_metrics(service: Service, exchange: Exchange) -> web.Response:
     return json_response(msgspec.json.encode(answer))
 
 
-def _selector(exchange: Exchange, name: str) -> LabelSelector:
+def _selector(exchange: Exchange, name: str) -> Selector:
     try:
         return parse_label_selector(exchange.query.get(name, ""))
     except ValueError as error:
@@ -78,7 +79,7 @@ def _resource_metrics(service: Service, exchange: Exchange) -> Object:
     raise errors.not_found(route.group, listed, named)
 
 
-def _pod_metrics(service: Service, namespace: str | None, selector: LabelSelector) -> list[Object]:
+def _pod_metrics(service: Service, namespace: str | None, selector: Selector) -> list[Object]:
     pods = service.world.registry.preferred("pods").resource
     items = []
     for (where, name), usage in sorted(service.feed.pods.items()):
@@ -95,7 +96,7 @@ def _pod_metrics(service: Service, namespace: str | None, selector: LabelSelecto
     return items
 
 
-def _node_metrics(service: Service, selector: LabelSelector) -> list[Object]:
+def _node_metrics(service: Service, selector: Selector) -> list[Object]:
     nodes = service.world.registry.preferred("nodes").resource
     items = []
     for name, usage in sorted(service.feed.nodes.items()):
@@ -120,15 +121,14 @@ def _header(service: Service, name: str, usage: Usage, labels: Mapping[str, str]
 
 
 def _custom_metrics(service: Service, exchange: Exchange) -> Object:
-    """Answer `namespaces/N/RESOURCE/NAME/METRIC` (NAME may be `*`) and `namespaces/N/metrics/METRIC`."""
+    """Serve `namespaces/N/RESOURCE/NAME/METRIC` (NAME may be `*`) and `namespaces/N/metrics/METRIC`."""
     route = exchange.route
     if route.plural == "metrics" and route.name and not route.subresource:
         described = ObjectKey("namespaces", "", route.namespace or "")
         return _value_list(service, exchange, route.name, described)
     if route.rest or not route.subresource:
         raise UnknownPathError
-    # Objects of the cluster are asked for as /nodes/NAME/METRIC, a namespace itself as
-    # /namespaces/NAME/METRIC.
+    # Paths of cluster-scoped objects, such as /nodes/NAME/METRIC, have no namespace.
     described = ObjectKey(route.plural, route.namespace or "", route.name)
     return _value_list(service, exchange, route.subresource, described)
 
@@ -159,8 +159,8 @@ def _value_list(service: Service, exchange: Exchange, metric: str, wanted: Objec
     return {"kind": "MetricValueList", "apiVersion": version, "metadata": {}, "items": items}
 
 
-def _selected(service: Service, described: ObjectKey, selector: LabelSelector) -> bool:
-    if not selector:
+def _selected(service: Service, described: ObjectKey, selector: Selector) -> bool:
+    if not selector.requirements:
         return True
     try:
         resource = service.world.registry.preferred(described.resource).resource
@@ -202,12 +202,9 @@ def _custom_item(
 
 
 def _structured(text: str) -> Object | None:
-    """A selector as the answer repeats it.
-
-    Only equality is printed, as that is what metrics are asked with.
-    """
+    """Convert the equality requirements of a selector string to the LabelSelector in the response."""
     requirements = parse_label_selector(text).requirements
-    labels = {item.key: item.values[0] for item in requirements if item.operator in ("=", "==")}
+    labels = {item.key: item.values[0] for item in requirements if item.operator == "="}
     return {"matchLabels": labels} if labels else None
 
 

@@ -1,15 +1,15 @@
-"""Which form of an answer a client wants, and how its bodies are read."""
+"""Content negotiation and parsing of request bodies."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
-import yaml
 
 from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.serving.protobuf import PROTOBUF, parse_protobuf
-from controller.lab.yaml_text import BodyLoader
+from controller.analysis.lint import yaml_reader
+from controller.analysis.lint.tree import to_json
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -31,21 +31,21 @@ _FORMS: dict[str, Form] = {
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """The form of an answer; `include` says what rows of a table carry: `Metadata`, `Object` or `None`."""
+    """The response format. `include` is a table's `includeObject`: `Metadata`, `Object` or `None`."""
 
     form: Form = "object"
     include: str = "Metadata"
 
 
 class Clause(msgspec.Struct, frozen=True):
-    """One alternative of an Accept header."""
+    """One media range of an Accept header."""
 
     media_type: str
     parameters: dict[str, str]
 
 
 def clauses(accept: str) -> Iterator[Clause]:
-    """The alternatives of an Accept header in order; one that accepts anything when the header is empty."""
+    """Yield the media ranges of an Accept header. An empty header means `*/*`."""
     for part in (accept or "*/*").split(","):
         media_type, *parameters = [piece.strip() for piece in part.split(";")]
         pairs = (parameter.partition("=") for parameter in parameters)
@@ -53,15 +53,12 @@ def clauses(accept: str) -> Iterator[Clause]:
 
 
 def accepts_json(clause: Clause) -> bool:
-    """Whether JSON satisfies this alternative."""
+    """Return whether the media range includes JSON."""
     return clause.media_type in (JSON, "application/*", "*/*")
 
 
 def wanted_form(accept: str, query: Mapping[str, str]) -> Wanted:
-    """The first form the client accepts that can be produced.
-
-    Raises a NotAcceptable `ApiError` when there is none.
-    """
+    """Return the first supported format that the client accepts, or raise a 406 `ApiError`."""
     for clause in clauses(accept):
         target = clause.parameters.get("as", "")
         known = not target or clause.parameters.get("g") == "meta.k8s.io"
@@ -71,11 +68,10 @@ def wanted_form(accept: str, query: Mapping[str, str]) -> Wanted:
 
 
 def read_object(content_type: str, body: bytes, schema: Message | None, kind: str) -> dict[str, Any]:
-    """The object of a kind in a body.
+    """Parse a JSON, YAML or protobuf body. Only protobuf needs `schema`.
 
-    Raises `ApiError`: 415 for an unknown type, 400 for a body that is no object.
-
-    `schema` is needed for protobuf only.
+    Raises:
+        ApiError: 415 for an unsupported media type, 400 for a malformed body.
     """
     media_type = content_type.partition(";")[0].strip().lower() or JSON
     if media_type == PROTOBUF:
@@ -89,19 +85,17 @@ def read_object(content_type: str, body: bytes, schema: Message | None, kind: st
 
 
 def parse_json(body: bytes) -> Any:
-    """What a JSON text says; raises a BadRequest `ApiError` that says where it is broken."""
+    """Parse a JSON body, or raise a 400 `ApiError`."""
     try:
         return msgspec.json.decode(body)
     except msgspec.DecodeError as error:
-        raise errors.bad_request(f"the body of the request is no JSON: {error}") from error
+        raise errors.bad_request(f"error decoding JSON: {error}") from error
 
 
 def parse_yaml(body: bytes) -> Any:
-    """What a YAML text (or a JSON text, which is one) says.
-
-    Raises a BadRequest `ApiError` when it is broken.
-    """
+    """Parse a YAML body, or raise a 400 `ApiError`."""
     try:
-        return yaml.load(body, Loader=BodyLoader)  # noqa: S506 - derived from the safe loader
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        node = yaml_reader.read(body.decode())
+    except ValueError as error:
         raise errors.bad_request(f"error decoding YAML: {error}") from error
+    return None if node is None else to_json(node)

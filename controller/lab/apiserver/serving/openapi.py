@@ -1,4 +1,4 @@
-"""OpenAPI v2 and v3, as far as kubectl reads them: schemas for explain, paths for validation and patches."""
+"""The parts of OpenAPI v3 that kubectl needs for explain, validation and patches."""
 
 from __future__ import annotations
 
@@ -26,24 +26,15 @@ _SCALARS: dict[str, Object] = {
     "bytes": {"type": "string", "format": "byte"},
     "any": {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
 }
-_INFO = {"title": "Kubernetes", "version": "v1.36.3"}
+_REF_PREFIX = "#/components/schemas/"
 _PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _KIND_EXTENSION = "x-kubernetes-group-version-kind"
 
 
-def openapi_v2(service: Service) -> Object:
-    """The whole API in one OpenAPI v2 document."""
-    endpoints = list(service.world.registry)
-    definitions: dict[str, Object] = {}
-    paths: Object = {}
-    for endpoint in endpoints:
-        _define(endpoint, definitions, "#/definitions/")
-        paths.update(_paths(endpoint, version=2))
-    return {"swagger": "2.0", "info": _INFO, "paths": paths, "definitions": definitions}
 
 
 def openapi_v3_index(service: Service) -> Object:
-    """Where the OpenAPI v3 document of each API version is; the hash changes when its resources do."""
+    """Return the URL of each API version's document. Its hash is derived from the resource names."""
     paths = {}
     for group, versions in service.world.registry.group_versions().items():
         for version in versions:
@@ -55,7 +46,7 @@ def openapi_v3_index(service: Service) -> Object:
 
 
 def openapi_v3(service: Service, path: str) -> Object | None:
-    """The OpenAPI v3 document of an API version, by its place in the index; None when there is none."""
+    """Return the document for a path such as `apis/apps/v1`, or None."""
     match path.strip("/").split("/"):
         case ["api", version]:
             group = ""
@@ -69,40 +60,41 @@ def openapi_v3(service: Service, path: str) -> Object | None:
     schemas: dict[str, Object] = {}
     paths: Object = {}
     for endpoint in endpoints:
-        _define(endpoint, schemas, "#/components/schemas/")
-        paths.update(_paths(endpoint, version=3))
-    return {"openapi": "3.0.0", "info": _INFO, "paths": paths, "components": {"schemas": schemas}}
+        _define(endpoint, schemas)
+        paths.update(_paths(endpoint))
+    info = {"title": "Kubernetes", "version": service.world.git_version}
+    return {"openapi": "3.0.0", "info": info, "paths": paths, "components": {"schemas": schemas}}
 
 
 def _kind_of(endpoint: Endpoint) -> Object:
     return {"group": endpoint.group, "version": endpoint.version, "kind": endpoint.kind}
 
 
-def _define(endpoint: Endpoint, schemas: dict[str, Object], prefix: str) -> None:
-    """Add the schema of a kind, and all that it refers to."""
+def _define(endpoint: Endpoint, schemas: dict[str, Object]) -> None:
+    """Add the schema of a kind and every schema that it references."""
     if endpoint.schema is not None:
-        _message(endpoint.schema, schemas, prefix)
+        _message(endpoint.schema, schemas)
         name = endpoint.schema.name
     else:
         name = ".".join([*reversed(endpoint.group.split(".")), endpoint.version, endpoint.kind])
-        _message(OBJECT_META, schemas, prefix)
+        _message(OBJECT_META, schemas)
         published = dict(endpoint.published or {"type": "object"})
         properties = {
             "apiVersion": {"type": "string", "description": "Group and version of the API."},
             "kind": {"type": "string", "description": "The kind of the object."},
             **published.get("properties", {}),
-            "metadata": {"allOf": [{"$ref": prefix + OBJECT_META.name}]},
+            "metadata": {"allOf": [{"$ref": _REF_PREFIX + OBJECT_META.name}]},
         }
         schemas[name] = {**published, "properties": properties}
     schemas[name] = {**schemas[name], _KIND_EXTENSION: [_kind_of(endpoint)]}
 
 
-def _message(message: Message, schemas: dict[str, Object], prefix: str) -> None:
+def _message(message: Message, schemas: dict[str, Object]) -> None:
     if message.name in schemas:
         return
-    schema: Object = {"description": message.description, "type": "object"}
+    schema: Object = {"type": "object"}
     schemas[message.name] = schema
-    schema["properties"] = {name: _field(field, schemas, prefix) for name, field in message.fields.items()}
+    schema["properties"] = {name: _field(field, schemas) for name, field in message.fields.items()}
     required = [name for name, field in message.fields.items() if field.required]
     if required:
         schema["required"] = required
@@ -110,40 +102,36 @@ def _message(message: Message, schemas: dict[str, Object], prefix: str) -> None:
         schema["x-kubernetes-preserve-unknown-fields"] = True
 
 
-def _field(field: Field, schemas: dict[str, Object], prefix: str) -> Object:
-    described = _type(field.type, schemas, prefix)
-    if "$ref" in described and "components" in prefix:
+def _field(field: Field, schemas: dict[str, Object]) -> Object:
+    described = _type(field.type, schemas)
+    if "$ref" in described:
         described = {"allOf": [described]}
-    extensions: Object = {"default": field.default} if field.default else {}
+    extensions: Object = {}
     if isinstance(field.type, ListOf):
         if field.type.merge_key:
             extensions["x-kubernetes-patch-strategy"] = "merge"
         if field.type.merge_key not in ("", "*"):
             extensions["x-kubernetes-patch-merge-key"] = field.type.merge_key
-        kind = "map" if field.type.map_keys else "set" if field.type.merge_key == "*" else "atomic"
-        extensions["x-kubernetes-list-type"] = kind
-        if field.type.map_keys:
-            extensions["x-kubernetes-list-map-keys"] = list(field.type.map_keys)
     return {"description": field.description, **described, **extensions}
 
 
-def _type(kind: Type, schemas: dict[str, Object], prefix: str) -> Object:
+def _type(kind: Type, schemas: dict[str, Object]) -> Object:
     match kind:
         case Scalar():
             return dict(_SCALARS[kind.kind])
         case ListOf():
-            return {"type": "array", "items": _type(kind.item, schemas, prefix)}
+            return {"type": "array", "items": _type(kind.item, schemas)}
         case MapOf():
-            return {"type": "object", "additionalProperties": _type(kind.item, schemas, prefix)}
+            return {"type": "object", "additionalProperties": _type(kind.item, schemas)}
         case Message():
-            _message(kind, schemas, prefix)
-            return {"$ref": prefix + kind.name}
+            _message(kind, schemas)
+            return {"$ref": _REF_PREFIX + kind.name}
         case _:
             assert_never(kind)
 
 
-def _paths(endpoint: Endpoint, version: int) -> Object:
-    """The paths of a resource with the operations whose parameters kubectl looks for."""
+def _paths(endpoint: Endpoint) -> Object:
+    """Return a resource's paths, with the query parameters that kubectl checks for."""
     root = f"/apis/{endpoint.group}/{endpoint.version}" if endpoint.group else f"/api/{endpoint.version}"
     scope = "/namespaces/{namespace}" if endpoint.resource.namespaced else ""
     collection = f"{root}{scope}/{endpoint.plural}"
@@ -157,7 +145,7 @@ def _paths(endpoint: Endpoint, version: int) -> Object:
         paths[item] = {
             "get": _operation(endpoint, "get"),
             "put": _operation(endpoint, "put", _PARAMETERS),
-            "patch": _patch_operation(endpoint, version),
+            "patch": _patch_operation(endpoint),
             "delete": _operation(endpoint, "delete", ("dryRun",)),
         }
     return paths
@@ -175,10 +163,8 @@ def _operation(endpoint: Endpoint, action: str, parameters: tuple[str, ...] = ()
     }
 
 
-def _patch_operation(endpoint: Endpoint, version: int) -> Object:
-    operation = _operation(endpoint, "patch", (*_PARAMETERS, "force"))
+def _patch_operation(endpoint: Endpoint) -> Object:
+    operation = _operation(endpoint, "patch", _PARAMETERS)
     accepted = patch_types(custom=endpoint.resource.custom)
-    if version == 2:  # noqa: PLR2004 - the version of OpenAPI
-        return {**operation, "consumes": list(accepted)}
     content = {media_type: {"schema": {"type": "object"}} for media_type in accepted}
     return {**operation, "requestBody": {"content": content, "required": True}}

@@ -1,4 +1,4 @@
-"""The state of a pod in the words of `kubectl get pods`."""
+"""The pod columns of `kubectl get pods`, like upstream's `printPod`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _NONE = "<none>"
 
 
 class PodState(msgspec.Struct, frozen=True):
-    """The cells that describe a pod; `wide` are those of `-o wide`."""
+    """The table cells of a pod. `wide` holds the extra cells of `-o wide`."""
 
     ready: str
     reason: str
@@ -29,7 +29,7 @@ class PodState(msgspec.Struct, frozen=True):
 
 
 def describe_pod(pod: Object, now: datetime) -> PodState:
-    """The state of a pod at a moment: why it does not run, as far as its containers say."""
+    """Compute the READY, STATUS and RESTARTS cells from the container statuses."""
     spec, status = pod["spec"], pod["status"]
     phase = status.get("phase", "")
     initial = _initial_reason(spec, status)
@@ -62,7 +62,7 @@ def _has_condition(status: Object, kind: str) -> bool:
 
 
 def _initial_reason(spec: Object, status: Object) -> str:
-    """What the first unfinished init container says; empty when all are done."""
+    """Return the status of the first unfinished init container, or an empty string."""
     sidecars = {item["name"] for item in spec.get("initContainers") or () if _is_sidecar(item)}
     states = status.get("initContainerStatuses") or []
     for index, item in enumerate(states):

@@ -1,4 +1,4 @@
-"""The columns of `kubectl get`, kind by kind."""
+"""The table columns of `kubectl get` for each kind."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _UNSET = "<unset>"
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A column; `wide` ones are only shown with `-o wide`."""
+    """A table column. A `wide` column appears only with `-o wide`."""
 
     name: str
     type: str = "string"
@@ -33,7 +33,7 @@ class Column(msgspec.Struct, frozen=True):
 
 
 class Printer(msgspec.Struct, frozen=True):
-    """The columns of a kind, and the cells of one object at a moment."""
+    """The columns of a kind, and a function that returns an object's cells at a given time."""
 
     columns: tuple[Column, ...]
     cells: Callable[[Object, datetime], list[Any]]
@@ -67,10 +67,7 @@ def _containers(spec: Object | None) -> tuple[str, str]:
 
 
 def _selector(structured: Object | None) -> str:
-    try:
-        return str(selectors.structured_selector(structured) or "") or _NONE
-    except ValueError:
-        return "<error>"
+    return selectors.structured_selector(structured).text or _NONE
 
 
 def _labels(labels: dict[str, str] | None) -> str:
@@ -231,7 +228,7 @@ _REPLICAS = _numbers("Desired", "Current", "Ready")
 _TEMPLATE = _wide("Containers", "Images", "Selector")
 
 FALLBACK = Printer((NAME, Column("Created At", "date")), _created_at)
-"""What kinds without columns of their own are shown with."""
+"""The printer for built-in kinds that are not in `PRINTERS`."""
 
 PRINTERS: dict[str, Printer] = {
     "horizontalpodautoscalers.autoscaling": Printer(
@@ -273,7 +270,7 @@ PRINTERS: dict[str, Printer] = {
 }
 
 SCALE = Printer((NAME, *_numbers("Desired", "Available"), AGE), _scale)
-"""What a scale is shown with, whatever it belongs to."""
+"""The printer for the scale subresource."""
 
 CUSTOM = Printer((NAME, Column("Age", "date")), _plain)
-"""What custom resources are shown with."""
+"""The printer for custom resources."""

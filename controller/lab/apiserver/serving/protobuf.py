@@ -1,4 +1,4 @@
-"""Bodies in protobuf, which typed clients such as parts of kubectl send; answers are always JSON."""
+"""Decoding of the protobuf request bodies that some kubectl commands send. Responses are always JSON."""
 
 from __future__ import annotations
 
@@ -25,26 +25,25 @@ _INT_OR_STRING_IS_STRING = 1
 
 
 class _WireError(ValueError):
-    """Bytes that are no protobuf, or fields that the schema cannot place."""
+    """The body is malformed or contains an unsupported field."""
 
 
 def parse_protobuf(body: bytes, schema: Message | None, kind: str) -> Object:
-    """The object in a protobuf body, as its JSON would be.
+    """Decode a protobuf body into its JSON form.
 
-    Raises a BadRequest `ApiError` when it cannot be read.
-
-    `schema` is that of the kind the request is for; None for kinds that have no protobuf form.
+    Raises:
+        ApiError: 415 if `schema` is None (custom resources), 400 if the body cannot be decoded.
     """
     if schema is None:
         raise errors.unsupported_media_type(("application/json", "application/yaml"))
     if not body.startswith(_MAGIC):
-        raise errors.bad_request("the body claims to be protobuf and does not begin with its mark")
+        raise errors.bad_request("the protobuf body is missing the k8s prefix")
     try:
         envelope = {number: value for number, value in _fields(body[len(_MAGIC) :]) if isinstance(value, bytes)}
         types = {number: value for number, value in _fields(envelope.get(1, b"")) if isinstance(value, bytes)}
         content = _message(envelope.get(2, b""), schema, "")
     except (_WireError, UnicodeDecodeError) as error:
-        raise errors.bad_request(f"the protobuf body cannot be read as {kind}: {error}") from error
+        raise errors.bad_request(f"cannot decode the protobuf body as {kind}: {error}") from error
     return {**content, "apiVersion": types.get(1, b"").decode(), "kind": types.get(2, b"").decode()}
 
 
@@ -56,11 +55,11 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
         position, shift = position + 1, shift + 7
         if not byte & 0x80:
             return value, position
-    raise _WireError("a number does not end")
+    raise _WireError("unterminated varint")
 
 
 def _fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """The fields of a message in order: number and value, an integer or bytes."""
+    """Yield the number and raw value of each field of a message."""
     position = 0
     while position < len(data):
         key, position = _varint(data, position)
@@ -75,13 +74,13 @@ def _fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
                 yield key >> 3, data[position : position + length]
                 position += length
             case other:
-                raise _WireError(f"field {key >> 3} has the wire type {other}, which no kind uses")
+                raise _WireError(f"field {key >> 3} has unsupported wire type {other}")
 
 
 def _message(data: bytes, schema: Message, path: str) -> Object:
     names = FIELD_NAMES.get(schema.name)
     if names is None:
-        raise _WireError(f"{path or schema.name}: the lab does not know this message in protobuf; send JSON")
+        raise _WireError(f"{path or schema.name}: the lab does not support this message in protobuf; send JSON")
     result: Object = {}
     for number, value in _fields(data):
         name = names.get(number)
@@ -89,7 +88,7 @@ def _message(data: bytes, schema: Message, path: str) -> Object:
         where = f"{path}.{name or number}"
         if name is None or field is None:
             if value:
-                raise _WireError(f"{where}: the lab does not know this field in protobuf; send JSON")
+                raise _WireError(f"{where}: the lab does not support this field in protobuf; send JSON")
         elif isinstance(field.type, ListOf):
             result.setdefault(name, []).append(_value(value, field.type.item, where))
         elif isinstance(field.type, MapOf) and isinstance(value, bytes):
@@ -100,7 +99,7 @@ def _message(data: bytes, schema: Message, path: str) -> Object:
 
 
 def _entry(data: bytes, item: Type, path: str) -> Object:
-    """One entry of a map; an empty message where the schema only sees a map stands for no entry."""
+    """Decode one map entry. An empty message gives an empty map."""
     if not data:
         return {}
     pair = dict(_fields(data))
@@ -115,7 +114,7 @@ def _value(value: int | bytes, kind: Type, path: str) -> Any:
         case Scalar():
             return _scalar(value, kind.kind, path)
         case ListOf() | MapOf():
-            raise _WireError(f"{path}: the lab does not read this field in protobuf; send JSON")
+            raise _WireError(f"{path}: the lab does not support this field in protobuf; send JSON")
         case _:
             assert_never(kind)
 
@@ -140,17 +139,17 @@ def _scalar(value: int | bytes, kind: str, path: str) -> Any:
         case _ if not value:
             return {}
         case _:
-            raise _WireError(f"{path}: the lab does not read this field in protobuf; send JSON")
+            raise _WireError(f"{path}: the lab does not support this field in protobuf; send JSON")
 
 
 def _time(value: bytes) -> str | None:
-    """A moment as JSON has it; an empty message is the zero time, which JSON has as null."""
+    """Decode a timestamp to RFC 3339, or None for the zero time."""
     if not value:
         return None
     parts = dict(_fields(value))
     seconds, nanoseconds = parts.get(1, 0), parts.get(2, 0)
     if not isinstance(seconds, int) or not isinstance(nanoseconds, int):
-        raise _WireError("a time is not made of numbers")
+        raise _WireError("invalid timestamp")
     moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanoseconds // 1000)
     return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
@@ -165,5 +164,5 @@ def _int_or_string(value: bytes, path: str) -> int | str:
 
 def _as_bytes(value: int | bytes, path: str) -> bytes:
     if isinstance(value, int):
-        raise _WireError(f"{path}: a number stands where a message or text should be")
+        raise _WireError(f"{path}: expected a message or string, got a number")
     return value

@@ -1,4 +1,4 @@
-"""GET: one object, its scale, or a list."""
+"""The get and list handlers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def read_object(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
-    """One object or its scale subresource."""
+    """Get an object or its scale subresource."""
     route = exchange.route
     wanted = wanted_form(exchange.accept, exchange.query)
     revision = reading.parse_revision(exchange.query.get("resourceVersion", ""))
@@ -31,7 +31,7 @@ def read_object(service: Service, exchange: Exchange, endpoint: Endpoint) -> web
 
 
 def read_list(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
-    """The objects of a namespace or of all, selected, page by page."""
+    """List one page of objects."""
     query = exchange.query
     if "list" not in endpoint.verbs:
         raise errors.method_not_supported()
@@ -54,6 +54,6 @@ def read_list(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.R
 
 
 def selection_of(exchange: Exchange, endpoint: Endpoint) -> reading.Selection:
-    """The objects a request for many of them means."""
+    """Parse the namespace and selectors of a collection request."""
     query, route = exchange.query, exchange.route
     return reading.select(endpoint, route.namespace, query.get("labelSelector", ""), query.get("fieldSelector", ""))

@@ -1,4 +1,4 @@
-"""Objects, lists and tables as bytes, in the form a client wants."""
+"""JSON encoding of responses as objects, metadata or tables."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _COMPLETED = {
 
 
 def render_object(endpoint: Endpoint, stored: Stored, wanted: Wanted, now: datetime) -> bytes:
-    """One object: itself, its metadata, or a table with one row."""
+    """Encode an object in the requested format."""
     match wanted.form:
         case "object":
             return stored.full(endpoint)
@@ -37,7 +37,7 @@ def render_object(endpoint: Endpoint, stored: Stored, wanted: Wanted, now: datet
 
 
 def render_scale(scale: Object, wanted: Wanted, now: datetime) -> bytes:
-    """The Scale of an object: itself, its metadata, or a table with one row."""
+    """Encode a Scale in the requested format."""
     metadata = {"kind": "PartialObjectMetadata", "apiVersion": _META, "metadata": scale["metadata"]}
     if wanted.form != "table":
         return msgspec.json.encode(scale if wanted.form == "object" else metadata)
@@ -53,7 +53,7 @@ def render_scale(scale: Object, wanted: Wanted, now: datetime) -> bytes:
 
 
 def render_list(endpoint: Endpoint, page: Page, wanted: Wanted, now: datetime) -> bytes:
-    """A list; items of built-in kinds come without apiVersion and kind, those of custom resources with."""
+    """Encode a list. As in kube-apiserver, only custom resource items include apiVersion and kind."""
     metadata: Object = {"resourceVersion": str(page.revision)}
     if page.continue_token:
         metadata["continue"] = page.continue_token
@@ -83,7 +83,7 @@ def render_table(
     *,
     headers: bool = True,
 ) -> bytes:
-    """A Table of objects; without `headers` for all but the first event of a watch."""
+    """Encode a Table. A watch sends `headers` only in its first event."""
     printer = printer_of(endpoint)
     table = {
         "kind": "Table",
@@ -96,7 +96,7 @@ def render_table(
 
 
 def printer_of(endpoint: Endpoint) -> Printer:
-    """The columns of an endpoint."""
+    """Return the table printer for an endpoint."""
     return PRINTERS.get(endpoint.resource.key, CUSTOM if endpoint.resource.custom else FALLBACK)
 
 

@@ -1,4 +1,4 @@
-"""What a request asks for, read from its method and path."""
+"""Parsing of request methods and paths, like upstream's `RequestInfo`."""
 
 from __future__ import annotations
 
@@ -17,11 +17,13 @@ _SUBRESOURCE_DEPTH = 3
 
 
 class Route(msgspec.Struct, frozen=True):
-    """A request for a resource, or (with an empty `plural`) for a document of the server itself.
+    """A parsed request path.
 
-    `namespace` is None where the path names none; `name` and `subresource` are empty where it names none.
-    `verb` is that of the API (`list`, not GET). `rest` holds what follows the subresource or, for metrics
-    APIs, the namespace.
+    Attributes:
+        verb: The API verb, such as `list`.
+        plural: The resource name, or empty for a non-resource URL.
+        namespace: The namespace, or None if the path has none.
+        rest: The path segments after the subresource.
     """
 
     verb: str
@@ -36,20 +38,17 @@ class Route(msgspec.Struct, frozen=True):
 
     @property
     def resource_key(self) -> str:
-        """The resource as `deployments.apps`; empty for documents."""
+        """The group-qualified resource name, or empty for a non-resource URL."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def serves_metrics(self) -> bool:
-        """Whether one of the metrics APIs is asked."""
+        """Whether the request is for a metrics API."""
         return self.group in _METRICS_GROUPS
 
 
 def parse_route(method: str, path: str, query: Mapping[str, str]) -> Route:
-    """What a request asks for; a path that is none of the API's gives a route without a plural.
-
-    `path` is still encoded, so that a name may contain an encoded slash.
-    """
+    """Parse a request. `path` must still be percent-encoded, because a name may contain a slash."""
     segments = [unquote(segment) for segment in path.strip("/").split("/")]
     match segments:
         case ["api", version, *rest] if rest:
@@ -69,7 +68,7 @@ def _resource_route(method: str, path: str, query: Mapping[str, str], api: tuple
     plural, name = rest[0], rest[1] if len(rest) > 1 else ""
     subresource = rest[2] if len(rest) >= _SUBRESOURCE_DEPTH else ""
     verb = (_VERB_OF_ITEM if name else _VERB_OF_COLLECTION).get(method, method.lower())
-    # A path that names one object is read at once, whatever its query says; one object is watched by a field selector.
+    # Only collections can be watched. kube-apiserver ignores `watch` in the path of a single object.
     if verb == "list" and query.get("watch", "") in ("true", "1"):
         verb = "watch"
     return Route(

@@ -1,4 +1,4 @@
-"""What the handlers of requests work with."""
+"""Context and helpers shared by the request handlers."""
 
 from __future__ import annotations
 
@@ -19,14 +19,13 @@ if TYPE_CHECKING:
     from controller.lab.metrics_feed import MetricsFeed
 
 BODY_MAX_BYTES = 3 * 1024 * 1024
-"""The most that a request may carry, as for the API server."""
+"""The request size limit of kube-apiserver."""
 
 
 class WatchSettings(msgspec.Struct, frozen=True):
-    """How watches behave: seconds of lab time between bookmarks and until one ends that set no timeout.
+    """The bookmark interval and default timeout of watches, in seconds of lab time.
 
-    `expired_as_status`: whether a version that is too old is refused with HTTP 410 instead of the ERROR event
-    that the API server's watch cache sends.
+    With `expired_as_status`, an expired resourceVersion gets HTTP 410 instead of an ERROR event.
     """
 
     bookmark_interval_s: float = 60
@@ -34,26 +33,18 @@ class WatchSettings(msgspec.Struct, frozen=True):
     expired_as_status: bool = False
 
 
-class Service:
-    """The server behind the handlers: its state, metrics and faults, and the time of its event loop."""
+class Service(msgspec.Struct):
+    """The dependencies of the request handlers."""
 
-    def __init__(
-        self,
-        world: World,
-        feed: MetricsFeed,
-        faults: Faults,
-        loop_time_s: Callable[[], float],
-        watch: WatchSettings | None = None,
-    ) -> None:
-        self.world = world
-        self.feed = feed
-        self.faults = faults
-        self.loop_time_s = loop_time_s
-        self.watch = watch or WatchSettings()
+    world: World
+    feed: MetricsFeed
+    faults: Faults
+    loop_time_s: Callable[[], float]
+    watch: WatchSettings
 
 
 class Exchange(msgspec.Struct, frozen=True, eq=False):
-    """One request, taken apart; `body` is complete."""
+    """An HTTP request with its parsed route and complete body."""
 
     request: web.BaseRequest
     route: Route
@@ -62,31 +53,32 @@ class Exchange(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def accept(self) -> str:
-        """What the client wants to get."""
+        """The Accept header."""
         return self.request.headers.get("Accept", "")
 
     @property
     def content_type(self) -> str:
-        """What the client sent."""
+        """The Content-Type header."""
         return self.request.headers.get("Content-Type", "")
 
     @property
     def dry_run(self) -> bool:
-        """Whether a write is only tried."""
+        """Whether the request has `dryRun=All`."""
         return self.query.get("dryRun") == "All"
 
     @property
     def manager(self) -> str:
-        """The name under which fields of this writer are tracked: fieldManager, else that of its program."""
+        """The field manager: the `fieldManager` parameter, or else the product name in the User-Agent."""
         agent = self.request.headers.get("User-Agent", "").partition("/")[0]
         return self.query.get("fieldManager") or agent or "unknown"
 
 
 def find_endpoint(service: Service, route: Route) -> Endpoint:
-    """The endpoint a route names.
+    """Return the endpoint for a route.
 
-    Raises what an unknown path is answered with: a NotFound `ApiError` within an API version of built-in
-    kinds, `UnknownPathError` elsewhere.
+    Raises:
+        ApiError: 404 for an unknown resource in a built-in API version.
+        UnknownPathError: Any other unknown path.
     """
     registry = service.world.registry
     endpoint = registry.find(route.group, route.version, route.plural)
@@ -100,14 +92,11 @@ def find_endpoint(service: Service, route: Route) -> Endpoint:
 
 
 class UnknownPathError(Exception):
-    """A path that the server does not serve; it is answered 404 in plain text."""
+    """An unknown path, which gets a plain-text 404."""
 
 
 def object_namespace(route: Route, endpoint: Endpoint) -> str:
-    """The namespace of the object a route names.
-
-    Raises a NotFound `ApiError` when it must name one and does not.
-    """
+    """Return the namespace, or an empty string if cluster-scoped. Raise a 404 `ApiError` if it is missing."""
     if not endpoint.resource.namespaced:
         return ""
     if route.namespace is None:
@@ -116,7 +105,7 @@ def object_namespace(route: Route, endpoint: Endpoint) -> str:
 
 
 def json_response(body: bytes, status: int = 200, warnings: tuple[str, ...] = ()) -> web.Response:
-    """An answer in JSON, with the warnings that kubectl shows."""
+    """Build a JSON response with Warning headers."""
     response = web.Response(body=body, status=status, content_type="application/json")
     for text in warnings:
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')
@@ -125,7 +114,7 @@ def json_response(body: bytes, status: int = 200, warnings: tuple[str, ...] = ()
 
 
 def number(query: Mapping[str, str], name: str) -> int:
-    """A parameter that is a number, 0 when it is absent; raises a BadRequest `ApiError` for anything else."""
+    """Parse an integer query parameter, 0 if absent. Raise a 400 `ApiError` if it is invalid."""
     text = query.get(name, "")
     if text and not text.removeprefix("-").isdigit():
         raise errors.bad_request(f'strconv.ParseInt: parsing "{text}": the parameter {name} is not a number')
@@ -133,6 +122,6 @@ def number(query: Mapping[str, str], name: str) -> int:
 
 
 def boolean(query: Mapping[str, str], name: str) -> bool | None:
-    """A parameter that is true or false, None when it is absent."""
+    """Parse a boolean query parameter, None if absent."""
     text = query.get(name)
     return None if text is None else text.lower() in ("true", "1", "")

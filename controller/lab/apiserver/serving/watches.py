@@ -1,4 +1,4 @@
-"""Watches: the selected objects as they change, from a revision on, for as long as the client listens."""
+"""The watch handler."""
 
 from __future__ import annotations
 
@@ -26,16 +26,13 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.storage.stored import Stored
 
 _LAST_BOOKMARK_S = 2.0
-"""How long before its end a watch sends a last bookmark, so that the next one can go on from there."""
+"""Seconds before its timeout at which a watch sends a final bookmark for the client to resume from."""
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 
 class WatchOptions(msgspec.Struct, frozen=True):
-    """What a client wants to watch.
-
-    `initial` None leaves it to the revision whether the present state comes first.
-    """
+    """Options for a watch. `initial` is `sendInitialEvents`, or None if unset."""
 
     selection: Selection
     wanted: Wanted
@@ -46,7 +43,7 @@ class WatchOptions(msgspec.Struct, frozen=True):
 
 
 def watch_options(service: Service, exchange: Exchange, endpoint: Endpoint) -> WatchOptions:
-    """The options of a request; raises `ApiError` when they contradict each other."""
+    """Parse the options of a watch request. Raise `ApiError` if they are invalid."""
     query = exchange.query
     if "watch" not in endpoint.verbs:
         raise errors.method_not_supported()
@@ -73,7 +70,7 @@ def watch_options(service: Service, exchange: Exchange, endpoint: Endpoint) -> W
 
 
 class WatchStream:
-    """One open watch: a position in the history of a resource, and the connection it is written to."""
+    """Streams the change history of a resource to one client."""
 
     def __init__(self, service: Service, exchange: Exchange, endpoint: Endpoint, options: WatchOptions) -> None:
         self._service = service
@@ -88,7 +85,7 @@ class WatchStream:
         self._after, self._position = 0, 0
 
     def start(self) -> list[bytes]:
-        """The first events; raises an Expired `ApiError` when the revision to start from is forgotten."""
+        """Return the initial events. Raise a 410 `ApiError` if the start revision has expired."""
         store, options = self._service.world.store, self._options
         revision = parse_revision(options.revision_text)
         if options.initial:
@@ -105,7 +102,7 @@ class WatchStream:
         return events
 
     async def run(self, response: web.StreamResponse, first: list[bytes]) -> None:
-        """Write events until the time is over, the history is lost, or the client has gone."""
+        """Write events until the watch times out, expires or is disconnected."""
         clock_s, settings = self._service.loop_time_s, self._service.watch
         end_s = clock_s() + self._options.timeout_s
         bookmark_s = clock_s() + settings.bookmark_interval_s
@@ -143,7 +140,7 @@ class WatchStream:
         return [event for event in events if event is not None]
 
     def _translate(self, change: Change) -> bytes | None:
-        """The event a change is for this watcher: objects may enter or leave its selection."""
+        """Convert a change to an event. An object that enters or leaves the selection is ADDED or DELETED."""
         matches = self._options.selection.matches
         now = change.type != "DELETED" and matches(change.current)
         before = change.previous is not None and matches(change.previous)
@@ -164,7 +161,7 @@ class WatchStream:
         return _line(kind, table)
 
     def _bookmark(self, annotations: dict[str, str] | None = None) -> bytes:
-        """A bookmark: an object of the kind with nothing but a revision (and what is always written)."""
+        """Encode a bookmark event at the current revision."""
         metadata: Object = {"resourceVersion": str(self._service.world.store.revision)}
         if annotations:
             metadata["annotations"] = annotations
@@ -175,13 +172,12 @@ class WatchStream:
         return _line("BOOKMARK", msgspec.json.encode(body))
 
     async def _write(self, response: web.StreamResponse, events: list[bytes]) -> bool:
-        """Send events as the faults that are switched on let them through; False when the watch is over."""
+        """Send events, applying the active faults. Return False if the watch must end."""
         for injection in self._service.faults.of_stream(self._route):
             match injection.fault:
                 case Silence():
                     injection.strike()
-                    # Nothing ends this but the client, or the server being stopped: that is what half-open
-                    # means.
+                    # Block until the client disconnects or the server stops.
                     await asyncio.Event().wait()
                 case Cut():
                     injection.strike()
@@ -206,7 +202,7 @@ class WatchStream:
         return True
 
     def _reordered(self, events: list[bytes]) -> list[bytes]:
-        """Every second event before the first one; an odd one waits for the next."""
+        """Swap each pair of events. An unpaired event is buffered until the next call."""
         waiting = [self._held_back] if self._held_back is not None else []
         queue = waiting + events
         self._held_back = queue.pop() if len(queue) % 2 else None

@@ -1,4 +1,4 @@
-"""POST, PUT and DELETE."""
+"""The POST, PUT and DELETE handlers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _PROPAGATIONS: dict[str, Propagation] = {name: name for name in get_args(Propaga
 
 
 def create(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
-    """A new object, or the answer to a review, which is not kept."""
+    """Create an object. A SelfSubjectAccessReview is always allowed and is not stored."""
     if "create" not in endpoint.verbs or lacks_namespace(exchange, endpoint):
         raise errors.method_not_supported()
     check_parameters(exchange)
@@ -48,10 +48,7 @@ def create(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Resp
 
 
 def replace(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
-    """An object (or its status, or its scale) as the client sent it.
-
-    Some kinds are created when they are missing.
-    """
+    """Replace an object or its status or scale subresource. Some kinds are created if missing."""
     route = exchange.route
     namespace = object_namespace(route, endpoint)
     check_parameters(exchange)
@@ -76,7 +73,7 @@ def replace(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Res
 
 
 def lacks_namespace(exchange: Exchange, endpoint: Endpoint) -> bool:
-    """Whether a path names no namespace although the objects of this kind lie in one."""
+    """Return whether the path of a namespaced resource has no namespace."""
     return endpoint.resource.namespaced and exchange.route.namespace is None
 
 
@@ -89,19 +86,19 @@ def written(
     *,
     status: int = 200,
 ) -> web.Response:
-    """The answer to a write: the object as it is now."""
+    """Build the response to a write."""
     wanted = wanted_form(exchange.accept, exchange.query)
     rendered = render_object(endpoint, stored, wanted, service.world.clock.now())
     return json_response(rendered, status, warnings)
 
 
 def write_options(exchange: Exchange, subresource: str) -> WriteOptions:
-    """How a request wants something written."""
+    """Build the write options of a request."""
     return WriteOptions(exchange.dry_run, subresource, exchange.manager)
 
 
 def write_scale(service: Service, exchange: Exchange, endpoint: Endpoint, stored: Stored, sent: Object) -> web.Response:
-    """The Scale after the replicas of an object were set."""
+    """Update an object's replicas and respond with its new Scale."""
     validation = exchange.query.get("fieldValidation", "")
     body = bodies.checked(sent, "Scale", SCALE_VERSION, SCALE, validation)
     changed = scale.write_scale(endpoint.resource, stored, body.value)
@@ -113,7 +110,7 @@ def write_scale(service: Service, exchange: Exchange, endpoint: Endpoint, stored
 
 
 def check_name(sent: Object, name: str) -> None:
-    """Refuse an object whose name is not that of the path."""
+    """Raise a 400 `ApiError` if the name in the body differs from the name in the path."""
     metadata = sent.get("metadata")
     found = metadata.get("name", "") if isinstance(metadata, dict) else ""
     if not found:
@@ -125,7 +122,7 @@ def check_name(sent: Object, name: str) -> None:
 
 
 def remove(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
-    """The deleted object, or a Status that says it is gone."""
+    """Delete an object. Respond with the object or a Success status, depending on the kind."""
     route = exchange.route
     options = delete_options(exchange)
     current = reading.get(service.world, endpoint, object_namespace(route, endpoint), route.name)
@@ -144,7 +141,7 @@ def remove(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Resp
 
 
 def remove_collection(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
-    """The list of the selected objects, which were deleted."""
+    """Delete the selected objects and respond with their list."""
     if "deletecollection" not in endpoint.verbs or lacks_namespace(exchange, endpoint):
         raise errors.method_not_supported()
     world = service.world
@@ -159,10 +156,7 @@ def remove_collection(service: Service, exchange: Exchange, endpoint: Endpoint) 
 
 
 def delete_options(exchange: Exchange) -> DeleteOptions:
-    """How a request wants something deleted, from its body or else its parameters.
-
-    Raises an Invalid `ApiError`.
-    """
+    """Parse delete options from the body, or else from the query. Raise `ApiError` if they are invalid."""
     query = exchange.query
     document: dict[str, Any] = {
         "propagationPolicy": query.get("propagationPolicy"),
@@ -175,14 +169,14 @@ def delete_options(exchange: Exchange) -> DeleteOptions:
         try:
             document = decode(DELETE_OPTIONS, sent).value
         except DecodeError as error:
-            raise errors.bad_request(f"the body of the request is no DeleteOptions: {error}") from error
+            raise errors.bad_request(f"invalid DeleteOptions: {error}") from error
     propagation = document.get("propagationPolicy") or ""
     orphan = document.get("orphanDependents")
     if orphan is not None and not propagation:
         propagation = "Orphan" if orphan else "Background"
     problems = []
     if orphan is not None and document.get("propagationPolicy") is not None:
-        problems.append(errors.invalid("propagationPolicy", propagation, "must not be given beside orphanDependents"))
+        problems.append(errors.invalid("propagationPolicy", propagation, "cannot be combined with orphanDependents"))
     if propagation not in _PROPAGATIONS:
         problems.append(errors.not_supported("propagationPolicy", propagation, list(_PROPAGATIONS)[1:]))
     dry_run = document.get("dryRun") or []

@@ -1,1 +1,1 @@
-"""Where objects live: one state, one revision counter, a bounded memory of changes."""
+"""In-memory object storage with a bounded change history, in place of etcd and the watch cache."""

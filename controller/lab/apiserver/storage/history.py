@@ -1,4 +1,4 @@
-"""The bounded memory of changes of one resource, and positions in it from which watchers read."""
+"""The bounded change log that watches read from."""
 
 from __future__ import annotations
 
@@ -19,10 +19,7 @@ ChangeType = Literal["ADDED", "MODIFIED", "DELETED"]
 
 
 class Change(msgspec.Struct, frozen=True, eq=False):
-    """One write.
-
-    `current` is the object after it (its last state for DELETED), `previous` the one before, if any.
-    """
+    """One write. `current` is the new state (the final state for DELETED); `previous` is None for ADDED."""
 
     type: ChangeType
     revision: int
@@ -31,12 +28,11 @@ class Change(msgspec.Struct, frozen=True, eq=False):
 
 
 class History:
-    """The last changes of one resource in order of revision.
+    """The most recent changes to one resource, in revision order.
 
     Args:
-        limit: How many changes are kept; older ones are forgotten, and reading from before them is refused.
-        floor: The revision from which on every change is known.
-
+        limit: The number of changes to keep. Reads from before them fail with 410.
+        floor: The oldest revision that can be read from.
     """
 
     def __init__(self, limit: int, floor: int) -> None:
@@ -48,9 +44,9 @@ class History:
         self._listeners: list[Callable[[Change], None]] = []
 
     def append(self, change: Change) -> None:
-        """Remember a change, wake those who wait, tell those who listen."""
+        """Record a change and notify watches and subscribers."""
         self._changes.append(change)
-        # Trimming in steps keeps the cost of dropping from the front of a list negligible.
+        # Trim in batches, because deleting from the front of a list is O(n).
         if len(self._changes) > self._limit + self._limit // 4 + 16:
             self._drop(len(self._changes) - self._limit)
         for event in self._waiting:
@@ -59,15 +55,12 @@ class History:
             listener(change)
 
     def forget(self, revision: int) -> None:
-        """Drop all changes; reading from before this revision, which is the present one, is refused."""
+        """Drop all changes up to `revision`, which must be the current revision."""
         self._drop(len(self._changes))
         self._floor = revision
 
     def position_after(self, revision: int) -> int:
-        """The position of the first change after a revision.
-
-        Raises an Expired `ApiError` when it was forgotten.
-        """
+        """Return the position of the first change after `revision`. Raise a 410 `ApiError` if it was dropped."""
         floor = self._floor_within_limit()
         if revision < floor:
             raise errors.expired(f"too old resource version: {revision} ({floor})")
@@ -75,25 +68,22 @@ class History:
         return self._dropped + index
 
     def read(self, position: int) -> list[Change]:
-        """The changes from a position on; raises an Expired `ApiError` when some of them were forgotten."""
+        """Return the changes from `position` onward. Raise a 410 `ApiError` if any were dropped."""
         if position < self._dropped:
             raise errors.expired("the watch fell behind: changes it had not read were dropped")
         return self._changes[position - self._dropped :]
 
     def after(self, revision: int) -> list[Change]:
-        """The changes after a revision, oldest first.
-
-        Raises an Expired `ApiError` when some were forgotten.
-        """
+        """Return the changes after `revision`, oldest first. Raise a 410 `ApiError` if any were dropped."""
         return self.read(self.position_after(revision))
 
     def subscribe(self, listener: Callable[[Change], None]) -> Callable[[], None]:
-        """Have every change reported synchronously; calling the result ends that."""
+        """Call `listener` synchronously on every change. Return a function that unsubscribes."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
 
     def wake_on_change(self, event: asyncio.Event) -> Callable[[], None]:
-        """Have an event set with every change; calling the result ends that."""
+        """Set `event` on every change. Return a function that unsubscribes."""
         self._waiting.add(event)
         return lambda: self._waiting.discard(event)
 

@@ -1,4 +1,4 @@
-"""All objects of the lab: as they are, as they were as far as that is remembered, and as they change."""
+"""The versioned object store."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object, Resource
 
 _SNAPSHOTS = 16
-"""Past states kept for lists that are read page by page; each is a list of references."""
+"""The number of past states to cache for paginated lists."""
 
 
 class _Shelf:
@@ -30,13 +30,12 @@ class _Shelf:
 
 
 class Store:
-    """A single state with one revision counter for everything, as etcd is to the API server.
+    """Stores all objects under one revision counter, like etcd.
 
     Args:
-        now_s: Seconds that never go back; used for objects that expire.
+        now_s: A monotonic clock, for expiring objects.
         first_revision: The revision before the first write.
-        history_limit: Changes remembered per resource.
-
+        history_limit: The number of changes to keep per resource.
     """
 
     def __init__(self, now_s: Callable[[], float], first_revision: int = 1, history_limit: int = 10_000) -> None:
@@ -49,11 +48,11 @@ class Store:
         self._owners: dict[str, dict[tuple[str, str], Stored]] = {}
 
     def get(self, resource: Resource, namespace: str, name: str) -> Stored | None:
-        """The object of that name, or None."""
+        """Return an object, or None."""
         return self._shelf(resource).namespaces.get(namespace, {}).get(name)
 
     def items(self, resource: Resource, namespace: str | None = None) -> list[Stored]:
-        """The objects of a namespace (all namespaces when None), ordered by namespace and name."""
+        """Return the objects in a namespace (None for all), sorted by `namespace/name`."""
         self._expire()
         shelf = self._shelf(resource)
         found = shelf.everything() if namespace is None else list(shelf.namespaces.get(namespace, {}).values())
@@ -61,10 +60,7 @@ class Store:
         return found
 
     def put(self, resource: Resource, value: Object) -> Stored:
-        """Create or replace an object.
-
-        Its resourceVersion is set here, so `value` must belong to the caller.
-        """
+        """Create or replace an object, taking ownership of `value` and setting its resourceVersion."""
         self._expire()
         shelf = self._shelf(resource)
         self.revision += 1
@@ -81,7 +77,7 @@ class Store:
         return stored
 
     def remove(self, stored: Stored) -> Stored:
-        """Remove an object; the result is its last state, stamped with the revision of the removal."""
+        """Remove an object and return its final state, at the revision of the removal."""
         shelf = self._shelf(stored.resource)
         objects = shelf.namespaces[stored.namespace]
         del objects[stored.name]
@@ -94,18 +90,15 @@ class Store:
         return last
 
     def dependents(self, uid: str) -> list[Stored]:
-        """The objects that name this uid as an owner."""
+        """Return the objects with an owner reference to `uid`."""
         return list(self._owners.get(uid, {}).values())
 
     def history(self, resource: Resource) -> History:
-        """The changes of a resource."""
+        """Return the change log of a resource."""
         return self._shelf(resource).history
 
     def forget_history(self, resource: Resource | None = None) -> None:
-        """Forget all past states (of one resource, or of all).
-
-        Reading from before now is answered with 410.
-        """
+        """Compact the history of one resource, or of all if None. Reads at earlier revisions then fail with 410."""
         if resource is None:
             self._floor = self.revision
         for key, shelf in self._shelves.items():
@@ -114,10 +107,7 @@ class Store:
         self._snapshots.clear()
 
     def snapshot(self, resource: Resource, revision: int) -> Sequence[Stored]:
-        """All objects as they were at a revision, ordered.
-
-        Raises an Expired `ApiError` when that is forgotten.
-        """
+        """Return the sorted objects at a past revision. Raise a 410 `ApiError` if it has expired."""
         cached = self._snapshots.get((resource.key, revision))
         if cached is not None:
             return cached
@@ -134,7 +124,7 @@ class Store:
         return snapshot
 
     def check_reached(self, revision: int) -> None:
-        """Refuse a revision that lies in the future, as a server does that has not caught up."""
+        """Raise a 504 `ApiError` if `revision` is in the future."""
         if revision > self.revision:
             raise errors.too_large_resource_version(revision, self.revision)
 
@@ -157,7 +147,7 @@ class Store:
     def _expire(self) -> None:
         while self._expiry and self._expiry[0][0] <= self._now_s():
             stored = heapq.heappop(self._expiry)[2]
-            # A later write has its own entry; this one only counts when the object is still that version.
+            # Skip the entry if a later write has renewed the TTL.
             if self.get(stored.resource, stored.namespace, stored.name) is stored:
                 self.remove(stored)
 

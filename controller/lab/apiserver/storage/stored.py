@@ -1,4 +1,4 @@
-"""One version of one object, with the bytes of its forms, which are made at most once."""
+"""An immutable object version with cached JSON encodings."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _EMPTY: Mapping[str, str] = {}
 
 
 class Stored:
-    """An object as it is at one revision. It never changes; a write makes another one.
+    """An object at one revision.
 
-    `value` has no apiVersion and kind: they belong to the endpoint that serves it. `namespace` is empty for
-    objects of the cluster; `path` is `namespace/name`, by which lists are ordered.
+    `value` excludes apiVersion and kind, which depend on the endpoint. `namespace` is empty for cluster-scoped
+    objects. `path` is `namespace/name`, the sort key of lists.
     """
 
     __slots__ = ("_encoded", "name", "namespace", "path", "resource", "revision", "value")
@@ -37,18 +37,18 @@ class Stored:
 
     @property
     def uid(self) -> str:
-        """The uid the server gave."""
+        """The object's UID."""
         uid: str = self.value["metadata"]["uid"]
         return uid
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """The labels, empty when there are none."""
+        """The object's labels."""
         labels: Mapping[str, str] | None = self.value["metadata"].get("labels")
         return labels or _EMPTY
 
     def bare(self, endpoint: Endpoint) -> bytes:
-        """JSON of the object in a version without apiVersion and kind, as lists of built-in kinds have it."""
+        """Encode the object without apiVersion and kind, for lists of built-in kinds."""
         encoded = self._encoded.get(endpoint.api_version)
         if encoded is None:
             value = endpoint.from_hub(self.value) if endpoint.from_hub else self.value
@@ -57,16 +57,16 @@ class Stored:
         return encoded
 
     def full(self, endpoint: Endpoint) -> bytes:
-        """JSON of the object in a version, with apiVersion and kind."""
+        """Encode the object with apiVersion and kind."""
         head = f'{{"kind":"{endpoint.kind}","apiVersion":"{endpoint.api_version}",'
         return head.encode() + self.bare(endpoint)[1:]
 
     def as_object(self, endpoint: Endpoint) -> Object:
-        """A copy of the object in a version, with apiVersion and kind, free to be changed."""
+        """Return a mutable copy in the endpoint's version, with apiVersion and kind."""
         converted = endpoint.from_hub(self.value) if endpoint.from_hub else self.value
         return {"apiVersion": endpoint.api_version, "kind": endpoint.kind, **copied(converted)}
 
     def at(self, revision: int) -> Stored:
-        """The same object with another revision, as watchers see it when it leaves their selection."""
+        """Return a copy with another resourceVersion, for DELETED events."""
         metadata = {**self.value["metadata"], "resourceVersion": str(revision)}
         return Stored(self.resource, {**self.value, "metadata": metadata}, revision)
