@@ -39,6 +39,7 @@ class _ScaledSelector(selectors.DefaultSelector):
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         return super().select(None if timeout is None else timeout / self._speed)
 
+
 class LabClock:
     """A wall clock that starts at `start` and advances with `monotonic_s`, usually `loop.time`."""
 
@@ -58,7 +59,6 @@ class LabClock:
     def timestamp(self) -> str:
         """Return the current time in RFC 3339, truncated to seconds."""
         return format_timestamp(self.now())
-
 
 
 def format_timestamp(moment: datetime) -> str:

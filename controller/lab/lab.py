@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final, Self
 
 import msgspec
 
+from controller.api.gates import LATEST_VERSION, resolve_gates
 from controller.lab import snapshot
 from controller.lab.apiserver.objects.errors import ApiError
-from controller.api.gates import LATEST_VERSION, resolve_gates
 from controller.lab.apiserver.server import LabServer
 from controller.lab.clock import DEFAULT_START, LabClock
 from controller.lab.cluster import Cluster
@@ -20,9 +20,7 @@ from controller.lab.controllers.kubelet import Kubelet
 from controller.lab.controllers.recorder import Recorder
 from controller.lab.controllers.scheduler import make_node
 from controller.lab.controllers.workloads import Workloads
-from controller.lab.units import parse_duration_s
 from controller.lab.load.equivalent import default_for
-from controller.lab.load.models import Outcome
 from controller.lab.load.traffic import HPAS, Traffic
 from controller.lab.prometheus.collector import Collector
 from controller.lab.prometheus.series import SeriesStore
@@ -31,6 +29,7 @@ from controller.lab.scenario import faults as named_faults
 from controller.lab.scenario.model import Load, LoadSpec, Placed, Scenario, ScenarioError, Target
 from controller.lab.scenario.timeline import Steps
 from controller.lab.snapshot import HpaView, Summary, Tally
+from controller.lab.units import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -119,8 +118,7 @@ class Lab:
             if (absent := self._traffic.absence_of(load.namespace, load.spec.target))
         ]
         self._loads = {
-            load.target_key: (_kind(load.spec), self._traffic.outcomes[load.namespace, load.name])
-            for load in loads
+            load.target_key: (_kind(load.spec), self._traffic.outcomes[load.namespace, load.name]) for load in loads
         }
         self.namespace = next((load.namespace for load in loads), "default")
         self._steps = Steps(self.cluster, self._traffic, scenario.timelines, self.namespace, self._stepped)
@@ -198,7 +196,6 @@ class Lab:
     ) -> None:
         await self.stop()
 
-
     def _create(self, placed: Placed) -> None:
         obj = placed.value
         group = obj["apiVersion"].rpartition("/")[0]
@@ -233,7 +230,6 @@ class Lab:
             added.append(Load(namespace, f"default-{reference['kind'].lower()}-{reference['name']}", spec))
         return added
 
-
     def _restart(self) -> None:
         if self._restarting is None or self._restarting.done():
             self._restarting = asyncio.create_task(self.server.restart(_DOWN_S))
@@ -264,5 +260,3 @@ def _rank(obj: Object) -> int:
 
 def _kind(spec: LoadSpec) -> str:
     return "service" if spec.service else "queue" if spec.queue else "equivalent"
-
-

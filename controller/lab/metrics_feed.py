@@ -79,6 +79,11 @@ class MetricsFeed:
         """Set a pod's usage, as quantities by container and resource."""
         self.pods[namespace, name] = Usage(containers)
 
+    def remove_pod(self, namespace: str, name: str) -> None:
+        """Drop a pod's usage and custom metrics, if it has any."""
+        self.pods.pop((namespace, name), None)
+        for described in self.custom.values():
+            described.pop(ObjectKey("pods", namespace, name), None)
 
     def set_custom(self, metric: str, described: ObjectKey, *samples: Sample) -> None:
         """Replace an object's samples of a custom metric. With no samples, queries return an empty list."""

@@ -1,4 +1,4 @@
-"""What we rely on in an API server holds for kube-apiserver, too: the contract tests, run against it."""
+"""Runs the contract tests against the real kube-apiserver."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _TIMEOUT_S = 300.0
 
 @pytest_asyncio.fixture(loop_scope="session")
 async def own_plane(tmp_path: Path) -> AsyncIterator[ControlPlane]:
-    """Nobody deletes what the contract tests leave in their namespaces, so no other test must see it."""
+    """A separate control plane, because the contract tests leave objects behind."""
     async with ControlPlane.start(tmp_path) as plane:
         yield plane
 
 
-async def test_kube_apiserver_keeps_the_contract(own_plane: ControlPlane) -> None:
+async def test_kube_apiserver_passes_contract_tests(own_plane: ControlPlane) -> None:
     before = len(own_plane.audit_entries())
     environment = {
         **os.environ,
@@ -48,8 +48,8 @@ async def test_kube_apiserver_keeps_the_contract(own_plane: ControlPlane) -> Non
     ended = await run_process(*command, environment=environment, timeout_s=_TIMEOUT_S)
     last = ended.checked_output().strip().splitlines()[-1]
     counted = re.fullmatch(r"(\d+) passed in .*", last)
-    assert counted is not None, f"all of them pass, none is skipped: {last}"
-    # Each test has a namespace of its own, so this shows where they ran.
+    assert counted is not None, f"expected no failed or skipped tests: {last}"
+    # Most tests create a namespace, so the audit log proves that they used this server.
     created = [
         entry
         for entry in own_plane.audit_entries(before)

@@ -1,4 +1,4 @@
-"""The real kubectl against the lab, as somebody uses it who has just started one."""
+"""Common kubectl commands against the lab."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ spec:
 
 
 class LabUser:
-    """Somebody with a lab and a kubectl."""
+    """Runs kubectl against a lab. `lines` holds the lab's JSON output."""
 
     def __init__(self, kubectl: Kubectl, kubeconfig: Path, lines: list[dict[str, Any]]) -> None:
         self._kubectl = kubectl
@@ -48,7 +48,7 @@ class LabUser:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def user(tmp_path_factory: Any) -> AsyncIterator[LabUser]:
-    """A running lab with its built-in scenario, five times as fast."""
+    """Run the lab's built-in scenario in a subprocess."""
     folder: Path = tmp_path_factory.mktemp("lab")
     process = await asyncio.create_subprocess_exec(
         *tethered(PROGRAM, "lab", "--output", "json", "--speed", _SPEED),
@@ -73,7 +73,7 @@ async def user(tmp_path_factory: Any) -> AsyncIterator[LabUser]:
     try:
         await wait_until(measured, "metrics of the first pods")
         yield LabUser(Kubectl(find_program("kubectl"), folder), Path(lines[0]["kubeconfig"]), lines)
-        assert process.returncode is None, "the lab has ended by itself"
+        assert process.returncode is None, "the lab exited unexpectedly"
     finally:
         if process.returncode is None:
             process.terminate()
@@ -86,7 +86,7 @@ def columns(table: str) -> list[str]:
     return table.splitlines()[0].split()
 
 
-async def test_get_hpa_watch_shows_replicas_that_move(user: LabUser) -> None:
+async def test_get_hpa_watch_shows_rescales(user: LabUser) -> None:
     async with user.follow("get", "hpa", "--watch") as lines:
 
         async def moved() -> bool:
@@ -103,11 +103,11 @@ async def test_get_pods_wide(user: LabUser) -> None:
     assert any("1/1" in line and "Running" in line and "node-" in line for line in table.splitlines())
 
 
-async def test_describe_hpa_tells_what_is_wrong(user: LabUser) -> None:
+async def test_describe_hpa_shows_conditions_and_events(user: LabUser) -> None:
     text = await user("describe", "hpa", "legacy")
     assert ["ScalingActive", "False", "FailedGetResourceMetric"] in [line.split()[:3] for line in text.splitlines()]
     assert "missing request for cpu" in text
-    assert "horizontal-pod-autoscaler" in text, "where its events come from"
+    assert "horizontal-pod-autoscaler" in text
 
 
 async def test_top_pods(user: LabUser) -> None:
@@ -125,6 +125,7 @@ async def test_events(user: LabUser) -> None:
 
 async def test_explain_and_api_resources(user: LabUser) -> None:
     assert "maxReplicas" in await user("explain", "hpa.spec")
+    assert "replicas" in await user("explain", "deployment.spec")
     assert "horizontalpodautoscalers" in await user("api-resources", "--api-group=autoscaling")
 
 

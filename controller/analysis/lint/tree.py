@@ -1,7 +1,8 @@
 """A parsed manifest: JSON values with line numbers."""
 
+import json
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -51,6 +52,19 @@ def format_path(path: Path) -> str:
         else:
             text += f".{step}" if text else step
     return text
+
+
+def to_json(node: Node) -> Any:
+    """Convert a node to plain dicts, lists and scalars."""
+    match node.value:
+        case dict():
+            return {key: to_json(child) for key, child in node.value.items()}
+        case list():
+            return [to_json(child) for child in node.value]
+        case Number():
+            return json.loads(node.value.text)
+        case scalar:
+            return scalar
 
 
 def find(node: Node, path: Path) -> Node | None:

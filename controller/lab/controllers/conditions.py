@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object
-
 
 
 def find_condition(status: Object, kind: str) -> Object | None:

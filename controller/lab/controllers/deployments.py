@@ -7,7 +7,7 @@ import json
 from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects.resources import copied
-from controller.lab.apiserver.objects.selectors import LabelSelector, structured_selector
+from controller.lab.apiserver.objects.selectors import structured_selector
 from controller.lab.controllers import rollout
 from controller.lab.controllers.deployment_status import deployment_status
 from controller.lab.controllers.ownership import serialize_reference

@@ -56,7 +56,6 @@ class Kubelet:
                 self._advance(key, pod, timer=key in due)
         return bool(keys)
 
-
     def _pod_changed(self, kind: str, pod: Object) -> None:
         key = (pod["metadata"]["namespace"], pod["metadata"]["name"])
         if kind == "DELETED":
@@ -72,7 +71,9 @@ class Kubelet:
         if life is None or life.stage == "terminated":
             return False
         trouble = (pod["metadata"].get("annotations") or {}).get(TROUBLE, "")
-        return is_leaving(pod) or (trouble == "unready") == life.ready or trouble == "crash" or life.stage == "unscheduled"
+        return (
+            is_leaving(pod) or (trouble == "unready") == life.ready or trouble == "crash" or life.stage == "unscheduled"
+        )
 
     def _place_the_waiting(self) -> None:
         for key, life in self._lives.items():

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Literal
 
 import msgspec
 
-from controller.lab.units import parse_quantity
 from controller.lab.clock import parse_timestamp
 from controller.lab.controllers.conditions import find_condition, is_true, since
+from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
     from datetime import datetime

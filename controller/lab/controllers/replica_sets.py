@@ -124,7 +124,7 @@ class ReplicaSets:
             changed = copied({**owner, "status": owner.get("status") or {}})
             changed["status"] |= status
             if kind.scale is not None and kind.scale.selector and kind.scale.selector[0] == "status":
-                changed["status"][kind.scale.selector[-1]] = str(selector)
+                changed["status"][kind.scale.selector[-1]] = selector.text
             if kind.scale is not None:
                 changed["status"][kind.scale.status_replicas[-1]] = counts.replicas
         else:

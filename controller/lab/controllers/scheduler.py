@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.units import parse_quantity
 from controller.lab.controllers.pod_status import pod_requests
+from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from controller.lab.apiserver.objects.selectors import LabelSelector, structured_selector
+from controller.lab.apiserver.objects.selectors import structured_selector
 from controller.lab.controllers.deployments import template_hash
 from controller.lab.controllers.pod_status import is_active, is_leaving, unavailable_s
 from controller.lab.controllers.replica_sets import count_pods, pod_from

@@ -6,14 +6,13 @@ so it is the default for scenarios that define no loads.
 
 from __future__ import annotations
 
-from fractions import Fraction
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.units import parse_quantity
 from controller.lab.controllers.pod_status import amount
 from controller.lab.load.curves import Curve, Wave
+from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -84,5 +83,3 @@ def label_values(selector: Object | None) -> dict[str, str]:
         if requirement["operator"] in ("In", "Exists"):
             labels.setdefault(requirement["key"], values[0] if values else "any")
     return labels
-
-

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.units import parse_quantity
 from controller.lab.controllers.pod_status import amount
 from controller.lab.load.curves import Curve
+from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from controller.api.selectors import parse as parse_label_selector
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.objects.resources import Object
-from controller.api.selectors import parse as parse_label_selector
 from controller.lab.controllers.pod_status import is_ready
 from controller.lab.load import equivalent
 from controller.lab.load.metering import Meter, milli, quantities, set_pods_metric
@@ -122,7 +122,6 @@ class Traffic:
             drain(spec.queue, rate, step_s, workers, total)
         else:
             total.rate = rate
-
 
     def _scrape(self, running: Sequence[Object]) -> None:
         alive = {pod["metadata"]["uid"] for pod in running}

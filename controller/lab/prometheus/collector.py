@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from controller.lab.units import parse_quantity
 from controller.lab.prometheus.series import NAME_LABEL
+from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -96,5 +96,3 @@ def _gauge(metric: str, labels: dict[str, str], value: str) -> Iterator[_Found]:
         return
     kept = {label: text for label, text in labels.items() if _LABEL.fullmatch(label)}
     yield {NAME_LABEL: metric, **kept}, parse_quantity(value)
-
-

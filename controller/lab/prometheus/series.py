@@ -58,7 +58,6 @@ class SeriesStore:
         self._present = present
         self._forget(at_s - KEPT_S)
 
-
     def __iter__(self) -> Iterator[Series]:
         return iter(self._series.values())
 

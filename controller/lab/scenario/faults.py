@@ -81,10 +81,6 @@ NAMED: Final[dict[str, Named]] = {
 }
 
 
-
-
-
-
 class FaultSchedule:
     """Cycles each fault: off for about 20 s, then on for about 8 s (1 s if it is momentary).
 

@@ -9,7 +9,16 @@ import msgspec
 
 from controller.analysis.lint import load as manifests
 from controller.analysis.lint.tree import to_json
-from controller.lab.scenario.model import Load, LoadSpec, Placed, Scenario, ScenarioError, Settings, Timeline, TimelineSpec
+from controller.lab.scenario.model import (
+    Load,
+    LoadSpec,
+    Placed,
+    Scenario,
+    ScenarioError,
+    Settings,
+    Timeline,
+    TimelineSpec,
+)
 
 API_VERSION: Final = "lab.hpa-controller.io/v1alpha1"
 

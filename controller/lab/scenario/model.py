@@ -6,11 +6,11 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from controller.lab.units import parse_duration_s
 from controller.lab.load.curves import Curve
 from controller.lab.load.equivalent import Equivalent
 from controller.lab.load.models import Queue, Service
 from controller.lab.metrics_feed import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS
+from controller.lab.units import parse_duration_s
 
 _METRICS_GROUPS: Final = (RESOURCE_METRICS, CUSTOM_METRICS, EXTERNAL_METRICS)
 

@@ -1,20 +1,24 @@
 """The lab's PromQL evaluator agrees with a real Prometheus on the same samples."""
 
 from __future__ import annotations
-
-import time
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
-
+from controller.lab.prometheus.promql import QueryError
+from controller.lab.prometheus.promql import evaluate
+from controller.lab.prometheus.series import KEPT_S
+from controller.lab.prometheus.series import NAME_LABEL
+from controller.lab.prometheus.series import SeriesStore
+from tests.e2e.prometheus.programs import Prometheus
+from tests.e2e.prometheus.programs import make_blocks
+from tests.e2e.prometheus.stored_series import STEPS
+from tests.e2e.prometheus.stored_series import STEP_S
+from tests.e2e.prometheus.stored_series import open_metrics
+from tests.e2e.prometheus.stored_series import stored_series
+from typing import Any
+from typing import TYPE_CHECKING
 import aiohttp
 import pytest
 import pytest_asyncio
-
-from controller.lab.prometheus.evaluation import evaluate
-from controller.lab.prometheus.promql import NAME_LABEL, QueryError, parse
-from controller.lab.prometheus.series import KEPT_S, SeriesStore
-from tests.e2e.prometheus.programs import Prometheus, make_blocks
-from tests.e2e.prometheus.stored_series import STEP_S, STEPS, open_metrics, stored_series
+import time
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -43,6 +47,9 @@ QUERIES = (
     "avg(container_memory_working_set_bytes) by (pod,nothing)",
     "max(sum(rate(container_cpu_usage_seconds_total[1m])) by (pod))",
     "min(queue_depth)",
+    "sum(absent_series) or vector(0)",
+    "queue_depth * 2 or on () vector(0)",
+    "sum by (pod) (http_requests_total) / count by (pod) (http_requests_total)",
     "count(http_requests_total) by (code)",
     "timestamp(queue_depth)",
     "min by (namespace,pod) (timestamp(http_requests_total{code!='500'}))",
@@ -93,7 +100,7 @@ async def test_result_matches_prometheus(both: Both, query: str) -> None:
     status, body = await both.real(query)
     assert status == 200, body
     real = {_key(item["metric"]): float(item["value"][1]) for item in body["data"]["result"]}
-    ours = {_key(item.labels): item.value for item in evaluate(parse(query), both.store, both.at_s)}
+    ours = evaluate(query, both.store, both.at_s)
     assert ours == {key: pytest.approx(value, rel=1e-9) for key, value in real.items()}
     assert bool(real) is ("does_not_exist" not in query and "[16s]" not in query), "there is something to compare"
 
@@ -103,7 +110,7 @@ async def test_invalid_query_is_rejected_by_both(both: Both, query: str) -> None
     status, body = await both.real(query)
     assert (status, body["errorType"]) == (400, "bad_data")
     with pytest.raises(QueryError):
-        parse(query)
+        evaluate(query, SeriesStore(), 0)
 
 
 def _key(labels: Any) -> frozenset[tuple[str, str]]:

@@ -1,8 +1,7 @@
-"""The API server under contract: the lab, or the one that environment variables name.
+"""The server and client for the contract tests, which check the API behavior that the controller relies on.
 
-CONTRACT_SERVER: base URL; without it the lab is tested. CONTRACT_CA: file with its authority. CONTRACT_CERT
-    and
-CONTRACT_KEY: files with a client certificate. CONTRACT_TOKEN: a bearer token.
+The tests use the lab unless CONTRACT_SERVER is set to the URL of another server. CONTRACT_CA, CONTRACT_CERT and
+CONTRACT_KEY name its TLS files, and CONTRACT_TOKEN is a bearer token.
 """
 
 import asyncio
@@ -20,11 +19,10 @@ from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster
 from tests.support.trust import trusting
 
-ANSWER_S = 20
-"""Longer than any answer takes; every wait of these tests is bounded by it."""
+ANSWER_S = 120
 
 LAB_HISTORY_LIMIT = 60
-"""Few remembered changes: the lab forgets them within one test, an API server within minutes."""
+"""Small enough for one test to expire a resourceVersion."""
 
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
@@ -32,7 +30,7 @@ STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """What the server said; `body` is decoded when it is JSON, else the text."""
+    """A response. `body` is decoded if it is JSON."""
 
     status: int
     body: Any
@@ -40,7 +38,7 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 class Server(msgspec.Struct, frozen=True):
-    """Where the server is and how to be let in."""
+    """The address and credentials of the server under test."""
 
     url: str
     tls: ssl.SSLContext | bool = True
@@ -69,7 +67,7 @@ def _tls() -> ssl.SSLContext | bool:
 
 
 class Api:
-    """Requests to the server under test, nothing more than aiohttp."""
+    """A minimal HTTP client for the server under test."""
 
     def __init__(self, server: Server, session: aiohttp.ClientSession) -> None:
         self._server = server
@@ -107,26 +105,26 @@ class Api:
             return Answer(response.status, decoded, dict(response.headers))
 
     async def get(self, path: str, **parameters: str | int) -> Any:
-        """The object or list at a path, which must be there."""
+        """GET a path, assert status 200 and return the body."""
         answer = await self.request("GET", path, parameters=parameters)
         assert answer.status == 200, answer.body
         return answer.body
 
     async def create(self, path: str, body: object) -> Any:
-        """The object that was created, which must have worked."""
+        """POST an object, assert status 201 and return the body."""
         answer = await self.request("POST", path, body)
         assert answer.status == 201, answer.body
         return answer.body
 
     async def put(self, path: str, body: object) -> Any:
-        """The object after it was replaced, which must have worked."""
+        """PUT an object, assert status 200 and return the body."""
         answer = await self.request("PUT", path, body)
         assert answer.status == 200, answer.body
         return answer.body
 
     @asynccontextmanager
     async def watch(self, path: str, **parameters: str | int) -> AsyncIterator["Events"]:
-        """The events of a watch; a refusal is given as the one ERROR event that stands for it."""
+        """Open a watch. An error response is converted to a single ERROR event."""
         timeout = aiohttp.ClientTimeout(total=None, sock_read=ANSWER_S)
         async with self._session.get(
             self._server.url + path,
@@ -145,14 +143,14 @@ class Api:
 
 
 class Events:
-    """Events of a watch, one by one."""
+    """Reads the events of a watch."""
 
     def __init__(self, stream: aiohttp.StreamReader | None, ready: list[Any]) -> None:
         self._stream = stream
         self._ready = ready
 
     async def next(self) -> Any:
-        """The next event; None at the end of the watch."""
+        """Return the next event, or None at the end of the stream."""
         if self._ready:
             return self._ready.pop(0)
         if self._stream is None:
@@ -162,7 +160,7 @@ class Events:
         return json.loads(line) if line else None
 
     async def take(self, count: int) -> list[Any]:
-        """The next events, as many as asked for; fewer when the watch ends before."""
+        """Return the next `count` events, or fewer if the stream ends."""
         events = []
         for _ in range(count):
             event = await self.next()

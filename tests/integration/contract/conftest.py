@@ -21,7 +21,7 @@ async def api(api_server: Server) -> AsyncIterator[Api]:
 
 @pytest.fixture
 async def namespace(api: Api) -> AsyncIterator[str]:
-    """A namespace of its own for each test."""
+    """A new namespace for each test."""
     created = await api.create("/api/v1/namespaces", {"metadata": {"generateName": "contract-"}})
     name = created["metadata"]["name"]
     yield name

@@ -1,4 +1,4 @@
-"""What a controller relies on in custom resources that can be scaled."""
+"""The API contract for scalable custom resources."""
 
 import asyncio
 import secrets
@@ -15,7 +15,7 @@ ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 @pytest.fixture
 async def rollouts(api: Api, namespace: str) -> AsyncIterator[str]:
-    """The path of a new kind with status and scale subresources; its selector is at .status.selector."""
+    """Create a CRD with status and scale subresources, and yield its collection path."""
     group = f"contract-{secrets.token_hex(4)}.example.com"
     definition = {
         "metadata": {"name": f"rollouts.{group}"},
@@ -49,7 +49,7 @@ async def rollouts(api: Api, namespace: str) -> AsyncIterator[str]:
     await api.create(DEFINITIONS, definition)
     path = f"/apis/{group}/v1/namespaces/{namespace}/rollouts"
     async with asyncio.timeout(ANSWER_S):
-        # A new kind is served a moment after it was defined, and its cache is filled a moment after that.
+        # kube-apiserver establishes a CRD asynchronously.
         while (await api.request("GET", path)).status != 200:  # noqa: ASYNC110 - the server sends no signal
             await asyncio.sleep(0.1)
     yield path
@@ -61,7 +61,7 @@ def _rollout(path: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": f"{group}/v1", "kind": "Rollout", "metadata": {"name": "web"}, "spec": spec}
 
 
-async def test_a_scale_shows_what_the_paths_lead_to(api: Api, rollouts: str) -> None:
+async def test_scale_uses_crd_paths(api: Api, rollouts: str) -> None:
     await api.create(rollouts, _rollout(rollouts, replicas=2))
     assert (await api.get(f"{rollouts}/web/scale"))["status"] == {"replicas": 0}
     patch = {"status": {"replicas": 3, "selector": "app in (a,b), tier=web"}}
@@ -71,7 +71,7 @@ async def test_a_scale_shows_what_the_paths_lead_to(api: Api, rollouts: str) -> 
     assert scale["status"] == {"replicas": 3, "selector": "app in (a,b), tier=web"}
 
 
-async def test_a_scale_put_writes_through_the_path_and_checks_the_version(api: Api, rollouts: str) -> None:
+async def test_scale_update_sets_replicas_and_checks_version(api: Api, rollouts: str) -> None:
     await api.create(rollouts, _rollout(rollouts, replicas=2, other="kept"))
     scale = await api.get(f"{rollouts}/web/scale")
     await api.put(f"{rollouts}/web/scale", {**scale, "spec": {"replicas": 5}})
@@ -80,13 +80,13 @@ async def test_a_scale_put_writes_through_the_path_and_checks_the_version(api: A
     assert (answer.status, answer.body["reason"]) == (409, "Conflict")
 
 
-async def test_an_object_without_replicas_has_no_scale_to_read(api: Api, rollouts: str) -> None:
+async def test_get_scale_fails_without_replicas(api: Api, rollouts: str) -> None:
     await api.create(rollouts, _rollout(rollouts))
     answer = await api.request("GET", f"{rollouts}/web/scale")
     assert (answer.status, answer.body["reason"]) == (500, "InternalError")
 
 
-async def test_a_status_write_keeps_metadata_and_spec(api: Api, rollouts: str) -> None:
+async def test_status_update_keeps_metadata_and_spec(api: Api, rollouts: str) -> None:
     created = await api.create(rollouts, _rollout(rollouts, replicas=2))
     sent = {**created, "spec": {"replicas": 9}, "status": {"replicas": 1}}
     sent["metadata"] = {**created["metadata"], "labels": {"from": "status"}}
@@ -97,12 +97,12 @@ async def test_a_status_write_keeps_metadata_and_spec(api: Api, rollouts: str) -
     assert updated["metadata"]["generation"] == created["metadata"]["generation"]
 
 
-async def test_items_of_a_list_of_custom_objects_carry_their_kind(api: Api, rollouts: str) -> None:
+async def test_list_items_include_kind(api: Api, rollouts: str) -> None:
     created = await api.create(rollouts, _rollout(rollouts, replicas=2))
     assert (await api.get(rollouts))["items"] == [created]
 
 
-async def test_strategic_patches_are_refused(api: Api, rollouts: str) -> None:
+async def test_strategic_merge_patch_is_rejected(api: Api, rollouts: str) -> None:
     await api.create(rollouts, _rollout(rollouts, replicas=2))
     strategic = "application/strategic-merge-patch+json"
     answer = await api.request("PATCH", f"{rollouts}/web", {"spec": {}}, content_type=strategic)

@@ -1,10 +1,10 @@
-"""What a controller relies on when it lists."""
+"""The API contract for lists."""
 
 from tests.integration.contract.api_server import Api
 from tests.integration.contract.objects import config_map, config_maps, hpa, hpas
 
 
-async def test_pages_show_one_state_whatever_is_written_between_them(api: Api, namespace: str) -> None:
+async def test_pages_are_consistent_despite_writes(api: Api, namespace: str) -> None:
     names = [f"item-{index}" for index in range(7)]
     for name in names:
         await api.create(config_maps(namespace), config_map(name))
@@ -20,7 +20,7 @@ async def test_pages_show_one_state_whatever_is_written_between_them(api: Api, n
     assert not third["metadata"].get("continue")
 
 
-async def test_a_page_of_selected_objects_does_not_count_the_rest(api: Api, namespace: str) -> None:
+async def test_selector_omits_remaining_item_count(api: Api, namespace: str) -> None:
     for index in range(4):
         await api.create(config_maps(namespace), config_map(f"item-{index}", parity=str(index % 2)))
     page = await api.get(config_maps(namespace), limit=1, labelSelector="parity=0")
@@ -29,7 +29,7 @@ async def test_a_page_of_selected_objects_does_not_count_the_rest(api: Api, name
     assert page["metadata"]["continue"]
 
 
-async def test_a_list_without_a_version_shows_every_write_that_was_answered(api: Api, namespace: str) -> None:
+async def test_list_without_version_includes_all_writes(api: Api, namespace: str) -> None:
     for index in range(5):
         created = await api.create(config_maps(namespace), config_map(f"item-{index}"))
         listed = await api.get(config_maps(namespace))
@@ -38,7 +38,7 @@ async def test_a_list_without_a_version_shows_every_write_that_was_answered(api:
         assert version >= int(created["metadata"]["resourceVersion"])
 
 
-async def test_a_list_not_older_than_a_write_contains_it(api: Api, namespace: str) -> None:
+async def test_not_older_than_includes_write(api: Api, namespace: str) -> None:
     created = await api.create(config_maps(namespace), config_map("item"))
     listed = await api.get(
         config_maps(namespace),
@@ -48,7 +48,7 @@ async def test_a_list_not_older_than_a_write_contains_it(api: Api, namespace: st
     assert [item["metadata"]["name"] for item in listed["items"]] == ["item"]
 
 
-async def test_a_list_at_an_exact_version_shows_the_past(api: Api, namespace: str) -> None:
+async def test_exact_version_returns_past_state(api: Api, namespace: str) -> None:
     first = await api.create(config_maps(namespace), config_map("first"))
     await api.create(config_maps(namespace), config_map("second"))
     version = first["metadata"]["resourceVersion"]
@@ -57,7 +57,7 @@ async def test_a_list_at_an_exact_version_shows_the_past(api: Api, namespace: st
     assert listed["metadata"]["resourceVersion"] == version
 
 
-async def test_items_of_a_list_of_built_in_objects_carry_no_kind(api: Api, namespace: str) -> None:
+async def test_builtin_list_items_omit_kind(api: Api, namespace: str) -> None:
     await api.create(hpas(namespace), hpa("web"))
     listed = await api.get(hpas(namespace))
     assert (listed["kind"], listed["apiVersion"]) == ("HorizontalPodAutoscalerList", "autoscaling/v2")
@@ -67,7 +67,7 @@ async def test_items_of_a_list_of_built_in_objects_carry_no_kind(api: Api, names
         assert "apiVersion" not in item
 
 
-async def test_an_empty_list_has_items(api: Api, namespace: str) -> None:
+async def test_empty_list_has_items_field(api: Api, namespace: str) -> None:
     assert (await api.get(hpas(namespace)))["items"] == []
 
 
@@ -75,20 +75,20 @@ async def test_version_zero_ignores_the_limit(api: Api, namespace: str) -> None:
     for index in range(3):
         await api.create(config_maps(namespace), config_map(f"item-{index}"))
     version = (await api.get(config_maps(namespace)))["metadata"]["resourceVersion"]
-    # The cache that answers version 0 may lag; asking for a version first makes it catch up.
+    # Version 0 is served from a cache that may lag. This request waits for the cache to catch up.
     await api.get(config_maps(namespace), resourceVersion=version, resourceVersionMatch="NotOlderThan")
     listed = await api.get(config_maps(namespace), resourceVersion="0", limit=1)
     assert len(listed["items"]) == 3
     assert not listed["metadata"].get("continue")
 
 
-async def test_a_version_from_the_future_is_refused_with_a_cause(api: Api, namespace: str) -> None:
+async def test_future_version_is_rejected(api: Api, namespace: str) -> None:
     answer = await api.request("GET", config_maps(namespace), parameters={"resourceVersion": 2**53})
     assert (answer.status, answer.body["reason"]) == (504, "Timeout")
     assert answer.body["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
 
 
-async def test_set_based_selectors_select(api: Api, namespace: str) -> None:
+async def test_label_selectors(api: Api, namespace: str) -> None:
     for name, tier in (("a", "web"), ("b", "db"), ("c", "")):
         labels = {"tier": tier} if tier else {}
         await api.create(config_maps(namespace), config_map(name, **labels))
@@ -106,6 +106,6 @@ async def test_set_based_selectors_select(api: Api, namespace: str) -> None:
         assert [item["metadata"]["name"] for item in listed["items"]] == names, selector
 
 
-async def test_an_unreadable_selector_is_a_bad_request(api: Api, namespace: str) -> None:
+async def test_malformed_selector_is_bad_request(api: Api, namespace: str) -> None:
     answer = await api.request("GET", config_maps(namespace), parameters={"labelSelector": "a===b"})
     assert (answer.status, answer.body["reason"]) == (400, "BadRequest")

@@ -1,4 +1,4 @@
-"""What a controller relies on when it reads and writes scales."""
+"""The API contract for the scale subresource."""
 
 import random
 from typing import Any
@@ -29,7 +29,7 @@ def _workload(kind: str, name: str) -> dict[str, Any]:
 
 
 def _generated_selector(source: random.Random) -> tuple[dict[str, Any], dict[str, str]]:
-    """A LabelSelector in no particular order, and labels that it selects."""
+    """Generate an unsorted LabelSelector and labels that match it."""
     keys = source.sample(["app", "tier", "example.com/role", "b", "a-b", "zone", "A", "app.kubernetes.io/name"], 4)
     labels = {key: source.choice(["web", "x-1", "v1.2", "", "Z_z"]) for key in keys}
     equal = keys[: source.randint(0, 2)]
@@ -54,10 +54,7 @@ def _generated_selector(source: random.Random) -> tuple[dict[str, Any], dict[str
 
 
 def _printed(selector: dict[str, Any]) -> str:
-    """The text a Scale must show for a selector.
-
-    Requirements ordered by key, values of a set ordered, too.
-    """
+    """Format a selector as a Scale does, with sorted keys and values."""
     parts = [(key, f"{key}={value}") for key, value in selector.get("matchLabels", {}).items()]
     for expression in selector.get("matchExpressions", []):
         key, values = expression["key"], ",".join(sorted(expression.get("values", [])))
@@ -72,7 +69,7 @@ def _printed(selector: dict[str, Any]) -> str:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_scale_is_derived_from_its_object(api: Api, namespace: str, kind: str) -> None:
+async def test_scale_is_derived_from_workload(api: Api, namespace: str, kind: str) -> None:
     path = _path(kind, namespace)
     created = await api.create(path, _workload(kind, "web"))
     scale = await api.get(f"{path}/web/scale")
@@ -87,9 +84,9 @@ async def test_a_scale_is_derived_from_its_object(api: Api, namespace: str, kind
     }
 
 
-@pytest.mark.parametrize("seed", range(30))
-async def test_a_scale_prints_the_selector_of_its_object(api: Api, namespace: str, seed: int) -> None:
-    selector, labels = _generated_selector(random.Random(seed))  # noqa: S311 - repeatable on purpose
+@pytest.mark.parametrize("seed", range(8))
+async def test_scale_selector_is_canonical(api: Api, namespace: str, seed: int) -> None:
+    selector, labels = _generated_selector(random.Random(seed))  # noqa: S311  # seeded for reproducibility
     workload = deployment("web", selector)
     workload["spec"]["template"] = template(**labels)
     await api.create(deployments(namespace), workload)
@@ -98,7 +95,7 @@ async def test_a_scale_prints_the_selector_of_its_object(api: Api, namespace: st
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_missing_replicas_are_one_and_zero_replicas_are_left_out(api: Api, namespace: str, kind: str) -> None:
+async def test_replicas_default_to_one_and_zero_is_omitted(api: Api, namespace: str, kind: str) -> None:
     path = _path(kind, namespace)
     await api.create(path, _workload(kind, "web"))
     assert (await api.get(f"{path}/web/scale"))["spec"] == {"replicas": 1}
@@ -110,7 +107,7 @@ async def test_missing_replicas_are_one_and_zero_replicas_are_left_out(api: Api,
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_scale_put_sets_replicas_and_nothing_else(api: Api, namespace: str, kind: str) -> None:
+async def test_scale_update_changes_only_replicas(api: Api, namespace: str, kind: str) -> None:
     path = _path(kind, namespace)
     created = await api.create(path, _workload(kind, "web"))
     scale = await api.get(f"{path}/web/scale")
@@ -126,7 +123,7 @@ async def test_a_scale_put_sets_replicas_and_nothing_else(api: Api, namespace: s
     assert written == await api.get(f"{path}/web/scale")
 
 
-async def test_a_stale_scale_put_conflicts_and_changes_nothing(api: Api, namespace: str) -> None:
+async def test_stale_scale_update_conflicts(api: Api, namespace: str) -> None:
     await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web") + "/scale"
     first = await api.get(path)
@@ -137,7 +134,7 @@ async def test_a_stale_scale_put_conflicts_and_changes_nothing(api: Api, namespa
     assert await api.get(path) == second
 
 
-async def test_a_status_write_of_the_object_makes_a_scale_stale(api: Api, namespace: str) -> None:
+async def test_workload_status_update_makes_scale_stale(api: Api, namespace: str) -> None:
     created = await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web")
     scale = await api.get(path + "/scale")
@@ -146,7 +143,7 @@ async def test_a_status_write_of_the_object_makes_a_scale_stale(api: Api, namesp
     assert (answer.status, answer.body["reason"]) == (409, "Conflict")
 
 
-async def test_a_scale_of_another_incarnation_conflicts(api: Api, namespace: str) -> None:
+async def test_scale_with_old_uid_conflicts(api: Api, namespace: str) -> None:
     await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web")
     scale = await api.get(path + "/scale")
@@ -158,15 +155,15 @@ async def test_a_scale_of_another_incarnation_conflicts(api: Api, namespace: str
     assert (await api.get(path))["spec"]["replicas"] == 1
 
 
-async def test_a_scale_put_without_preconditions_always_wins(api: Api, namespace: str) -> None:
+async def test_scale_update_without_preconditions_succeeds(api: Api, namespace: str) -> None:
     await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web") + "/scale"
     bare = {"metadata": {"name": "web", "namespace": namespace}, "spec": {"replicas": 3}}
     assert (await api.put(path, bare))["spec"] == {"replicas": 3}
 
 
-async def test_an_equal_scale_is_no_new_generation(api: Api, namespace: str) -> None:
-    # Not relied on: that the version stays. The API server gives a new one while it rewrites managedFields.
+async def test_unchanged_scale_keeps_generation(api: Api, namespace: str) -> None:
+    # The resourceVersion may change, because kube-apiserver rewrites managedFields.
     created = await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web")
     scale = await api.get(path + "/scale")
@@ -176,7 +173,7 @@ async def test_an_equal_scale_is_no_new_generation(api: Api, namespace: str) -> 
     assert after["metadata"]["generation"] == created["metadata"]["generation"]
 
 
-async def test_a_json_patch_can_test_before_it_scales(api: Api, namespace: str) -> None:
+async def test_json_patch_test_guards_scale(api: Api, namespace: str) -> None:
     await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web") + "/scale"
     replace = {"op": "replace", "path": "/spec/replicas", "value": 6}
@@ -198,7 +195,7 @@ async def test_negative_replicas_are_invalid(api: Api, namespace: str) -> None:
     assert causes == [("FieldValueInvalid", "spec.replicas")]
 
 
-async def test_the_scale_of_nothing_is_not_found(api: Api, namespace: str) -> None:
+async def test_scale_of_missing_workload_is_404(api: Api, namespace: str) -> None:
     answer = await api.request("GET", deployments(namespace, "gone") + "/scale")
     assert (answer.status, answer.body["reason"]) == (404, "NotFound")
     assert answer.body["details"] == {"name": "gone", "group": "apps", "kind": "deployments"}

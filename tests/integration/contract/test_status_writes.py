@@ -1,4 +1,4 @@
-"""What a controller relies on when it writes the status of an HPA."""
+"""The API contract for HPAs and their status subresource."""
 
 import copy
 from typing import Any
@@ -29,12 +29,12 @@ STATUS: dict[str, Any] = {
 }
 
 
-async def test_a_new_hpa_has_an_empty_status_whatever_was_sent(api: Api, namespace: str) -> None:
+async def test_create_ignores_status(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), {**hpa("web"), "status": STATUS})
     assert created["status"] == {"desiredReplicas": 0, "currentMetrics": None}
 
 
-async def test_a_status_put_sets_the_status_and_not_the_spec(api: Api, namespace: str) -> None:
+async def test_status_update_ignores_spec(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     sent = copy.deepcopy(created)
     sent["status"] = STATUS
@@ -45,7 +45,7 @@ async def test_a_status_put_sets_the_status_and_not_the_spec(api: Api, namespace
     assert await api.get(hpas(namespace, "web")) == updated
 
 
-async def test_a_status_put_replaces_the_metadata_it_is_sent(api: Api, namespace: str) -> None:
+async def test_status_update_replaces_metadata(api: Api, namespace: str) -> None:
     owner = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -78,7 +78,7 @@ async def test_a_status_put_replaces_the_metadata_it_is_sent(api: Api, namespace
     assert stripped["metadata"]["creationTimestamp"] == created["metadata"]["creationTimestamp"]
 
 
-async def test_a_merge_patch_of_the_status_leaves_the_metadata_alone(api: Api, namespace: str) -> None:
+async def test_status_patch_keeps_metadata(api: Api, namespace: str) -> None:
     first = hpa("web")
     first["metadata"] |= {"labels": {"team": "a"}, "annotations": {"note": "kept"}}
     created = await api.create(hpas(namespace), first)
@@ -94,7 +94,7 @@ async def test_a_merge_patch_of_the_status_leaves_the_metadata_alone(api: Api, n
     assert (stale.status, stale.body["reason"]) == (409, "Conflict")
 
 
-async def test_a_stale_status_put_conflicts_and_changes_nothing(api: Api, namespace: str) -> None:
+async def test_stale_status_update_conflicts(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     first = await api.put(hpas(namespace, "web") + "/status", {**created, "status": STATUS})
     stale = {**created, "status": {**STATUS, "desiredReplicas": 4}}
@@ -110,14 +110,14 @@ async def test_a_stale_status_put_conflicts_and_changes_nothing(api: Api, namesp
     assert await api.get(hpas(namespace, "web")) == first
 
 
-async def test_an_equal_status_is_no_new_version(api: Api, namespace: str) -> None:
+async def test_unchanged_status_keeps_version(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     first = await api.put(hpas(namespace, "web") + "/status", {**created, "status": STATUS})
     second = await api.put(hpas(namespace, "web") + "/status", {**first, "status": STATUS})
     assert second["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
 
 
-async def test_a_spec_put_does_not_touch_the_status(api: Api, namespace: str) -> None:
+async def test_spec_update_ignores_status(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     with_status = await api.put(hpas(namespace, "web") + "/status", {**created, "status": STATUS})
     sent = copy.deepcopy(with_status)
@@ -128,14 +128,40 @@ async def test_a_spec_put_does_not_touch_the_status(api: Api, namespace: str) ->
     assert updated["status"] == with_status["status"]
 
 
-async def test_an_hpa_has_no_generation(api: Api, namespace: str) -> None:
-    created = await api.create(hpas(namespace), hpa("web"))
-    changed = await api.put(hpas(namespace, "web"), {**created, "spec": {**created["spec"], "maxReplicas": 8}})
-    assert "generation" not in created["metadata"]
-    assert "generation" not in changed["metadata"]
+async def test_generation_counts_spec_changes_after_defaulting(api: Api, namespace: str) -> None:
+    path = hpas(namespace, "web")
+    versions = [
+        await api.create(hpas(namespace), {**hpa("web"), "metadata": {"name": "web", "generation": -3}}),
+        await api.put(path, {**hpa("web"), "metadata": {"name": "web", "annotations": {"a": "b"}}}),
+        await api.put(path + "/status", {**hpa("web"), "status": STATUS}),
+        await api.put(path, {**hpa("web"), "spec": {**hpa("web")["spec"], "maxReplicas": 8}}),
+    ]
+    assert [version["metadata"]["generation"] for version in versions] == [1, 1, 1, 2]
 
 
-async def test_times_of_a_status_lose_their_fractions(api: Api, namespace: str) -> None:
+async def test_observed_generation_is_stored_unless_negative(api: Api, namespace: str) -> None:
+    await api.create(hpas(namespace), hpa("web"))
+    path = hpas(namespace, "web") + "/status"
+    condition = {**STATUS["conditions"][0], "observedGeneration": 1}
+    status = {**STATUS, "observedGeneration": 0, "conditions": [condition]}
+    assert (await api.put(path, {**hpa("web"), "status": status}))["status"] == status
+    condition["observedGeneration"] = -1
+    answer = await api.request("PUT", path, {**hpa("web"), "status": status})
+    assert [cause["field"] for cause in answer.body["details"]["causes"]] == ["status.conditions[0].observedGeneration"]
+
+
+async def test_managed_fields_record_only_writers_that_change_status(api: Api, namespace: str) -> None:
+    await api.create(hpas(namespace), hpa("web"))
+    path = hpas(namespace, "web")
+    for manager in ("first", "second"):
+        await api.put(f"{path}/status?fieldManager={manager}", {**await api.get(path), "status": STATUS})
+    entries = (await api.get(path))["metadata"]["managedFields"]
+    [entry] = [entry for entry in entries if entry.get("subresource") == "status"]
+    assert entry["manager"] == "first"
+    assert entry["time"]
+
+
+async def test_status_times_are_truncated_to_seconds(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     sent = {**created, "status": {**STATUS, "lastScaleTime": "2026-01-02T03:04:05.987654Z"}}
     updated = await api.put(hpas(namespace, "web") + "/status", sent)

@@ -1,4 +1,4 @@
-"""What a controller relies on when it watches."""
+"""The API contract for watches."""
 
 import asyncio
 from typing import Any
@@ -11,7 +11,7 @@ def _described(events: list[Any]) -> list[tuple[str, str]]:
     return [(event["type"], event["object"]["metadata"]["name"]) for event in events]
 
 
-async def test_a_watch_from_a_lists_version_misses_and_repeats_nothing(api: Api, namespace: str) -> None:
+async def test_watch_from_list_version_gets_each_change_once(api: Api, namespace: str) -> None:
     await api.create(config_maps(namespace), config_map("before"))
     listed = await api.get(config_maps(namespace))
     await api.create(config_maps(namespace), config_map("between"))
@@ -33,7 +33,7 @@ async def test_a_watch_from_a_lists_version_misses_and_repeats_nothing(api: Api,
     assert versions[0] > int(version)
 
 
-async def test_a_watch_from_any_event_goes_on_after_it(api: Api, namespace: str) -> None:
+async def test_watch_resumes_after_any_event(api: Api, namespace: str) -> None:
     created = [await api.create(config_maps(namespace), config_map(f"item-{index}")) for index in range(4)]
     for index, item in enumerate(created):
         version = item["metadata"]["resourceVersion"]
@@ -42,7 +42,7 @@ async def test_a_watch_from_any_event_goes_on_after_it(api: Api, namespace: str)
         assert _described(seen) == [("ADDED", f"item-{later}") for later in range(index + 1, 4)]
 
 
-async def test_events_carry_whole_objects_with_their_kind(api: Api, namespace: str) -> None:
+async def test_events_contain_complete_objects(api: Api, namespace: str) -> None:
     version = (await api.get(hpas(namespace)))["metadata"]["resourceVersion"]
     async with api.watch(hpas(namespace), resourceVersion=version) as events:
         created = await api.create(hpas(namespace), hpa("web"))
@@ -51,7 +51,7 @@ async def test_events_carry_whole_objects_with_their_kind(api: Api, namespace: s
     assert created["kind"] == "HorizontalPodAutoscaler"
 
 
-async def test_a_watch_without_a_version_begins_with_the_present_state(api: Api, namespace: str) -> None:
+async def test_watch_without_version_starts_with_current_state(api: Api, namespace: str) -> None:
     await api.create(config_maps(namespace), config_map("one"))
     await api.create(config_maps(namespace), config_map("two"))
     async with api.watch(config_maps(namespace)) as events:
@@ -59,7 +59,7 @@ async def test_a_watch_without_a_version_begins_with_the_present_state(api: Api,
     assert sorted(_described(seen)) == [("ADDED", "one"), ("ADDED", "two")]
 
 
-async def test_initial_events_end_with_a_marked_bookmark(api: Api, namespace: str) -> None:
+async def test_initial_events_end_with_bookmark(api: Api, namespace: str) -> None:
     for index in range(3):
         await api.create(hpas(namespace), hpa(f"item-{index}"))
     listed = await api.get(hpas(namespace))
@@ -81,7 +81,7 @@ async def test_initial_events_end_with_a_marked_bookmark(api: Api, namespace: st
     assert event == {"type": "ADDED", "object": later}
 
 
-async def test_the_version_of_the_marked_bookmark_resumes_the_watch(api: Api, namespace: str) -> None:
+async def test_watch_resumes_from_bookmark(api: Api, namespace: str) -> None:
     await api.create(config_maps(namespace), config_map("before"))
     async with api.watch(
         config_maps(namespace),
@@ -96,10 +96,8 @@ async def test_the_version_of_the_marked_bookmark_resumes_the_watch(api: Api, na
         assert _described(await events.take(1)) == [("ADDED", "after")]
 
 
-async def test_a_forgotten_version_is_answered_with_410_and_never_with_a_gap(api: Api, namespace: str) -> None:
-    # Relied on: from a version the server no longer knows, it says 410 Expired (as a status or as an ERROR
-    # event); as long as it still knows it, every change since then arrives. Which of the two depends on the
-    # server's memory.
+async def test_old_version_expires_instead_of_skipping_events(api: Api, namespace: str) -> None:
+    # The server must either return 410 or deliver every change. The size of its history decides which.
     names = [f"item-{index:03}" for index in range(LAB_HISTORY_LIMIT * 2)]
     for name in names:
         await api.create(config_maps(namespace), config_map(name))
@@ -114,12 +112,12 @@ async def test_a_forgotten_version_is_answered_with_410_and_never_with_a_gap(api
             assert _described(seen) == [("ADDED", name) for name in names]
 
 
-async def test_a_watch_ends_when_its_time_is_over(api: Api, namespace: str) -> None:
+async def test_watch_ends_at_timeout(api: Api, namespace: str) -> None:
     async with asyncio.timeout(ANSWER_S), api.watch(config_maps(namespace), timeoutSeconds=1) as events:
         assert await events.next() is None
 
 
-async def test_an_object_that_leaves_the_selection_is_deleted_for_the_watcher(api: Api, namespace: str) -> None:
+async def test_object_leaving_selector_is_reported_deleted(api: Api, namespace: str) -> None:
     version = (await api.get(config_maps(namespace)))["metadata"]["resourceVersion"]
     item = config_maps(namespace, "item")
 
@@ -143,12 +141,12 @@ async def test_an_object_that_leaves_the_selection_is_deleted_for_the_watcher(ap
     assert seen[0]["object"] == entered
     assert seen[2]["object"] == entered_again
     gone = seen[1]["object"]["metadata"]
-    # The state is the last one that was selected, the version that of the write which ended it.
+    # The event has the last matching state, with the resourceVersion of the write that stopped the match.
     assert gone["labels"] == {"tier": "web"}
     assert gone["resourceVersion"] == left["metadata"]["resourceVersion"]
 
 
-async def test_the_event_of_a_deletion_carries_the_last_state_and_a_new_version(api: Api, namespace: str) -> None:
+async def test_deleted_event_has_final_state_and_new_version(api: Api, namespace: str) -> None:
     created = await api.create(config_maps(namespace), config_map("item"))
     version = created["metadata"]["resourceVersion"]
     async with api.watch(config_maps(namespace), resourceVersion=version) as events:
@@ -159,7 +157,7 @@ async def test_the_event_of_a_deletion_carries_the_last_state_and_a_new_version(
     assert int(event["object"]["metadata"]["resourceVersion"]) > int(version)
 
 
-async def test_a_write_that_changes_nothing_is_no_event(api: Api, namespace: str) -> None:
+async def test_noop_update_sends_no_event(api: Api, namespace: str) -> None:
     created = await api.create(config_maps(namespace), config_map("item"))
     version = created["metadata"]["resourceVersion"]
     same = await api.put(config_maps(namespace, "item"), config_map("item"))
@@ -169,7 +167,7 @@ async def test_a_write_that_changes_nothing_is_no_event(api: Api, namespace: str
         assert _described(await events.take(1)) == [("ADDED", "other")]
 
 
-async def test_a_field_selector_restricts_a_watch(api: Api, namespace: str) -> None:
+async def test_field_selector_filters_watch(api: Api, namespace: str) -> None:
     version = (await api.get(config_maps(namespace)))["metadata"]["resourceVersion"]
     selector = "metadata.name=wanted"
     async with api.watch(config_maps(namespace), resourceVersion=version, fieldSelector=selector) as events:

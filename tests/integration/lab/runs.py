@@ -13,8 +13,8 @@ from controller.cli.commands.lab.board import Board
 from controller.cli.commands.lab.options import asked_prometheus, pointed, settings_for
 from controller.cli.commands.lab.runner import LabTime
 from controller.kube.config import load
+from controller.lab.clock import ScaledLoop
 from controller.lab.lab import Lab
-from controller.lab.scaled_loop import scaled_loop_factory
 from controller.lab.scenario.model import Scenario
 from controller.manager.manager import Manager
 from controller.manager.wiring import Components
@@ -97,5 +97,5 @@ def in_fast_time(story: Callable[[], Awaitable[T]], speed: float = SPEED) -> T:
     async def told() -> T:
         return await story()
 
-    with structlog.testing.capture_logs(), asyncio.Runner(loop_factory=scaled_loop_factory(speed)) as runner:
+    with structlog.testing.capture_logs(), asyncio.Runner(loop_factory=lambda: ScaledLoop(speed)) as runner:
         return runner.run(told())

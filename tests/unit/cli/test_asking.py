@@ -11,7 +11,7 @@ from controller.analysis.explain.top import PATH, TopResponse
 from controller.cli.remote.client import ControllerClient
 from controller.cli.remote.location import ControllerLocation
 from controller.cli.remote.request import WatchErrorReporter, get_json, poll
-from controller.lab.scaled_loop import scaled_loop_factory
+from controller.lab.clock import ScaledLoop
 from tests.unit.cli.explain_cluster import WAIT_S, Follower, fake_cluster, lease, pod
 from tests.unit.cli.top_server import API, WEB, listening, topped
 
@@ -24,7 +24,7 @@ async def ask(controller: ControllerClient) -> tuple[bytes, TopResponse]:
 
 
 def test_where_one_decides_no_longer_the_next_question_is_for_whoever_does(tmp_path: Path) -> None:
-    with asyncio.Runner(loop_factory=scaled_loop_factory(SPEED)) as runner:
+    with asyncio.Runner(loop_factory=lambda: ScaledLoop(SPEED)) as runner:
         runner.run(asked_until_another_decides(tmp_path))
 
 

@@ -1,4 +1,4 @@
-"""A certificate for 127.0.0.1, made when it is needed."""
+"""Self-signed certificates for 127.0.0.1."""
 
 import ipaddress
 from datetime import UTC, datetime
@@ -14,10 +14,7 @@ _BEGIN, _END = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=UTC
 
 
 def make_certificate(folder: Path, called: str = "lab", *, encrypted: bool = False) -> ServingCertificate:
-    """Files with a key and a certificate that is its own authority; who trusts two of them needs two names.
-
-    An encrypted key has a pass phrase.
-    """
+    """Write a key and a self-signed certificate. Certificates in one trust store need different common names."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, called)])
     certificate = (

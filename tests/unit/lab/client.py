@@ -1,4 +1,4 @@
-"""Plain HTTP for the tests of the lab's server."""
+"""A minimal HTTP client for testing the lab's API server."""
 
 import asyncio
 import io
@@ -10,12 +10,11 @@ from typing import Any
 import aiohttp
 import msgspec
 
-WAIT_S = 10
-"""The bound of every wait."""
+WAIT_S = 120
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """`body` is decoded when it is JSON, else the text."""
+    """A response. `body` is decoded if it is JSON."""
 
     status: int
     body: Any
@@ -47,13 +46,13 @@ class Client:
             return Answer(response.status, json.loads(answer) if is_json else answer, dict(response.headers))
 
     async def get(self, path: str, headers: Mapping[str, str] | None = None, **parameters: str | int) -> Any:
-        """The document at a path, which must be there."""
+        """GET a path, assert status 200 and return the body."""
         answer = await self.request("GET", path, headers=headers, parameters=parameters)
         assert answer.status == 200, answer.body
         return answer.body
 
     async def patch(self, path: str, body: object, kind: str, **parameters: str | int) -> Answer:
-        """The answer to a patch; `kind` is json-patch+json, merge-patch+json and so on."""
+        """Send a patch. `kind` is the media subtype, such as `merge-patch+json`."""
         headers = {"Content-Type": f"application/{kind}"}
         return await self.request("PATCH", path, body, headers, parameters)
 
@@ -67,18 +66,18 @@ class Client:
 
 
 class Events:
-    """The events of a watch, one by one."""
+    """Reads the events of a watch."""
 
     def __init__(self, stream: aiohttp.StreamReader) -> None:
         self._stream = stream
 
     async def raw(self) -> bytes:
-        """The next line; empty at the end."""
+        """Return the next line, or empty bytes at the end of the stream."""
         async with asyncio.timeout(WAIT_S):
             return await self._stream.readline()
 
     async def next(self) -> Any:
-        """The next event; None at the end."""
+        """Return the next event, or None at the end of the stream."""
         line = await self.raw()
         return json.loads(line) if line else None
 

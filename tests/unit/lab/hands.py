@@ -1,8 +1,59 @@
-"""Time that stands still until a test moves it."""
+"""Simulated time for lab tests."""
+
+import asyncio
+import selectors
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+_POLL_S = 0.001
+_STEP_MIN_S = 1e-6
+_STEP_MAX_S = 0.25
+
+
+class _IdleSelector(selectors.DefaultSelector):
+    now_s = 0.0
+    executor_jobs = 0
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        events = super().select(0 if timeout == 0 else _POLL_S)
+        if timeout and not events and not self.executor_jobs:
+            # Take small steps, so that data that is still in the kernel cannot miss a timeout.
+            self.now_s += min(max(timeout, _STEP_MIN_S), _STEP_MAX_S)
+        return events
+
+
+class VirtualTimeLoop(asyncio.SelectorEventLoop):
+    """An event loop whose time advances only while no callback, socket or executor job has work.
+
+    Computation takes no loop time, so clients and servers in this loop behave the same on a slow machine.
+    """
+
+    def __init__(self) -> None:
+        self._idle = _IdleSelector()
+        super().__init__(self._idle)
+
+    def time(self) -> float:
+        return self._idle.now_s
+
+    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+        future = super().run_in_executor(executor, func, *args)
+        self._idle.executor_jobs += 1
+        future.add_done_callback(self._on_job_done)
+        return future
+
+    def _on_job_done(self, _: object) -> None:
+        self._idle.executor_jobs -= 1
+
+
+def run_in_virtual_time(main: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
+        return runner.run(main())
 
 
 class Hands:
-    """A monotonic source; `now_s` is set by the test."""
+    """A monotonic time source that tests advance by setting `now_s`."""
 
     def __init__(self) -> None:
         self.now_s = 0.0

@@ -1,4 +1,4 @@
-"""Objects for the tests of the lab."""
+"""Object builders and API paths for lab tests."""
 
 from typing import Any
 
@@ -43,7 +43,7 @@ def config_map(name: str, **metadata: Any) -> dict[str, Any]:
 
 
 def owned(name: str, owner: dict[str, Any], **reference: Any) -> dict[str, Any]:
-    """A ConfigMap that belongs to another object."""
+    """Build a ConfigMap owned by `owner`."""
     entry = {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],

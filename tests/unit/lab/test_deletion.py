@@ -21,7 +21,7 @@ def _heard(cluster: Cluster, resource: str) -> list[tuple[str, str]]:
     return heard
 
 
-def test_finalizers_hold_a_deletion_up(cluster: Cluster, hands: Hands) -> None:
+def test_finalizers_delay_deletion(cluster: Cluster, hands: Hands) -> None:
     cluster.create("configmaps", config_map("a", finalizers=["example.com/one", "example.com/two"]))
     hands.now_s = 5
     assert not cluster.delete("configmaps", "a")
@@ -37,7 +37,7 @@ def test_finalizers_hold_a_deletion_up(cluster: Cluster, hands: Hands) -> None:
     assert heard == [("DELETED", "a")]
 
 
-def test_what_only_the_owner_held_goes_with_it(cluster: Cluster) -> None:
+def test_deletion_cascades_to_dependents(cluster: Cluster) -> None:
     owner = cluster.create("configmaps", config_map("owner"))
     child = cluster.create("configmaps", owned("child", owner))
     cluster.create("configmaps", owned("grandchild", child))
@@ -46,7 +46,7 @@ def test_what_only_the_owner_held_goes_with_it(cluster: Cluster) -> None:
     assert names(cluster) == ["stranger"]
 
 
-def test_what_has_another_owner_only_loses_the_reference(cluster: Cluster) -> None:
+def test_dependent_with_second_owner_survives(cluster: Cluster) -> None:
     first = cluster.create("configmaps", config_map("first"))
     second = cluster.create("configmaps", config_map("second"))
     shared = owned("shared", first)
@@ -59,14 +59,14 @@ def test_what_has_another_owner_only_loses_the_reference(cluster: Cluster) -> No
     assert names(cluster) == []
 
 
-def test_orphans_stay(cluster: Cluster) -> None:
+def test_orphan_policy_keeps_dependents(cluster: Cluster) -> None:
     owner = cluster.create("configmaps", config_map("owner"))
     cluster.create("configmaps", owned("child", owner))
     cluster.delete("configmaps", "owner", options=DeleteOptions(propagation="Orphan"))
     assert "ownerReferences" not in cluster.get("configmaps", "child")["metadata"]
 
 
-def test_foreground_deletion_waits_for_what_blocks_it(cluster: Cluster) -> None:
+def test_foreground_deletion_waits_for_blocking_dependents(cluster: Cluster) -> None:
     owner = cluster.create("configmaps", config_map("owner"))
     child = owned("child", owner, blockOwnerDeletion=True)
     child["metadata"]["finalizers"] = ["example.com/hold"]
@@ -79,13 +79,13 @@ def test_foreground_deletion_waits_for_what_blocks_it(cluster: Cluster) -> None:
     assert names(cluster) == []
 
 
-def test_foreground_deletion_of_something_alone_ends_at_once(cluster: Cluster) -> None:
+def test_foreground_deletion_without_dependents_is_immediate(cluster: Cluster) -> None:
     cluster.create("configmaps", config_map("alone"))
     assert cluster.delete("configmaps", "alone", options=DeleteOptions(propagation="Foreground"))
     assert names(cluster) == []
 
 
-def test_a_reference_to_an_earlier_incarnation_holds_nothing(cluster: Cluster) -> None:
+def test_owner_with_stale_uid_does_not_keep_dependent(cluster: Cluster) -> None:
     owner = cluster.create("configmaps", config_map("owner"))
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": "an-earlier-one"}
     child = owned("child", owner)
@@ -101,7 +101,7 @@ def _scheduled(**options: Any) -> dict[str, Any]:
     return wanted
 
 
-def test_a_pod_on_a_node_gets_time_to_end(cluster: Cluster, hands: Hands) -> None:
+def test_scheduled_pod_gets_grace_period(cluster: Cluster, hands: Hands) -> None:
     cluster.create("pods", _scheduled(terminationGracePeriodSeconds=45))
     heard = _heard(cluster, "pods")
     hands.now_s = 10
@@ -111,7 +111,7 @@ def test_a_pod_on_a_node_gets_time_to_end(cluster: Cluster, hands: Hands) -> Non
         "2026-01-01T00:00:55Z",
         45,
     )
-    # A longer period changes nothing, a shorter one does.
+    # The grace period can only be shortened.
     revision = cluster.revision
     assert not cluster.delete("pods", "a", options=DeleteOptions(grace_period_s=60))
     assert cluster.revision == revision
@@ -122,13 +122,13 @@ def test_a_pod_on_a_node_gets_time_to_end(cluster: Cluster, hands: Hands) -> Non
 
 
 @pytest.mark.parametrize("unbound", [pod("a"), {**_scheduled(), "status": {"phase": "Succeeded"}}])
-def test_a_pod_that_runs_nowhere_goes_at_once(cluster: Cluster, unbound: dict[str, Any]) -> None:
+def test_unscheduled_or_finished_pod_is_deleted_immediately(cluster: Cluster, unbound: dict[str, Any]) -> None:
     cluster.create("pods", unbound, with_status=True)
     assert cluster.delete("pods", "a")
     assert cluster.find("pods", "a") is None
 
 
-def test_preconditions_of_a_deletion(cluster: Cluster) -> None:
+def test_delete_checks_preconditions(cluster: Cluster) -> None:
     created = cluster.create("configmaps", config_map("a"))
     for options in (DeleteOptions(uid="another"), DeleteOptions(resource_version="1")):
         with pytest.raises(ApiError) as caught:
@@ -140,7 +140,7 @@ def test_preconditions_of_a_deletion(cluster: Cluster) -> None:
     assert names(cluster) == ["a"]
 
 
-def test_a_namespace_takes_its_content_along(cluster: Cluster) -> None:
+def test_namespace_deletion_removes_contents(cluster: Cluster) -> None:
     cluster.create("namespaces", {"metadata": {"name": "team"}})
     cluster.create("configmaps", config_map("a", namespace="team"))
     cluster.create("pods", pod("b", "team"))
@@ -149,7 +149,7 @@ def test_a_namespace_takes_its_content_along(cluster: Cluster) -> None:
     assert cluster.find("namespaces", "team") is None
 
 
-def test_a_namespace_waits_for_its_content(cluster: Cluster) -> None:
+def test_namespace_deletion_waits_for_finalizers(cluster: Cluster) -> None:
     cluster.create("namespaces", {"metadata": {"name": "team"}})
     cluster.create("configmaps", config_map("a", namespace="team", finalizers=["example.com/hold"]))
     assert not cluster.delete("namespaces", "team")
@@ -160,12 +160,12 @@ def test_a_namespace_waits_for_its_content(cluster: Cluster) -> None:
     assert cluster.find("namespaces", "team") is None
 
 
-def test_the_namespaces_of_the_system_stay(cluster: Cluster) -> None:
+def test_system_namespace_cannot_be_deleted(cluster: Cluster) -> None:
     with pytest.raises(ApiError, match="may not be deleted"):
         cluster.delete("namespaces", "default")
 
 
-def test_a_kind_goes_with_its_definition(cluster: Cluster) -> None:
+def test_crd_deletion_removes_custom_objects(cluster: Cluster) -> None:
     cluster.create(DEFINITIONS, rollout_definition())
     cluster.create("rollouts.example.com", {"metadata": {"name": "web"}, "spec": {"replicas": 1}})
     heard = _heard(cluster, "rollouts.example.com")

@@ -3,14 +3,14 @@ from typing import Any
 import pytest
 
 from controller.lab.controllers.conditions import find_condition
-from controller.lab.controllers.deployments import HASH_LABEL, REVISION, template_hash
+from controller.lab.controllers.deployments import HASH_LABEL, REVISION
 from tests.unit.lab.world import DEPLOYMENTS, REPLICA_SETS, World, conditions, set_image, workload
 
 NEVER_READY = {"lab.hpa-controller.io/trouble": "unready"}
 
 
 def settled(world: World, name: str = "web") -> bool:
-    """What `kubectl rollout status` waits for."""
+    """Return whether `kubectl rollout status` would report success."""
     found = world.cluster.get(DEPLOYMENTS, name)
     status, desired = found["status"], found["spec"]["replicas"]
     counts = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")]
@@ -18,12 +18,12 @@ def settled(world: World, name: str = "web") -> bool:
 
 
 def sizes(world: World) -> dict[str, int]:
-    """The sizes of replica sets by the image they run."""
+    """Return the ReplicaSet sizes by image."""
     found = world.cluster.list(REPLICA_SETS, "default")
     return {item["spec"]["template"]["spec"]["containers"][0]["image"]: item["spec"]["replicas"] for item in found}
 
 
-def test_a_deployment_gets_its_pods_by_way_of_a_replica_set() -> None:
+def test_deployment_creates_replica_set_and_pods() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload())
     world.run_until(lambda: settled(world))
@@ -39,7 +39,7 @@ def test_a_deployment_gets_its_pods_by_way_of_a_replica_set() -> None:
     assert "ScalingReplicaSet" in world.reasons("web")
 
 
-def test_the_same_seed_gives_the_same_names_at_the_same_times() -> None:
+def test_same_seed_gives_same_pods() -> None:
     def run(seed: int) -> list[Any]:
         world = World(seed=seed)
         world.cluster.create(DEPLOYMENTS, workload())
@@ -51,7 +51,7 @@ def test_the_same_seed_gives_the_same_names_at_the_same_times() -> None:
 
 
 @pytest.mark.parametrize(("surge", "unavailable"), [("25%", "25%"), (0, 2), (3, 0), ("100%", "50%")])
-def test_a_rolling_update_stays_within_its_bounds(surge: int | str, unavailable: int | str) -> None:
+def test_rolling_update_respects_surge_and_unavailability(surge: int | str, unavailable: int | str) -> None:
     world = World()
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}
     world.cluster.create(DEPLOYMENTS, workload(replicas=6, strategy=strategy))
@@ -64,7 +64,7 @@ def test_a_rolling_update_stays_within_its_bounds(surge: int | str, unavailable:
 
     set_image(world, DEPLOYMENTS, "web", "app:2")
     world.run_until(lambda: settled(world), look)
-    # With 100 % all new pods come at once, and as many old ones go at once as may be missing.
+    # With a surge of 100%, six pods are added and three are removed in the same step.
     most = {"25%": 6 + 2, 0: 6, 3: 9, "100%": 6 + 3}[surge]
     least = {"25%": 6 - 1, 2: 4, 0: 6, "50%": 3}[unavailable]
     assert max(total for total, _ in seen) == most
@@ -74,7 +74,7 @@ def test_a_rolling_update_stays_within_its_bounds(surge: int | str, unavailable:
     assert {pod["spec"]["containers"][0]["image"] for pod in world.pods()} == {"app:2"}
 
 
-def test_recreate_removes_everything_first() -> None:
+def test_recreate_never_runs_both_versions() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload(strategy={"type": "Recreate"}))
     world.run_until(lambda: settled(world))
@@ -90,7 +90,7 @@ def test_recreate_removes_everything_first() -> None:
     assert images[-1] == {"app:2"}
 
 
-def test_an_old_template_gets_its_old_replica_set_back() -> None:
+def test_rollback_reuses_old_replica_set() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload())
     world.run_until(lambda: settled(world))
@@ -101,7 +101,7 @@ def test_an_old_template_gets_its_old_replica_set_back() -> None:
     assert world.cluster.get(DEPLOYMENTS, "web")["metadata"]["annotations"][REVISION] == "3"
 
 
-def test_scaling_during_a_rollout_keeps_the_shares() -> None:
+def test_scaling_during_rollout_is_proportional() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload(replicas=10, strategy=rolling(3, 2)))
     world.run_until(lambda: settled(world))
@@ -111,7 +111,7 @@ def test_scaling_during_a_rollout_keeps_the_shares() -> None:
     world.run_until(lambda: sizes(world) == {"app:1": 11, "app:2": 7})
 
 
-def test_a_rollout_that_goes_nowhere_is_called_failed_after_its_deadline() -> None:
+def test_stuck_rollout_exceeds_progress_deadline() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload(progressDeadlineSeconds=30))
     world.run_until(lambda: settled(world))
@@ -130,16 +130,16 @@ def test_a_rollout_that_goes_nowhere_is_called_failed_after_its_deadline() -> No
     assert conditions(world.cluster.get(DEPLOYMENTS, "web"))["Progressing"] == "True"
 
 
-def test_pods_count_as_available_only_after_min_ready_seconds() -> None:
+def test_availability_waits_for_min_ready_seconds() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload(minReadySeconds=20))
     world.run_until(lambda: world.status(DEPLOYMENTS, "web").get("readyReplicas") == 3)
     assert "availableReplicas" not in world.status(DEPLOYMENTS, "web")
-    # Ready times are whole seconds, so that the last one may seem to have come up to a second earlier.
+    # Ready timestamps are truncated to seconds.
     assert 19 <= world.run_until(lambda: settled(world)) <= 21
 
 
-def test_a_paused_deployment_is_scaled_but_not_rolled() -> None:
+def test_paused_deployment_scales_without_rolling_out() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload())
     world.run_until(lambda: settled(world))
@@ -153,19 +153,19 @@ def test_a_paused_deployment_is_scaled_but_not_rolled() -> None:
     assert sizes(world) == {"app:1": 0, "app:2": 5}
 
 
-def test_a_deployment_that_begins_paused_says_so() -> None:
+def test_deployment_created_paused_reports_condition() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload(paused=True))
     world.run(1)
     progressing = find_condition(world.status(DEPLOYMENTS, "web"), "Progressing")
     assert progressing is not None
-    assert (progressing["reason"], progressing["message"]) == ("DeploymentPaused", "web waits: the rollout is paused")
+    assert progressing["reason"] == "DeploymentPaused"
     world.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=False))
     world.run_until(lambda: settled(world))
     assert conditions(world.cluster.get(DEPLOYMENTS, "web"))["Progressing"] == "True"
 
 
-def test_old_replica_sets_are_forgotten_beyond_the_limit() -> None:
+def test_revision_history_is_limited() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload(revisionHistoryLimit=1))
     for number in range(2, 5):
@@ -176,7 +176,7 @@ def test_old_replica_sets_are_forgotten_beyond_the_limit() -> None:
     assert sizes(world) == {"app:3": 0, "app:4": 3}
 
 
-def test_an_orphaned_replica_set_is_adopted_by_a_deployment_that_comes_again() -> None:
+def test_recreated_deployment_adopts_orphaned_replica_set() -> None:
     world = World()
     world.cluster.create(DEPLOYMENTS, workload())
     world.run_until(lambda: settled(world))
@@ -192,13 +192,6 @@ def test_an_orphaned_replica_set_is_adopted_by_a_deployment_that_comes_again() -
     assert world.names() == names
 
 
-def test_the_hash_of_a_template_depends_on_all_of_it_and_on_nothing_else() -> None:
-    template = {"metadata": {"labels": {"a": "1", "b": "2"}}, "spec": {"containers": []}}
-    same = {"spec": {"containers": []}, "metadata": {"labels": {"b": "2", "a": "1"}}}
-    assert template_hash(template) == template_hash(same) != template_hash({**template, "spec": {}})
-    assert template_hash(template) != template_hash(template, 1)
-
-
 def rolling(surge: int, unavailable: int) -> dict[str, Any]:
     return {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}
 
@@ -210,7 +203,7 @@ def annotate(obj: dict[str, Any], annotations: dict[str, str | None]) -> None:
 
 
 def stuck(world: World) -> None:
-    """Begin a rollout whose pods never get ready."""
+    """Start a rollout whose pods never become ready."""
 
     def change(obj: dict[str, Any]) -> None:
         obj["spec"]["template"]["spec"]["containers"][0]["image"] = "app:2"

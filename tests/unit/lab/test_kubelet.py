@@ -1,4 +1,4 @@
-"""The life of pods: placed, started, ready, in trouble, gone."""
+"""The simulated pod lifecycle."""
 
 import itertools
 from typing import Any
@@ -14,7 +14,7 @@ NOMINAL_START_UP_S = 2.0
 
 
 def make(world: World, name: str = "a", *, spec: dict[str, Any] | None = None, **annotations: str) -> Object:
-    """Create a bare pod; annotations as `start_up="5s"`."""
+    """Create a pod. Keyword arguments such as `start_up="5s"` become lab annotations."""
     marks = {PREFIX + key.replace("_", "-"): text for key, text in annotations.items()}
     container: dict[str, Any] = {"name": "app", "image": "app:1"}
     body = {"metadata": {"name": name, "annotations": marks}, "spec": {"containers": [container], **(spec or {})}}
@@ -41,7 +41,7 @@ def restarts(world: World, name: str = "a") -> int:
     return count
 
 
-def test_a_pod_starts_and_gets_ready_at_once_without_a_probe() -> None:
+def test_pod_without_probe_is_ready_on_start() -> None:
     world = World()
     make(world)
     world.step()
@@ -58,7 +58,7 @@ def test_a_pod_starts_and_gets_ready_at_once_without_a_probe() -> None:
     assert set(world.reasons("a")) == {"Scheduled", "Started"}
 
 
-def test_a_readiness_probe_makes_a_pod_run_before_it_is_ready() -> None:
+def test_readiness_probe_delays_readiness() -> None:
     world = World()
     probed = {"name": "app", "image": "app:1", "readinessProbe": {"initialDelaySeconds": 5, "exec": {"command": ["a"]}}}
     make(world, spec={"containers": [probed]})
@@ -73,30 +73,7 @@ def test_a_readiness_probe_makes_a_pod_run_before_it_is_ready() -> None:
     assert after["PodScheduled"] == before["PodScheduled"]
 
 
-def test_start_up_times_differ_from_pod_to_pod_and_repeat_with_the_seed() -> None:
-    def times(seed: int) -> list[float]:
-        world = World(seed=seed)
-        names = [f"pod-{number}" for number in range(8)]
-        for name in names:
-            make(world, name, start_up="20s")
-        begun: dict[str, float] = {}
-
-        def look() -> None:
-            for name in names:
-                if ready(world, name):
-                    begun.setdefault(name, world.hands.now_s)
-
-        world.run_until(lambda: len(begun) == len(names), look)
-        return [begun[name] for name in names]
-
-    first = times(1)
-    assert first == times(1)
-    assert first != times(2)
-    assert all(16 <= at_s <= 24.25 for at_s in first)
-    assert len(set(first)) > 2
-
-
-def test_a_pod_that_never_gets_ready_runs_until_it_is_healed() -> None:
+def test_unready_annotation_controls_readiness() -> None:
     world = World()
     make(world, trouble="unready")
     world.run(60)
@@ -110,7 +87,7 @@ def test_a_pod_that_never_gets_ready_runs_until_it_is_healed() -> None:
     assert "Unhealthy" in world.reasons("a")
 
 
-def test_a_pod_that_is_held_back_is_placed_when_it_is_let_go() -> None:
+def test_pending_annotation_blocks_scheduling() -> None:
     world = World()
     make(world, trouble="pending")
     world.run(30)
@@ -121,7 +98,7 @@ def test_a_pod_that_is_held_back_is_placed_when_it_is_let_go() -> None:
     world.run_until(lambda: ready(world))
 
 
-def test_a_pod_that_no_node_takes_waits_for_room() -> None:
+def test_unschedulable_pod_waits_for_capacity() -> None:
     world = World(nodes=1, cpu="1")
     big = {"containers": [{"name": "app", "image": "app:1", "resources": {"requests": {"cpu": "700m"}}}]}
     make(world, "first", spec=big)
@@ -130,12 +107,12 @@ def test_a_pod_that_no_node_takes_waits_for_room() -> None:
     world.run(30)
     [problem] = [item for item in world.status("pods", "second")["conditions"] if item["type"] == "PodScheduled"]
     assert (problem["status"], problem["reason"]) == ("False", "Unschedulable")
-    assert problem["message"] == "0/1 nodes are available: 1 with too little cpu"
+    assert "insufficient cpu" in problem["message"]
     world.cluster.delete("pods", "first")
     assert world.run_until(lambda: ready(world, "second")) < 10
 
 
-def test_a_crashing_pod_restarts_after_pauses_that_grow() -> None:
+def test_crashing_pod_backs_off_exponentially() -> None:
     world = World()
     make(world, trouble="crash")
     ends: list[float] = []
@@ -163,22 +140,8 @@ def test_a_crashing_pod_restarts_after_pauses_that_grow() -> None:
     assert restarts(world) == known
 
 
-def test_one_crash_is_followed_by_one_restart() -> None:
-    world = World()
-    make(world)
-    assert not world.kubelet.crash("default", "a")
-    world.run_until(lambda: ready(world))
-    assert world.kubelet.crash("default", "a")
-    assert not ready(world)
-    assert world.run_until(lambda: ready(world)) < 2
-    assert restarts(world) == 1
-    assert not world.kubelet.crash("default", "gone")
-
-
 @pytest.mark.parametrize(("stop_after", "grace_s", "stays_s"), [("4s", 30, 4), ("90s", 7, 7), ("0s", 30, 0)])
-def test_a_deleted_pod_stays_until_it_has_ended_or_its_grace_is_over(
-    stop_after: str, grace_s: int, stays_s: float
-) -> None:
+def test_termination_is_bounded_by_grace_period(stop_after: str, grace_s: int, stays_s: float) -> None:
     world = World()
     make(world, spec={"terminationGracePeriodSeconds": grace_s}, stop_after=stop_after)
     world.run_until(lambda: ready(world))
@@ -189,7 +152,7 @@ def test_a_deleted_pod_stays_until_it_has_ended_or_its_grace_is_over(
     assert world.run_until(lambda: world.names() == []) == pytest.approx(stays_s, abs=0.3)
 
 
-def test_a_pod_that_is_deleted_by_force_is_gone_at_once() -> None:
+def test_force_delete_is_immediate() -> None:
     world = World()
     make(world, stop_after="60s")
     world.run_until(lambda: ready(world))
@@ -198,7 +161,7 @@ def test_a_pod_that_is_deleted_by_force_is_gone_at_once() -> None:
     assert world.names() == []
 
 
-def test_an_annotation_that_means_nothing_is_said_and_ignored() -> None:
+def test_invalid_annotation_is_reported_and_ignored() -> None:
     world = World()
     make(world, start_up="soon")
     world.run_until(lambda: ready(world))

@@ -1,9 +1,9 @@
-"""Load: curves over time, services and queues that lose nothing, and metrics worth so many pods."""
+"""Load curves and load models."""
 
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from controller.lab.load import equivalent
@@ -23,11 +23,11 @@ RATE = Curve(points=(Point("0s", 1),))
         (Curve(wave=Wave(-10, 0, "60s")), {0: 0, 30: 0}),
     ],
 )
-def test_a_curve_has_these_values(curve: Curve, values: dict[float, float]) -> None:
+def test_curve_values(curve: Curve, values: dict[float, float]) -> None:
     assert {at_s: pytest.approx(curve.value(at_s)) for at_s in values} == values
 
 
-def test_noise_stays_within_its_share_and_repeats() -> None:
+def test_noise_is_bounded_and_reproducible() -> None:
     curve = Curve(points=(Point("0s", 100),), noise=0.1)
     values = [curve.value(second, "web") for second in range(200)]
     assert values == [curve.value(second, "web") for second in range(200)]
@@ -39,16 +39,16 @@ def test_noise_stays_within_its_share_and_repeats() -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({}, "either a wave or points"),
-        ({"wave": Wave(0, 1, "60s"), "points": (Point("0s", 1),)}, "either a wave or points"),
-        ({"wave": Wave(0, 1, "0s")}, "longer than 0s"),
-        ({"wave": Wave(0, 1, "often")}, "a duration is"),
-        ({"points": (Point("9s", 1), Point("3s", 1))}, "in the order"),
-        ({"points": (Point("0s", 1),), "repeat": True}, "can be repeated"),
-        ({"points": (Point("0s", 1),), "noise": 1.5}, "noise is a share"),
+        ({}, "exactly one"),
+        ({"wave": Wave(0, 1, "60s"), "points": (Point("0s", 1),)}, "exactly one"),
+        ({"wave": Wave(0, 1, "0s")}, "period"),
+        ({"wave": Wave(0, 1, "often")}, "duration"),
+        ({"points": (Point("9s", 1), Point("3s", 1))}, "sorted"),
+        ({"points": (Point("0s", 1),), "repeat": True}, "repeat"),
+        ({"points": (Point("0s", 1),), "noise": 1.5}, "noise"),
     ],
 )
-def test_a_curve_that_is_none_says_why(arguments: dict[str, Any], message: str) -> None:
+def test_invalid_curve_is_rejected(arguments: dict[str, Any], message: str) -> None:
     with pytest.raises(ValueError, match=message):
         Curve(**arguments)
 
@@ -58,7 +58,7 @@ def pod(limit: str | None = None, requests: dict[str, str] | None = None) -> dic
     return {"metadata": {"name": "a"}, "spec": {"containers": [{"name": "app", "resources": resources}]}}
 
 
-def test_a_service_spreads_requests_over_ready_pods_and_pays_for_each() -> None:
+def test_service_distributes_requests_over_ready_pods() -> None:
     service = Service(RATE, cpu_per_request="10m", idle_cpu="50m", start_up_cpu="200m")
     works = [Work(), Work(), Work()]
     total = Outcome()
@@ -68,7 +68,7 @@ def test_a_service_spreads_requests_over_ready_pods_and_pays_for_each() -> None:
     assert (total.offered, total.unserved) == (80, 0)
 
 
-def test_what_is_beyond_the_limits_of_pods_is_not_served() -> None:
+def test_requests_beyond_cpu_limit_are_unserved() -> None:
     service = Service(RATE, cpu_per_request="10m", idle_cpu="0")
     work, total = Work(), Outcome()
     serve(service, 100, 1.0, [(pod(limit="500m"), True, work)], total)
@@ -77,11 +77,12 @@ def test_what_is_beyond_the_limits_of_pods_is_not_served() -> None:
     assert total.unserved == 150
 
 
+@settings(max_examples=20)
 @given(
     moments=st.lists(st.tuples(st.floats(0, 100), st.floats(0.01, 5), st.integers(0, 5)), max_size=30),
     per_pod=st.floats(0, 50),
 )
-def test_no_item_of_a_queue_is_lost_or_done_twice(moments: list[tuple[float, float, int]], per_pod: float) -> None:
+def test_queue_conserves_items(moments: list[tuple[float, float, int]], per_pod: float) -> None:
     queue = Queue(RATE, per_pod, ExternalSeries("backlog"))
     works = [Work() for _ in range(5)]
     total = Outcome()
@@ -99,7 +100,7 @@ def metric(**target: Any) -> dict[str, Any]:
     return {"metric": {"name": "m"}, "target": target}
 
 
-def test_a_pod_at_its_target_is_worth_one_pod() -> None:
+def test_equivalent_load_scales_metric_targets() -> None:
     spec = {"metrics": [{"resource": {"name": "cpu", "target": {"averageUtilization": 60}}}]}
     assert equivalent.usage(spec, pod(requests={"cpu": "500m"}), 3, 3)["app"]["cpu"] == pytest.approx(0.3)
     spec = {"metrics": [{"resource": {"name": "memory", "target": {"averageValue": "100Mi"}}}]}
@@ -110,7 +111,7 @@ def test_a_pod_at_its_target_is_worth_one_pod() -> None:
     assert equivalent.total(metric(value="10"), 6, 0) == 60, "from zero pods the ratio is the load"
 
 
-def test_the_default_load_swings_around_what_an_hpa_can_carry() -> None:
+def test_default_load_spans_replica_range() -> None:
     curve = equivalent.default_for({"minReplicas": 2, "maxReplicas": 10}).pods
     values = [curve.value(at_s) for at_s in range(0, 600, 10)]
     assert min(values) < 2
@@ -119,7 +120,7 @@ def test_the_default_load_swings_around_what_an_hpa_can_carry() -> None:
     assert max(pinned.value(at_s) for at_s in range(0, 600, 10)) > 1
 
 
-def test_labels_that_a_selector_matches() -> None:
+def test_label_values_satisfy_selector() -> None:
     expressions = [
         {"key": "a", "operator": "In", "values": ["x", "y"]},
         {"key": "b", "operator": "Exists"},

@@ -1,4 +1,4 @@
-"""A number of equal pods: which go first, and what else counts as one."""
+"""The ReplicaSet controller, including ReplicationControllers and custom resources."""
 
 from typing import Any
 
@@ -58,13 +58,13 @@ def pod(
         (pod("a", cost="-1"), pod("b", cost="cheap")),
     ],
 )
-def test_those_that_are_missed_least_go_first(first: dict[str, Any], later: dict[str, Any]) -> None:
+def test_deletion_order(first: dict[str, Any], later: dict[str, Any]) -> None:
     assert deletion_order([first, later])[0] is first
     assert deletion_order([later, first])[0] is first
 
 
 @pytest.mark.parametrize("resource", [REPLICA_SETS, CONTROLLERS])
-def test_it_grows_shrinks_and_goes_to_zero(resource: str) -> None:
+def test_scales_up_down_and_to_zero(resource: str) -> None:
     world = World()
     body = workload()
     if resource == CONTROLLERS:
@@ -77,7 +77,7 @@ def test_it_grows_shrinks_and_goes_to_zero(resource: str) -> None:
         assert world.cluster.scale(resource, "web")["status"].get("selector") == "app=web"
 
 
-def test_a_pod_that_is_lost_is_replaced_and_one_in_trouble_goes_first() -> None:
+def test_deleted_pod_is_replaced_and_unready_pod_is_removed_first() -> None:
     world = World()
     world.cluster.create(REPLICA_SETS, workload())
     world.run_until(lambda: ready(world, REPLICA_SETS) == 3)
@@ -92,7 +92,7 @@ def test_a_pod_that_is_lost_is_replaced_and_one_in_trouble_goes_first() -> None:
     assert well in world.names()
 
 
-def test_an_orphan_that_matches_is_counted_in() -> None:
+def test_matching_orphan_is_adopted() -> None:
     world = World()
     labels = {"labels": {"app": "web"}}
     world.cluster.create(
@@ -108,7 +108,7 @@ def rollout(name: str = "web", **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "example.com/v1", "kind": "Rollout", "metadata": {"name": name}, "spec": spec}
 
 
-def test_a_custom_resource_with_a_template_and_a_scale_gets_pods() -> None:
+def test_scalable_custom_resource_gets_pods() -> None:
     world = World()
     world.cluster.create(DEFINITIONS, DEFINITION)
     spec = workload()["spec"]
@@ -130,9 +130,10 @@ def test_a_custom_resource_with_a_template_and_a_scale_gets_pods() -> None:
         {"replicas": 2, "template": {"metadata": {"labels": {"app": "web"}}, "spec": 7}},
         {"replicas": "two", "template": workload()["spec"]["template"]},
         {"replicas": 2, "template": workload()["spec"]["template"], "minReadySeconds": "soon"},
+        {"replicas": 2, "template": workload()["spec"]["template"], "selector": {"not a key": 1}},
     ],
 )
-def test_a_custom_resource_that_is_something_else_is_left_alone(spec: dict[str, Any]) -> None:
+def test_malformed_custom_resource_is_ignored(spec: dict[str, Any]) -> None:
     world = World()
     world.cluster.create(DEFINITIONS, DEFINITION)
     world.cluster.create(ROLLOUTS, rollout(**spec))

@@ -1,4 +1,4 @@
-"""StatefulSets: one after the other, up, down and through updates."""
+"""The StatefulSet controller."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ def images(world: World) -> dict[str, str]:
 
 
 def history(world: World, until: int) -> list[tuple[str, ...]]:
-    """The names of the pods, as often as they change, until so many are there and ready."""
+    """Run until `until` pods are ready, and return each distinct set of pod names along the way."""
     seen: list[tuple[str, ...]] = []
 
     def look() -> None:
@@ -36,7 +36,7 @@ def history(world: World, until: int) -> list[tuple[str, ...]]:
     return seen
 
 
-def test_pods_are_made_one_after_the_other_with_names_that_last() -> None:
+def test_pods_are_created_in_order() -> None:
     world = made(replicas=3)
     names = ("db-0", "db-1", "db-2")
     assert history(world, 3) == [names[:1], names[:2], names]
@@ -45,13 +45,13 @@ def test_pods_are_made_one_after_the_other_with_names_that_last() -> None:
     assert (pod["spec"]["hostname"], pod["spec"]["subdomain"]) == ("db-1", "db")
 
 
-def test_in_parallel_they_are_made_at_once() -> None:
+def test_parallel_policy_creates_all_pods_at_once() -> None:
     world = made(replicas=3, podManagementPolicy="Parallel")
     world.step()
     assert world.names() == ["db-0", "db-1", "db-2"]
 
 
-def test_they_go_in_reverse_order() -> None:
+def test_pods_are_deleted_in_reverse_order() -> None:
     world = made(replicas=4)
     history(world, 4)
     world.cluster.set_replicas(SETS, "db", 1)
@@ -60,7 +60,7 @@ def test_they_go_in_reverse_order() -> None:
     assert seen[-1] == ("db-0",)
 
 
-def test_one_that_is_not_ready_holds_up_those_after_it() -> None:
+def test_unready_pod_blocks_later_ordinals() -> None:
     world = made(replicas=3, annotations={TROUBLE: "unready"})
     world.run(60)
     assert world.names() == ["db-0"]
@@ -73,7 +73,7 @@ def test_one_that_is_not_ready_holds_up_those_after_it() -> None:
     assert world.names() == ["db-0", "db-1"]
 
 
-def test_a_deleted_pod_comes_back_under_its_name() -> None:
+def test_deleted_pod_is_recreated_with_same_name() -> None:
     world = made(replicas=2)
     history(world, 2)
     uid = world.cluster.get("pods", "db-0")["metadata"]["uid"]
@@ -89,7 +89,7 @@ def _uid(world: World, name: str) -> str:
     return uid
 
 
-def test_an_update_goes_from_the_last_to_the_first_and_never_takes_two() -> None:
+def test_update_replaces_one_pod_at_a_time_in_reverse() -> None:
     world = made(replicas=3)
     history(world, 3)
     before = world.status(SETS, "db")["currentRevision"]
@@ -110,7 +110,7 @@ def test_an_update_goes_from_the_last_to_the_first_and_never_takes_two() -> None
     assert status["updatedReplicas"] == 3
 
 
-def test_a_partition_keeps_the_pods_below_it_as_they_are() -> None:
+def test_partition_limits_update() -> None:
     world = made(replicas=3, updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"partition": 2}})
     history(world, 3)
     set_image(world, SETS, "db", "app:2")
@@ -119,7 +119,7 @@ def test_a_partition_keeps_the_pods_below_it_as_they_are() -> None:
     assert world.status(SETS, "db")["updatedReplicas"] == 1
 
 
-def test_on_delete_only_pods_that_are_made_anew_change() -> None:
+def test_on_delete_updates_only_deleted_pods() -> None:
     world = made(replicas=2, updateStrategy={"type": "OnDelete"})
     history(world, 2)
     set_image(world, SETS, "db", "app:2")
@@ -130,7 +130,7 @@ def test_on_delete_only_pods_that_are_made_anew_change() -> None:
     assert images(world) == {"db-0": "app:1", "db-1": "app:2"}
 
 
-def test_numbers_may_begin_later() -> None:
+def test_start_ordinal() -> None:
     world = made(replicas=2, ordinals={"start": 5})
     history(world, 2)
     assert world.names() == ["db-5", "db-6"]

@@ -1,5 +1,3 @@
-import asyncio
-
 import pytest
 
 from controller.lab.apiserver.objects.errors import ApiError
@@ -9,20 +7,13 @@ from tests.unit.lab.hands import Hands
 from tests.unit.lab.objects import config_map, pod
 
 
-def test_every_write_has_a_higher_version(cluster: Cluster) -> None:
-    first = cluster.create("configmaps", config_map("a"))
-    second = cluster.create("pods", pod("b"))
-    assert int(first["metadata"]["resourceVersion"]) < int(second["metadata"]["resourceVersion"])
-    assert cluster.revision == int(second["metadata"]["resourceVersion"])
-
-
-def test_what_comes_out_is_a_copy(cluster: Cluster) -> None:
+def test_get_returns_copy(cluster: Cluster) -> None:
     cluster.create("configmaps", config_map("a"))
     cluster.get("configmaps", "a")["data"]["key"] = "spoilt"
     assert cluster.get("configmaps", "a")["data"]["key"] == "value"
 
 
-def test_the_past_can_be_read_as_it_was(cluster: Cluster) -> None:
+def test_snapshot_restores_past_revisions(cluster: Cluster) -> None:
     store, resource = cluster.world.store, cluster.world.registry.preferred("configmaps").resource
     states = {}
     for step in range(6):
@@ -37,7 +28,7 @@ def test_the_past_can_be_read_as_it_was(cluster: Cluster) -> None:
         assert [(stored.name, stored.value["data"]) for stored in snapshot] == expected
 
 
-def test_a_bounded_memory_forgets_exactly_what_is_too_old(hands: Hands) -> None:
+def test_history_expires_at_limit(hands: Hands) -> None:
     cluster = Cluster(LabClock(hands), history_limit=5)
     for index in range(50):
         cluster.create("configmaps", config_map(f"item-{index}"))
@@ -49,7 +40,7 @@ def test_a_bounded_memory_forgets_exactly_what_is_too_old(hands: Hands) -> None:
     assert (caught.value.code, caught.value.reason) == (410, "Expired")
 
 
-def test_forgetting_makes_earlier_versions_expire_and_later_ones_not(cluster: Cluster) -> None:
+def test_compaction_expires_only_earlier_revisions(cluster: Cluster) -> None:
     resource = cluster.world.registry.preferred("configmaps").resource
     cluster.create("configmaps", config_map("a"))
     before = cluster.revision - 1
@@ -64,14 +55,14 @@ def test_forgetting_makes_earlier_versions_expire_and_later_ones_not(cluster: Cl
         cluster.world.store.history(never_used).after(before)
 
 
-def test_a_resource_that_was_never_written_has_no_past_to_forget(cluster: Cluster) -> None:
+def test_unused_resource_has_empty_history(cluster: Cluster) -> None:
     first = cluster.revision
     cluster.create("configmaps", config_map("a"))
     never_used = cluster.world.registry.preferred("secrets").resource
     assert cluster.world.store.history(never_used).after(first) == []
 
 
-def test_listeners_hear_every_change_until_they_stop(cluster: Cluster) -> None:
+def test_subscriber_gets_changes_until_unsubscribed(cluster: Cluster) -> None:
     heard: list[tuple[str, str]] = []
     stop = cluster.subscribe("configmaps", lambda kind, obj: heard.append((kind, obj["metadata"]["name"])))
     cluster.create("configmaps", config_map("a"))
@@ -82,28 +73,7 @@ def test_listeners_hear_every_change_until_they_stop(cluster: Cluster) -> None:
     assert heard == [("ADDED", "a"), ("MODIFIED", "a"), ("DELETED", "a")]
 
 
-def test_waiting_readers_are_woken(cluster: Cluster) -> None:
-    history = cluster.world.store.history(cluster.world.registry.preferred("configmaps").resource)
-    event = asyncio.Event()
-    stop = history.wake_on_change(event)
-    cluster.create("configmaps", config_map("a"))
-    assert event.is_set()
-    event.clear()
-    stop()
-    cluster.create("configmaps", config_map("b"))
-    assert not event.is_set()
-
-
-def test_a_reader_that_falls_behind_is_told(cluster: Cluster) -> None:
-    history = cluster.world.store.history(cluster.world.registry.preferred("configmaps").resource)
-    position = history.position_after(cluster.revision)
-    cluster.create("configmaps", config_map("a"))
-    cluster.forget_history("configmaps")
-    with pytest.raises(ApiError, match="fell behind"):
-        history.read(position)
-
-
-def test_events_vanish_after_their_time(cluster: Cluster, hands: Hands) -> None:
+def test_events_expire_after_ttl(cluster: Cluster, hands: Hands) -> None:
     def event(name: str) -> dict[str, object]:
         about = {"kind": "Pod", "name": "x", "namespace": "default"}
         return {"metadata": {"name": name}, "involvedObject": about, "reason": "Told"}

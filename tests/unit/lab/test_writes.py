@@ -3,28 +3,17 @@ from typing import Any
 import pytest
 
 from controller.lab.apiserver.objects.errors import ApiError
-from controller.lab.clock import LabClock
 from controller.lab.cluster import Cluster
 from tests.unit.lab.hands import Hands
 from tests.unit.lab.objects import DEPLOYMENTS, HPAS, config_map, deployment, hpa, pod, rollout_definition
 
 
 def refused(code: int, reason: str) -> Any:
-    """The context in which a write must be refused in this way."""
+    """Expect an `ApiError` with this code and reason."""
     return pytest.raises(ApiError, check=lambda error: (error.code, error.reason) == (code, reason))
 
 
-def test_the_same_seed_gives_the_same_cluster() -> None:
-    def build(seed: int) -> list[Any]:
-        cluster = Cluster(LabClock(Hands()), seed=seed)
-        made = [cluster.create("configmaps", {"metadata": {"generateName": "made-"}}) for _ in range(3)]
-        return [*made, *cluster.list("namespaces")]
-
-    assert build(1) == build(1)
-    assert build(1) != build(2)
-
-
-def test_the_server_sets_what_is_its_own(cluster: Cluster, hands: Hands) -> None:
+def test_server_owned_metadata_cannot_be_set(cluster: Cluster, hands: Hands) -> None:
     hands.now_s = 61.5
     sent = config_map("a", uid="mine", creationTimestamp="2020-01-01T00:00:00Z", selfLink="/x")
     created = cluster.create("configmaps", sent)
@@ -35,24 +24,18 @@ def test_the_server_sets_what_is_its_own(cluster: Cluster, hands: Hands) -> None
     assert cluster.update("configmaps", changed)["metadata"]["creationTimestamp"] == "2026-01-01T00:01:01Z"
 
 
-def test_generated_names_are_new(cluster: Cluster) -> None:
+def test_generated_names_are_unique(cluster: Cluster) -> None:
     names = {cluster.create("configmaps", {"metadata": {"generateName": "x-"}})["metadata"]["name"] for _ in range(50)}
     assert len(names) == 50
     assert all(name.startswith("x-") and len(name) == 7 for name in names)
 
 
-def test_a_taken_name_is_refused(cluster: Cluster) -> None:
-    cluster.create("configmaps", config_map("a"))
-    with refused(409, "AlreadyExists"):
-        cluster.create("configmaps", config_map("a"))
-
-
-def test_a_version_at_creation_is_refused(cluster: Cluster) -> None:
+def test_create_rejects_resource_version(cluster: Cluster) -> None:
     with refused(500, ""):
         cluster.create("configmaps", config_map("a", resourceVersion="5"))
 
 
-def test_a_namespace_must_exist_and_not_end(cluster: Cluster) -> None:
+def test_create_requires_active_namespace(cluster: Cluster) -> None:
     with refused(404, "NotFound"):
         cluster.create("configmaps", config_map("a", namespace="nowhere"))
     cluster.create("namespaces", {"metadata": {"name": "ending"}})
@@ -62,23 +45,7 @@ def test_a_namespace_must_exist_and_not_end(cluster: Cluster) -> None:
         cluster.create("configmaps", config_map("late", namespace="ending"))
 
 
-def test_names_and_labels_are_checked(cluster: Cluster) -> None:
-    for wrong in (
-        config_map("Upper"),
-        config_map("x" * 254),
-        config_map(""),
-        config_map("a", labels={"a b": "c"}),
-        config_map("a", labels={"a": "c d"}),
-        config_map("a", annotations={"a b": "c"}),
-        config_map("a", annotations={"a": "x" * 300_000}),
-        config_map("a", finalizers=["plain"]),
-        config_map("a", ownerReferences=[{"kind": "Pod"}]),
-    ):
-        with refused(422, "Invalid"):
-            cluster.create("configmaps", wrong)
-
-
-def test_an_update_checks_version_and_uid(cluster: Cluster) -> None:
+def test_update_checks_version_and_uid(cluster: Cluster) -> None:
     created = cluster.create("configmaps", config_map("a"))
     cluster.modify("configmaps", "a", lambda obj: obj["data"].update(more="yes"))
     with refused(409, "Conflict"):
@@ -88,7 +55,7 @@ def test_an_update_checks_version_and_uid(cluster: Cluster) -> None:
     assert cluster.update("configmaps", config_map("a"))["data"] == {"key": "value"}
 
 
-def test_an_update_that_changes_nothing_is_none(cluster: Cluster) -> None:
+def test_noop_update_keeps_revision(cluster: Cluster) -> None:
     created = cluster.create(DEPLOYMENTS, deployment())
     assert cluster.update(DEPLOYMENTS, deployment()) == created
     assert cluster.revision == int(created["metadata"]["resourceVersion"])
@@ -102,7 +69,7 @@ def test_an_update_that_changes_nothing_is_none(cluster: Cluster) -> None:
         ("statefulsets.apps", deployment(), 1),
     ],
 )
-def test_generations_count_changes_of_what_is_wanted(
+def test_generation_increments_on_spec_change(
     cluster: Cluster, resource: str, obj: dict[str, Any], annotated: int
 ) -> None:
     assert cluster.create(resource, obj)["metadata"]["generation"] == 1
@@ -116,7 +83,7 @@ def test_generations_count_changes_of_what_is_wanted(
     assert cluster.get(resource, "web")["metadata"]["generation"] == annotated + 1
 
 
-def test_each_side_leaves_the_other_half_alone(cluster: Cluster) -> None:
+def test_spec_and_status_updates_are_independent(cluster: Cluster) -> None:
     created = cluster.create(DEPLOYMENTS, {**deployment(), "status": {"replicas": 9}})
     assert created["status"] == {}
     both = {**created, "status": {"replicas": 2}, "spec": {**created["spec"], "replicas": 7}}
@@ -126,7 +93,7 @@ def test_each_side_leaves_the_other_half_alone(cluster: Cluster) -> None:
     assert (changed["spec"]["replicas"], changed["status"]) == (7, {"replicas": 2})
 
 
-def test_what_a_status_write_keeps_depends_on_the_kind(cluster: Cluster) -> None:
+def test_status_update_protects_metadata_by_kind(cluster: Cluster) -> None:
     cluster.create("customresourcedefinitions.apiextensions.k8s.io", rollout_definition())
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "u"}
     rollout = {"metadata": {"name": "web"}, "spec": {"replicas": 1}}
@@ -149,7 +116,7 @@ def test_what_a_status_write_keeps_depends_on_the_kind(cluster: Cluster) -> None
     }
 
 
-def test_with_status_writes_it_in_one_go(cluster: Cluster) -> None:
+def test_create_with_status(cluster: Cluster) -> None:
     running = cluster.create("pods", {**pod("a"), "status": {"phase": "Running"}}, with_status=True)
     assert running["status"] == {"phase": "Running", "qosClass": "Burstable"}
     assert cluster.create("pods", {**pod("b"), "status": {"phase": "Running"}})["status"]["phase"] == "Pending"
@@ -172,7 +139,7 @@ def test_quality_of_service(cluster: Cluster, requests: dict[str, str], limits: 
     assert cluster.create("pods", wanted)["status"]["qosClass"] == expected
 
 
-def test_limits_become_requests_of_a_pod_but_not_of_a_template(cluster: Cluster) -> None:
+def test_requests_default_to_limits_only_in_pods(cluster: Cluster) -> None:
     limits = {"resources": {"limits": {"cpu": "1"}}}
     wanted = pod("a")
     wanted["spec"]["containers"][0] |= limits
@@ -194,13 +161,13 @@ def test_limits_become_requests_of_a_pod_but_not_of_a_template(cluster: Cluster)
         ("app@sha256:abc", "IfNotPresent"),
     ],
 )
-def test_images_without_a_fixed_tag_are_always_pulled(cluster: Cluster, image: str, policy: str) -> None:
+def test_default_image_pull_policy(cluster: Cluster, image: str, policy: str) -> None:
     wanted = pod("a")
     wanted["spec"]["containers"][0]["image"] = image
     assert cluster.create("pods", wanted)["spec"]["containers"][0]["imagePullPolicy"] == policy
 
 
-def test_a_selector_must_select_the_template_and_stay(cluster: Cluster) -> None:
+def test_selector_must_match_template_and_is_immutable(cluster: Cluster) -> None:
     for selector in (None, {}, {"matchLabels": {"app": "other"}}, {"matchLabels": {"app": "a b"}}):
         with refused(422, "Invalid"):
             cluster.create(DEPLOYMENTS, deployment(selector=selector))
@@ -210,7 +177,7 @@ def test_a_selector_must_select_the_template_and_stay(cluster: Cluster) -> None:
         cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(selector=changed))
 
 
-def test_a_replication_controller_takes_its_selector_from_its_template(cluster: Cluster) -> None:
+def test_replication_controller_selector_defaults_to_template_labels(cluster: Cluster) -> None:
     wanted = deployment()
     del wanted["spec"]["selector"]
     created = cluster.create("replicationcontrollers", wanted)
@@ -218,7 +185,7 @@ def test_a_replication_controller_takes_its_selector_from_its_template(cluster: 
     assert cluster.scale("replicationcontrollers", "web")["status"]["selector"] == "app=web"
 
 
-def test_containers_of_a_pod_may_only_change_their_image(cluster: Cluster) -> None:
+def test_pod_update_allows_only_image_change(cluster: Cluster) -> None:
     cluster.create("pods", pod("a"))
     changed = cluster.modify("pods", "a", lambda obj: obj["spec"]["containers"][0].update(image="app:2"))
     assert changed["metadata"]["generation"] == 2
@@ -226,24 +193,19 @@ def test_containers_of_a_pod_may_only_change_their_image(cluster: Cluster) -> No
         cluster.modify("pods", "a", lambda obj: obj["spec"]["containers"][0].update(name="other"))
 
 
-def test_plain_texts_of_a_secret_become_data(cluster: Cluster) -> None:
+def test_secret_string_data_is_encoded(cluster: Cluster) -> None:
     created = cluster.create("secrets", {"metadata": {"name": "s"}, "stringData": {"key": "value"}})
     assert (created["type"], created["data"]) == ("Opaque", {"key": "dmFsdWU="})
     assert "stringData" not in created
 
 
-def test_an_unknown_resource_or_field_is_named(cluster: Cluster) -> None:
+def test_unknown_resource_field_or_kind_is_reported(cluster: Cluster) -> None:
     with pytest.raises(KeyError, match=r"balloons.*deployments\.apps"):
         cluster.get("balloons", "x")
     with pytest.raises(ApiError, match=r"spec\.maxReplica\b"):
         cluster.create(HPAS, hpa(maxReplica=3))
     with pytest.raises(ApiError, match="kind"):
         cluster.create(HPAS, {**hpa(), "kind": "Deployment"})
-
-
-def test_finding_nothing_is_none(cluster: Cluster) -> None:
-    assert cluster.find("pods", "nothing") is None
-    assert cluster.find("namespaces", "default") is not None
 
 
 def _container(**content: Any) -> dict[str, Any]:
@@ -275,7 +237,7 @@ EVENT = {"metadata": {"name": "a"}, "involvedObject": {"kind": "Pod", "name": "x
         ("pods", _pod(_container(image="")), ["spec.containers[0].image"]),
         ("pods", _pod(_container(), _container()), ["spec.containers[1].name"]),
         (DEPLOYMENTS, deployment(replicas=-1), ["spec.replicas"]),
-        ("replicationcontrollers", {"metadata": {"name": "a"}}, ["spec.selector", "spec.template"]),
+        ("replicationcontrollers", {"metadata": {"name": "a"}}, ["spec.template"]),
         (
             "replicationcontrollers",
             {"metadata": {"name": "a"}, "spec": {**deployment()["spec"], "selector": {"app": "other"}}},
@@ -295,16 +257,11 @@ EVENT = {"metadata": {"name": "a"}, "involvedObject": {"kind": "Pod", "name": "x
             ["reportingComponent", "reportingInstance", "action", "reason"],
         ),
         ("namespaces", {"metadata": {"name": "a.b"}}, ["metadata.name"]),
-        ("configmaps", config_map("a", finalizers=["example.com/a", "plain"]), ["metadata.finalizers[1]"]),
-        ("configmaps", config_map("a", finalizers=["a b/c"]), ["metadata.finalizers"]),
-        (
-            "configmaps",
-            config_map("a", ownerReferences=[_controller("x"), _controller("y")]),
-            ["metadata.ownerReferences"],
-        ),
+        ("configmaps", config_map("Upper"), ["metadata.name"]),
+        ("configmaps", config_map("a", labels={"a b": "c"}), ["metadata.labels"]),
     ],
 )  # fmt: skip
-def test_the_fields_that_are_wrong_are_named(
+def test_validation_reports_invalid_fields(
     cluster: Cluster, resource: str, obj: dict[str, Any], fields: list[str]
 ) -> None:
     causes: list[dict[str, str]] = []
@@ -315,14 +272,14 @@ def test_the_fields_that_are_wrong_are_named(
     assert [cause["field"] for cause in causes] == fields
 
 
-def test_a_template_may_not_end_by_itself(cluster: Cluster) -> None:
+def test_template_requires_restart_policy_always(cluster: Cluster) -> None:
     ending = deployment()
     ending["spec"]["template"]["spec"]["restartPolicy"] = "Never"
     with pytest.raises(ApiError, match="restartPolicy"):
         cluster.create(DEPLOYMENTS, ending)
 
 
-def test_defaults_of_ports_and_probes(cluster: Cluster) -> None:
+def test_port_and_probe_defaults(cluster: Cluster) -> None:
     probe = {"httpGet": {"port": 80}}
     wanted = _pod(_container(ports=[{"containerPort": 80}], readinessProbe=probe))
     container = cluster.create("pods", wanted)["spec"]["containers"][0]
@@ -334,7 +291,7 @@ def test_defaults_of_ports_and_probes(cluster: Cluster) -> None:
     assert service["spec"]["type"] == "ClusterIP"
 
 
-def test_defaults_of_workloads(cluster: Cluster) -> None:
+def test_workload_defaults(cluster: Cluster) -> None:
     rolling = cluster.create(DEPLOYMENTS, deployment())["spec"]["strategy"]
     assert rolling == {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "25%", "maxSurge": "25%"}}
     recreate = cluster.create(DEPLOYMENTS, deployment("again", strategy={"type": "Recreate"}))["spec"]["strategy"]

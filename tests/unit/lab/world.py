@@ -1,4 +1,4 @@
-"""A cluster in which things move, with time that a test moves."""
+"""A cluster with simulated controllers and a manual clock."""
 
 from collections.abc import Callable
 from typing import Any
@@ -20,7 +20,7 @@ _WAIT_MAX_S = 900
 
 
 class World:
-    """Controllers, scheduler and kubelet on three nodes; `history` has every state that was reached."""
+    """Steps the workload controllers and the kubelet."""
 
     def __init__(self, *, nodes: int = 3, cpu: str = "32", seed: int = 1) -> None:
         self.hands = Hands()
@@ -38,18 +38,18 @@ class World:
         raise AssertionError(f"still busy after {_STEPS_MAX} rounds without time passing")
 
     def run(self, seconds: float, look: Callable[[], None] = lambda: None) -> None:
-        """Let time pass in small steps; `look` is called after each."""
+        """Advance time in small steps, calling `observe` after each."""
         for _ in range(round(seconds / STEP_S)):
             self.hands.now_s += STEP_S
             self.step()
             look()
 
     def run_until(self, reached: Callable[[], bool], look: Callable[[], None] = lambda: None) -> float:
-        """How many seconds passed until something was reached, which must happen."""
+        """Advance time until the condition holds, and return the elapsed seconds."""
         begin = self.hands.now_s
         self.step()
         while not reached():
-            assert self.hands.now_s - begin < _WAIT_MAX_S, "it is not reached"
+            assert self.hands.now_s - begin < _WAIT_MAX_S, "timed out waiting for the condition"
             self.run(STEP_S, look)
         return self.hands.now_s - begin
 
@@ -65,7 +65,7 @@ class World:
         return status
 
     def reasons(self, name: str) -> list[str]:
-        """The reasons of the Events about an object."""
+        """Return the reasons of an object's Events."""
         found = self.cluster.list("events", "default", field_selector=f"involvedObject.name={name}")
         return [event["reason"] for event in found]
 

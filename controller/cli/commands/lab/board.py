@@ -1,4 +1,4 @@
-"""What is known of a running lab: the last sync of every HPA, and what has happened."""
+"""Collects syncs and lab events for the views."""
 
 import re
 from collections import Counter
@@ -14,11 +14,11 @@ from controller.lab.lab import Happening
 
 _KEPT: Final = 200
 _SELECTOR: Final = re.compile(r"\((?:nil|&LabelSelector\{.*\})\)")
-"""How the metric's name ends in texts that follow the original's; people know which selector they wrote."""
+"""Matches the selector suffix of upstream's metric descriptions, which is too long to display."""
 
 
 class Seen(msgspec.Struct, frozen=True):
-    """A sync in words: replicas before and after, the metric that binds, and why."""
+    """The displayed fields of a sync. `deciding_metric` is the metric with the highest recommendation."""
 
     key: str
     replicas: int | None
@@ -32,15 +32,15 @@ class Seen(msgspec.Struct, frozen=True):
 
 
 class Board:
-    """Collects what the controller and the lab tell; views read it, or listen.
+    """The recent activity of a lab. Views read it or subscribe to it.
 
     Attributes:
-        last: The last sync of every HPA by namespace/name.
-        syncs: How many there were.
-        explains_at: Where the controller answers `explain`, `host:port`; empty while it does not.
-        sources: Which metrics come from elsewhere than the metrics APIs, in words; empty if none does.
-        happenings: The latest happenings and how often each was told, the last told last.
-
+        last: The latest sync of each HPA, by `namespace/name`.
+        syncs: The sync count of each HPA.
+        introspection_address: Returns the controller's introspection `host:port`, or an empty string before it
+            listens.
+        sources: A description of the metrics read from Prometheus, or empty.
+        events: Recent distinct events with their counts, oldest first.
     """
 
     def __init__(self, period_s: float) -> None:
@@ -53,11 +53,11 @@ class Board:
         self._listeners: list[Callable[[Seen | Happening], None]] = []
 
     def listen(self, listener: Callable[[Seen | Happening], None]) -> None:
-        """Have every sync and happening told from now on."""
+        """Call `listener` for every later sync and event."""
         self._listeners.append(listener)
 
     def synced(self, sync: SyncRecord) -> None:
-        """The observer of the controller's syncs."""
+        """Record a sync of the controller."""
         seen = _seen(sync)
         self.last[seen.key] = seen
         self.syncs[seen.key] += 1
@@ -65,7 +65,7 @@ class Board:
             listener(seen)
 
     def happened(self, happening: Happening) -> None:
-        """The listener of the lab."""
+        """Record an event of the lab."""
         key = happening.subject, happening.reason, happening.message
         _, count = self.happenings.pop(key, (happening, 0))
         self.happenings[key] = happening, count + 1
@@ -82,7 +82,7 @@ def _seen(sync: SyncRecord) -> Seen:
         if isinstance(result, MetricFailure):
             metrics.append(f"failed: {result.error}")
         else:
-            metrics.append(f"{_SELECTOR.sub('', result.name)}: wants {result.replicas}")
+            metrics.append(f"{_SELECTOR.sub('', result.name)}: recommends {result.replicas}")
     return Seen(
         key=sync.autoscaler.key,
         replicas=decision.replicas,

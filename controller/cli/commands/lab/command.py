@@ -1,4 +1,4 @@
-"""`hpa-controller lab`: an embedded cluster that moves, with the controller against it."""
+"""`hpa-controller lab`: run the controller against a local simulated cluster."""
 
 import argparse
 import asyncio
@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final, TextIO
 
+from controller.api.gates import LATEST_VERSION, RELEASES, parse_emulated_version
 from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
 from controller.lab.scenario.faults import NAMED
 from controller.lab.units import parse_duration_s
@@ -22,7 +23,7 @@ SPEED_MAX: Final = 100.0
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """What is in the lab, how it runs, and what is shown."""
+    """Add the command's flags."""
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.epilog = "faults:\n" + "\n".join(f"  {name:<16} {named.text}" for name, named in NAMED.items())
     parser.add_argument(
@@ -32,14 +33,21 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         type=file_path,
         metavar="FILE",
-        help="your own Deployments and HPAs in YAML, with or without a load for them, or a folder of them "
-        "(repeatable); see docs/lab.md",
+        help="scenario file or directory with workloads, HPAs and optional Load objects; repeatable "
+        "(default: a built-in example)",
     )
     parser.add_argument(
-        "--duration", type=_duration, metavar="DURATION", help="end after so much of the lab's time (default: never)"
+        "--emulated-version",
+        type=parse_emulated_version,
+        default=LATEST_VERSION,
+        metavar="VERSION",
+        help=f"Kubernetes version of the cluster: {' or '.join(RELEASES)} (default {LATEST_VERSION})",
     )
     parser.add_argument(
-        "--speed", type=_speed, default=1.0, metavar="FACTOR", help="how many times faster time passes (default 1)"
+        "--duration", type=_duration, metavar="DURATION", help="stop after this much simulated time (default: never)"
+    )
+    parser.add_argument(
+        "--speed", type=_speed, default=1.0, metavar="FACTOR", help="simulated seconds per real second (default 1)"
     )
     parser.add_argument(
         "--fault",
@@ -47,38 +55,34 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         choices=tuple(NAMED),
         metavar="NAME",
-        help="break something from time to time (repeatable)",
+        help="inject one of the faults listed below about every 30s; repeatable",
     )
     parser.add_argument(
         "-o",
         "--output",
         choices=("text", "json"),
         default="text",
-        help="a live view on a terminal, else lines; or one JSON object per sync and event (default text)",
+        help="text: a live table on a terminal, otherwise log lines; json: one object per line (default text)",
     )
     parser.add_argument(
-        "--port", type=_port, default=0, metavar="PORT", help="port of the API server (default: a free one)"
+        "--port", type=_port, default=0, metavar="PORT", help="API server port (default: any free port)"
     )
     parser.add_argument(
-        "--seed", type=count, default=1, metavar="NUMBER", help="of names, noise and faults (default 1)"
+        "--seed", type=count, default=1, metavar="NUMBER", help="random seed for names, noise and faults (default 1)"
     )
     parser.add_argument(
-        "--log-file", type=file_path, metavar="FILE", help="the controller's log (default: beside the kubeconfig)"
+        "--log-file", type=file_path, metavar="FILE", help="controller log file (default: next to the kubeconfig)"
     )
     parser.add_argument(
-        "run_flags", nargs="*", metavar="RUN_FLAGS", help="flags of `hpa-controller run` for the controller, after --"
+        "run_flags", nargs="*", metavar="RUN_FLAGS", help="flags after -- are passed to `hpa-controller run`"
     )
 
 
 def run(parsed: argparse.Namespace) -> int:
-    """Run the lab until its time is over, or a signal."""
-    from controller.cli.commands.lab.runner import (
-        LabEnded,
-        Wanted,
-        run_lab,
-    )
+    """Run the lab until the duration elapses or a signal arrives. Return the exit code."""
+    from controller.cli.commands.lab.runner import LabEnded, Wanted, run_lab  # noqa: PLC0415 - keeps --help fast
     from controller.kube.errors import ConfigurationError  # noqa: PLC0415
-    from controller.lab.scaled_loop import scaled_loop_factory  # noqa: PLC0415
+    from controller.lab.clock import ScaledLoop  # noqa: PLC0415
     from controller.lab.scenario.model import ScenarioError  # noqa: PLC0415
     from controller.server.listener import BindError  # noqa: PLC0415
     from controller.telemetry import log  # noqa: PLC0415
@@ -88,6 +92,7 @@ def run(parsed: argparse.Namespace) -> int:
             wanted = Wanted(
                 files=tuple(parsed.filename),
                 folder=Path(folder),
+                version=parsed.emulated_version,
                 duration_s=parsed.duration,
                 speed=parsed.speed,
                 faults=tuple(parsed.fault),
@@ -99,13 +104,13 @@ def run(parsed: argparse.Namespace) -> int:
             )
             with _opened(wanted.log_file) as stream:
                 log.configure("info", "json", stream)
-                with asyncio.Runner(loop_factory=scaled_loop_factory(parsed.speed)) as runner:
+                with asyncio.Runner(loop_factory=lambda: ScaledLoop(parsed.speed)) as runner:
                     runner.run(_until_signalled(lambda stop: run_lab(wanted, stop, sys.stdout)))
         except (ScenarioError, settings.OptionsError, ConfigurationError, BindError) as error:
             return print_error(str(error), EXIT_USAGE)
         except OSError as error:
             if isinstance(error, BrokenPipeError) or is_storage_error(error):
-                raise  # standard output's, which all commands have
+                raise  # main() reports errors on standard output
             where = error.filename or f"127.0.0.1:{parsed.port}"
             return print_error(f"{where}: {describe_error(error)}", EXIT_USAGE)
         except LabEnded as error:
@@ -118,7 +123,7 @@ async def _until_signalled(work: Callable[[asyncio.Event], Awaitable[None]]) -> 
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # as it is under nohup
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores SIGHUP
         loop.add_signal_handler(signal.SIGHUP, stop.set)
     await work(stop)
 
@@ -128,7 +133,7 @@ def _opened(path: Path) -> TextIO:
 
 
 class _Named(io.FileIO):
-    """A file whose name its errors have: without one they would be taken for standard output's."""
+    """Adds the file name to write errors, so that they are not mistaken for errors on standard output."""
 
     def write(self, data: Any) -> int:
         try:
@@ -144,7 +149,7 @@ def _duration(text: str) -> float:
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     if seconds <= 0:
-        raise argparse.ArgumentTypeError(f"{text!r} is too short")
+        raise argparse.ArgumentTypeError(f"invalid duration {text!r}: must be greater than 0s")
     return seconds
 
 
@@ -154,12 +159,12 @@ def _speed(text: str) -> float:
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number") from error
     if not 0 < speed <= SPEED_MAX:
-        raise argparse.ArgumentTypeError(f"{text} is not above 0 and at most {SPEED_MAX:g}")
+        raise argparse.ArgumentTypeError(f"invalid speed {text!r}: must be greater than 0 and at most {SPEED_MAX:g}")
     return speed
 
 
 def _port(text: str) -> int:
     port = parse_int_in_range(text, 0, 2**16 - 1)
     if port is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a port")
+        raise argparse.ArgumentTypeError(f"invalid port {text!r}: expected a number from 0 to 65535")
     return port

@@ -1,4 +1,4 @@
-"""The settings of the controller in a lab: the scenario's, the lab's own Prometheus, and the flags after `--`."""
+"""Controller options for the lab, merged from the scenario and the flags after `--`."""
 
 import argparse
 from typing import Final
@@ -18,24 +18,24 @@ _FLAGS: Final = {
     "initial_readiness_delay": "--horizontal-pod-autoscaler-initial-readiness-delay",
 }
 _OF_THE_LAB: Final = "http://prometheus.lab.invalid"
-"""Stands for the address of the lab's Prometheus until it listens."""
+"""A placeholder, because options are validated before the lab's Prometheus has a port."""
 
 _ELSEWHERE: Final = ("kubeconfig", "context", "master")
 
 
 def settings_for(scenario: Scenario, run_flags: tuple[str, ...]) -> Options:
-    """The controller's settings: the scenario's, unless a flag says otherwise; then see `pointed`.
+    """Build the controller's options. Flags override the scenario. Apply `with_prometheus_url` to the result.
 
     Raises:
-        SettingsError: the flags contradict each other, or name another cluster.
+        OptionsError: The flags conflict or select another cluster.
     """
     from controller.cli.main import Parser  # noqa: PLC0415 - main imports the commands
 
     parser = Parser(prog="hpa-controller run", allow_abbrev=False)
     add_flags(parser)
     chosen = [f"{flag}={value}" for field, flag in _FLAGS.items() if (value := getattr(scenario.settings, field))]
-    if scenario.settings.scale_to_zero:
-        chosen.append("--feature-gates=HPAScaleToZero=true")
+    if scenario.settings.scale_to_zero is not None:
+        chosen.append(f"--feature-gates=HPAScaleToZero={scenario.settings.scale_to_zero}")
     fixed = [
         "--leader-elect=false",
         *(f"--{name}-bind-address=0" for name in ("metrics", "health-probe")),
@@ -44,14 +44,14 @@ def settings_for(scenario: Scenario, run_flags: tuple[str, ...]) -> Options:
     given = parser.parse_args(list(run_flags))
     for name in _ELSEWHERE:
         if getattr(given, name):
-            raise settings.OptionsError(f"--{name}: the controller of a lab controls the lab, and nothing else")
+            raise settings.OptionsError(f"--{name} is not allowed: the controller always connects to the lab")
     sources = _of_prometheus(scenario, given)
     parsed: argparse.Namespace = parser.parse_args([*fixed, *chosen, *sources, *run_flags])
     return settings.from_arguments(parsed)
 
 
 def pointed(run_settings: Options, prometheus_url: str) -> Options:
-    """The settings with the address of the lab's Prometheus, where that is the one to ask."""
+    """Point the options at the lab's Prometheus, unless the user configured another server."""
     server = run_settings.sources.prometheus
     if server is None or server.url != _OF_THE_LAB:
         return run_settings
@@ -62,7 +62,7 @@ def pointed(run_settings: Options, prometheus_url: str) -> Options:
 
 
 def asked_prometheus(run_settings: Options) -> str:
-    """Which families of metrics come from which Prometheus, in words; empty if none does."""
+    """Describe which metric types are read from Prometheus, or return an empty string."""
     sources = run_settings.sources
     families = [family for family in FAMILIES if PROMETHEUS in sources.chain(family)]
     if sources.prometheus is None or not families:
@@ -71,10 +71,11 @@ def asked_prometheus(run_settings: Options) -> str:
 
 
 def _of_prometheus(scenario: Scenario, given: argparse.Namespace) -> list[str]:
-    """The flags that make the controller ask the lab's Prometheus, as far as those that were given do not say it."""
+    """Return the flags needed to use the lab's Prometheus that the user has not set."""
     own = scenario.settings.prometheus
     found: list[str] = []
-    families = own.families if own is not None and not given.metrics_source else ()
+    overridden = {family for family, _ in given.metrics_source}
+    families = [family for family in own.families if family not in overridden] if own else []
     found += [f"--metrics-source={family}={PROMETHEUS}" for family in families]
     by_rules = bool(families) or any(name == PROMETHEUS for _, name in given.metrics_source)
     if not by_rules and not given.allow_query_annotations:
@@ -83,5 +84,5 @@ def _of_prometheus(scenario: Scenario, given: argparse.Namespace) -> list[str]:
         found.append(f"--prometheus-url={_OF_THE_LAB}")
     if by_rules and own is not None and not given.prometheus_rules:
         found.append(f"--prometheus-rules={own.rules}")
-    # A new series is known after a scrape; and time may run faster here, which requests do not.
+    # Discover new series after each scrape. The timeout is long because --speed does not make requests faster.
     return [*found, f"--metrics-relist-interval={scenario.settings.scrape_interval}", "--prometheus-timeout=30s"]

@@ -1,4 +1,4 @@
-"""The lab and the controller in one event loop, and what is shown of them."""
+"""Runs the lab, the controller and a view in one event loop."""
 
 import asyncio
 import sys
@@ -30,14 +30,15 @@ _REFRESH_S: Final = 0.25
 
 
 class LabEnded(Exception):
-    """The lab or the controller in it ended by itself; the text says why."""
+    """The lab or the controller stopped unexpectedly."""
 
 
 class Wanted(msgspec.Struct, frozen=True):
-    """What the command line asked for. `duration_s` None: until a signal."""
+    """The parsed flags. A `duration_s` of None runs until a signal arrives."""
 
     files: tuple[Path, ...]
     folder: Path
+    version: str
     duration_s: float | None
     speed: float
     faults: tuple[str, ...]
@@ -49,26 +50,26 @@ class Wanted(msgspec.Struct, frozen=True):
 
 
 class LabTime:
-    """The port `Clock`: wall time of the lab, monotonic time of its loop."""
+    """Adapts the lab's clock to the controller's `Clock` protocol."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
 
     def now(self) -> Now:
-        """See ports.Clock."""
+        """Return the lab's wall-clock and monotonic time."""
         clock = self._lab.cluster.clock
         return Now(round(clock.now().timestamp() * NANOSECONDS), round(clock.monotonic_s() * NANOSECONDS))
 
 
 async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
-    """Run until `stop`, until the duration is over or `stream` takes no more; then show the summary.
+    """Run until `stop` is set, the duration elapses or `stream` fails, then print a summary.
 
     Raises:
-        ScenarioError: a file cannot be used.
-        SettingsError: flags for the controller contradict each other.
-        ConfigurationError: a file that they name cannot be used, such as rules for Prometheus.
-        LabEnded: something in it failed.
-        OSError: the port is taken; or `stream` did not take what was shown to the end.
+        ScenarioError: A scenario file is invalid.
+        OptionsError: The controller flags are invalid.
+        ConfigurationError: A file named by a controller flag is invalid.
+        LabError: The lab or the controller failed.
+        OSError: The port is in use, or writing to `stream` failed.
     """
     scenario = load_scenario(*(wanted.files or (BUILT_IN,)))
     run_settings = settings_for(scenario, wanted.run_flags)
@@ -76,6 +77,7 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
     lab = Lab(
         scenario,
         wanted.folder,
+        version=wanted.version,
         start=datetime.fromtimestamp(SystemClock().now().wall_ns / NANOSECONDS, UTC),
         speed=wanted.speed,
         faults=wanted.faults,
@@ -104,7 +106,7 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
                 error = task.exception()
                 if isinstance(error, NotRecordableError | BindError):
                     raise settings.OptionsError(str(error)) from error
-                raise LabEnded(f"{type(error).__name__}: {error}" if error else "the controller ended") from error
+                raise LabEnded(f"{type(error).__name__}: {error}" if error else "the controller exited") from error
         finally:
             app_stop.set()
             with suppress(TimeoutError):
@@ -113,7 +115,7 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
                 task.cancel()
             await asyncio.gather(controller, stopped, *others, return_exceptions=True)
             view.end()
-    # After the lab has stopped: that ends its faults, which is told of.
+    # Stopping the lab emits events for its active faults, and the summary must come after them.
     view.summarise(lab.summary())
     if outlet.error is not None:
         raise outlet.error

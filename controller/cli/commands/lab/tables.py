@@ -1,4 +1,4 @@
-"""What people see of a lab: the table of HPAs, what is wrong with them, how to ask why, and the run in numbers."""
+"""The tables and text that the lab's views display."""
 
 from typing import Final
 
@@ -7,22 +7,22 @@ from rich.table import Table
 from rich.text import Text
 
 from controller.cli.commands.lab.board import Board, Seen
-from controller.lab.units import format_duration_s
 from controller.lab.snapshot import HpaView, Summary
+from controller.lab.units import format_duration_s
 
 NOISE: Final = frozenset(("SuccessfulCreate", "SuccessfulDelete", "Scheduled", "Started", "Killing"))
-"""What pods do all the time; the replica counts show it."""
+"""Routine pod events that are hidden in text output."""
 
 _WIDE: Final = 140
 _NARROW: Final = 72
-"""Columns of a terminal below which names and counts are all there is room for."""
+"""Below this terminal width, tables show only their essential columns."""
 
 _IN_NARROW: Final = frozenset(("HPA", "UPS", "DOWNS", "REPLICAS"))
 _GOOD: Final = {"AbleToScale": "True", "ScalingActive": "True", "ScalingLimited": "False"}
 
 
 def hpa_table(views: list[HpaView], board: Board, width: int) -> Table:
-    """The HPAs; narrow terminals do without the reasons and the range, and the narrowest without bars and load."""
+    """Build the table of HPAs, dropping columns to fit `width`."""
     wide, narrow = width >= _WIDE, width < _NARROW
     table = Table(expand=True, box=None, pad_edge=True, header_style="bold")
     table.add_column("HPA", no_wrap=True)
@@ -49,7 +49,7 @@ def hpa_table(views: list[HpaView], board: Board, width: int) -> Table:
 
 
 def explain_command(views: list[HpaView], board: Board) -> str:
-    """How to ask why, for an HPA in trouble if there is one; empty while nobody could answer."""
+    """Suggest an `explain` command, preferring a failing HPA. Return an empty string until the endpoint is up."""
     address = board.explains_at()
     if not (views and address):
         return ""
@@ -58,7 +58,7 @@ def explain_command(views: list[HpaView], board: Board) -> str:
 
 
 def troubles(views: list[HpaView]) -> list[Text]:
-    """A line for every condition that is not as it should be, and for what limits."""
+    """Format one line for each failing or limiting condition."""
     lines = []
     for view in views:
         for kind, condition in sorted(view.conditions.items()):
@@ -77,7 +77,7 @@ def _failing(view: HpaView) -> bool:
 
 
 def summary_table(summary: Summary, board: Board, width: int) -> Group:
-    """The run in numbers; in narrow terminals the most important ones."""
+    """Build the final summary, dropping columns to fit `width`."""
     rows = [
         {
             "HPA": key,
@@ -102,7 +102,9 @@ def summary_table(summary: Summary, board: Board, width: int) -> Group:
         table.add_row(*(row[name] for name in shown))
     reasons = ", ".join(f"{reason} ×{count}" for reason, count in summary.events.most_common() if reason not in NOISE)
     return Group(
-        Text(f"{format_duration_s(summary.duration_s)} of the lab's time"), table, Text(f"events: {reasons or 'none'}")
+        Text(f"simulated time: {format_duration_s(round(summary.duration_s))}"),
+        table,
+        Text(f"events: {reasons or 'none'}"),
     )
 
 
@@ -114,7 +116,7 @@ def _desired(view: HpaView, seen: Seen | None) -> Text:
 
 
 def _bar(view: HpaView) -> str:
-    """Ready pods, those not yet ready, and room up to the maximum."""
+    """Draw a bar of ready pods, unready pods and headroom up to `maxReplicas`."""
     most = min(view.replicas_max, 20)
     scale = most / view.replicas_max
     ready = round(min(view.ready, view.replicas_max) * scale)

@@ -1,4 +1,4 @@
-"""The lab on a terminal, as lines, and as JSON."""
+"""The lab's output formats: a live table, log lines and JSON lines."""
 
 import io
 from typing import Any, Final, Protocol
@@ -20,29 +20,29 @@ _EVENTS_MIN: Final = 4
 
 
 class View(Protocol):
-    """One way of showing a lab."""
+    """An output format."""
 
     def begin(self) -> None:
-        """The lab listens now."""
+        """Start the output, once the lab is listening."""
 
     def refresh(self) -> None:
-        """A little time has passed."""
+        """Update the output. Called several times per second."""
 
     def end(self) -> None:
-        """The lab stands still."""
+        """Stop updating the output."""
 
     def summarise(self, summary: Summary) -> None:
-        """Show what the run has come to."""
+        """Print the final summary."""
 
 
 class JsonView:
-    """A JSON object per line: `start`; `sync`, `event`, `timeline` and `fault` as they happen; `summary`."""
+    """Prints one JSON object per line, of type `start`, `sync`, `event`, `timeline`, `fault` or `summary`."""
 
     def __init__(self, outlet: SafeWriter, board: Board, lab: Lab) -> None:
         self._outlet, self._board, self._lab = outlet, board, lab
 
     def begin(self) -> None:
-        """See View."""
+        """Print the `start` object and subscribe to syncs and events."""
         lab = self._lab
         self._write(
             "start",
@@ -55,13 +55,13 @@ class JsonView:
         self._board.listen(self._told)
 
     def refresh(self) -> None:
-        """See View."""
+        """Do nothing, because lines are printed as they occur."""
 
     def end(self) -> None:
-        """See View."""
+        """Do nothing."""
 
     def summarise(self, summary: Summary) -> None:
-        """See View."""
+        """Print the `summary` object."""
         hpas = {
             key: {
                 "syncs": self._board.syncs[key],
@@ -100,7 +100,7 @@ class JsonView:
 
 
 class LineView:
-    """A line when something changes, for files and pipes."""
+    """Prints a line for each change, for files and pipes."""
 
     def __init__(self, outlet: SafeWriter, board: Board, lab: Lab) -> None:
         self._outlet, self._board, self._lab = outlet, board, lab
@@ -108,24 +108,24 @@ class LineView:
         self._told_how = False
 
     def begin(self) -> None:
-        """See View."""
+        """Print the connection details and subscribe to syncs and events."""
         self._write(f"kubectl --kubeconfig {self._lab.kubeconfig} get hpa --watch")
         for note in filter(None, (self._board.sources, *self._lab.notes)):
             self._write(note)
         self._board.listen(self._told)
 
     def refresh(self) -> None:
-        """See View."""
+        """Print the `explain` hint once the controller is listening."""
         how = "" if self._told_how else explain_command(self._lab.look(), self._board)
         if how:
             self._write(how)
             self._told_how = True
 
     def end(self) -> None:
-        """See View."""
+        """Do nothing."""
 
     def summarise(self, summary: Summary) -> None:
-        """See View."""
+        """Print the summary table."""
         console = Console(file=io.StringIO(), width=_LINES_WIDTH)
         with console.capture() as capture:
             console.print(summary_table(summary, self._board, _LINES_WIDTH))
@@ -148,30 +148,30 @@ class LineView:
 
 
 class LiveView:
-    """A table of HPAs that stays in place, with the latest events below it."""
+    """Shows a full-screen table of HPAs above the latest events."""
 
     def __init__(self, console: Console, board: Board, lab: Lab, speed: float) -> None:
         self._console, self._board, self._lab, self._speed = console, board, lab, speed
         self._live = Live(console=self._console, auto_refresh=False, screen=True)
 
     def begin(self) -> None:
-        """See View."""
+        """Switch to the terminal's alternate screen."""
         self._live.start()
 
     def refresh(self) -> None:
-        """See View."""
+        """Redraw the screen."""
         self._live.update(self.screen(), refresh=True)
 
     def end(self) -> None:
-        """See View."""
+        """Restore the terminal."""
         self._live.stop()
 
     def summarise(self, summary: Summary) -> None:
-        """See View."""
+        """Print the summary table."""
         self._console.print(summary_table(summary, self._board, self._console.width))
 
     def screen(self) -> RenderableType:
-        """All there is to see, as wide and high as the terminal."""
+        """Lay out one frame for the terminal's size."""
         width, height = self._console.size
         views = self._lab.look()
         table = hpa_table(views, self._board, width)
@@ -184,7 +184,7 @@ class LiveView:
         faults = self._lab.active_faults
         text = Text(overflow="fold")
         text.append(f" {_clock(self._lab.passed_s)} ", style="reverse")
-        text.append(f" ×{self._speed:g}  sync every {format_duration_s(self._board.period_s)}  Ctrl-C ends it\n")
+        text.append(f" ×{self._speed:g}  sync every {format_duration_s(self._board.period_s)}  Ctrl-C to quit\n")
         text.append(f" kubectl --kubeconfig {self._lab.kubeconfig} get hpa -w\n", style="cyan")
         if explain:
             text.append(f" {explain}\n", style="cyan")
@@ -200,17 +200,9 @@ class LiveView:
         shown = [told for told in self._board.happenings.values() if told[0].reason not in NOISE][-count:]
         lines = []
         for item, times in shown:
-            style = (
-                "red"
-                if item.kind == "fault"
-                else "yellow"
-                if item.warning
-                else "cyan"
-                if item.kind == "timeline"
-                else ""
-            )
+            style = "yellow" if item.warning else "green"
             text = Text(f" {_clock(item.at_s)} {item.subject} ", no_wrap=True, overflow="ellipsis")
-            text.append(item.reason, style=style or "green")
+            text.append(item.reason, style={"fault": "red", "timeline": "cyan"}.get(item.kind, style))
             text.append(f" ×{times}" if times > 1 else "")
             text.append(f" {item.message}")
             lines.append(text)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from controller.lab.apiserver.kinds.fields import METADATA_FIELDS
 from controller.analysis.lint import names
+from controller.lab.apiserver.kinds.fields import METADATA_FIELDS
 from controller.lab.apiserver.objects.errors import FieldError, invalid, not_supported, required
 from controller.lab.apiserver.objects.resources import Endpoint, Object, Resource, Rules, ScalePaths, nested
 
@@ -130,8 +130,6 @@ def endpoints(definition: Object) -> list[Endpoint]:
 
 def _without_status(obj: Object) -> None:
     obj.pop("status", None)
-
-
 
 
 def _scale_paths(scale: Object | None) -> ScalePaths | None:

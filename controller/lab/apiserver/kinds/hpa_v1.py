@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -117,5 +117,3 @@ def is_cpu_utilization(metric: Object) -> bool:
 
 def _upper(name: str) -> str:
     return name[0].upper() + name[1:]
-
-

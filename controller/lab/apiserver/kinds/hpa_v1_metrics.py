@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from controller.lab.apiserver.objects.resources import Object
 
 _SOURCES = ("object", "pods", "resource", "containerResource", "external")
-
-
 
 
 def metric_from_hub(metric: Object) -> Object:
@@ -126,5 +123,3 @@ def _identifier(source: Object, selector: str = "selector") -> Object:
 
 def _without_none(**fields: Any) -> Object:
     return {name: value for name, value in fields.items() if value is not None}
-
-

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from controller.analysis.lint import metadata as metadata_rules
 from controller.analysis.lint import names
 from controller.api.spec import Gates
 from controller.lab.apiserver.objects import selectors
 from controller.lab.apiserver.objects.errors import FieldError, from_lint, invalid, not_supported, required
-from controller.lab.apiserver.objects.resources import nested
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from controller.lab.apiserver.objects.resources import Object, Resource
 
 _IMMUTABLE = "field is immutable"
@@ -46,10 +43,6 @@ def validate_labels(labels: dict[str, str] | None, path: str) -> list[FieldError
         errors += [invalid(path, key, problem) for problem in names.validate_qualified_name(key)]
         errors += [invalid(path, value, problem) for problem in names.validate_label_value(value)]
     return errors
-
-
-
-
 
 
 def validate_workload(new: Object, old: Object | None, _: Gates) -> list[FieldError]:

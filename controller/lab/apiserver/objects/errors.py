@@ -27,6 +27,8 @@ class FieldError(msgspec.Struct, frozen=True):
 def from_lint(error: findings.FieldError) -> FieldError:
     """Convert a validation error found by the `lint` rules."""
     return FieldError(format_path(error.path), error.kind, error.message)
+
+
 def required(field: str, detail: str = "") -> FieldError:
     """Report a missing field."""
     return FieldError(field, "FieldValueRequired", "Required value" + (f": {detail}" if detail else ""))

@@ -11,8 +11,8 @@ from controller.lab.apiserver.objects import errors
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from controller.lab.apiserver.objects.errors import FieldError
     from controller.api.spec import Gates
+    from controller.lab.apiserver.objects.errors import FieldError
     from controller.lab.apiserver.schema.types import Message
 
 Object = dict[str, Any]
@@ -20,8 +20,6 @@ Object = dict[str, Any]
 
 GenerationRule = Literal["never", "spec", "spec and annotations", "all but metadata"]
 """The changes that increment `metadata.generation`. With `never`, the field is not set."""
-
-
 
 
 def _noop(*_: object) -> None:

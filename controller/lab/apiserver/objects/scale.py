@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from controller.lab.apiserver.objects import errors, selectors
-from controller.lab.apiserver.objects.errors import FieldError, invalid, required
+from controller.lab.apiserver.objects.errors import invalid
 from controller.lab.apiserver.objects.resources import Object, Resource, ScalePaths, copied, nested
 
 if TYPE_CHECKING:
@@ -110,5 +110,3 @@ def _printed(scale: Object) -> Object:
     if not scale["status"]["selector"]:
         del scale["status"]["selector"]
     return scale
-
-

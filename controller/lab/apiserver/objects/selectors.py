@@ -10,7 +10,8 @@ import msgspec
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement, Selector, from_object
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Mapping
+
 
 def structured_selector(selector: Mapping[str, Any] | None) -> Selector:
     """Convert a metav1.LabelSelector; None gives an empty selector. Raise `ValueError` if it is invalid."""

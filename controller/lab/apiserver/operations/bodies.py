@@ -56,8 +56,6 @@ def checked(value: Object, kind: str, api_version: str, schema: Message | None, 
     return Body(content, warnings)
 
 
-
-
 def to_hub(endpoint: Endpoint, value: Object, field_validation: str) -> Body:
     """Decode an object with `decode_body` and convert it to the storage version."""
     body = checked(value, endpoint.kind, endpoint.api_version, endpoint.schema, field_validation)

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.objects.resources import nested
 from controller.api.selectors import Selector
 from controller.api.selectors import parse as parse_label_selector
+from controller.lab.apiserver.objects import errors
+from controller.lab.apiserver.objects.resources import nested
 from controller.lab.apiserver.objects.selectors import FieldRequirement, parse_field_selector
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
     from controller.lab.apiserver.objects.resources import Endpoint
     from controller.lab.apiserver.operations.world import World

@@ -6,9 +6,9 @@ import random
 import uuid
 from typing import TYPE_CHECKING
 
-from controller.lab.apiserver.kinds import builtin
 from controller.api.gates import resolve_gates
 from controller.api.spec import Gates
+from controller.lab.apiserver.kinds import builtin
 from controller.lab.apiserver.objects.resources import Registry
 from controller.lab.apiserver.storage.store import Store
 
@@ -44,6 +44,7 @@ class World:
     def git_version(self) -> str:
         """The Kubernetes version that the server reports, such as `v1.37.0`."""
         return f"v{self.gates.version}.0"
+
     def new_uid(self) -> str:
         """Generate a UID from the seeded random source."""
         return str(uuid.UUID(int=self._random.getrandbits(128), version=4))

@@ -8,7 +8,6 @@ from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.objects.resources import Object, copied
 
 
-
 def apply_merge_patch(original: Object, patch: Object) -> Object:
     """Return a patched copy. Null removes a field, and lists are replaced."""
     result = dict(original)

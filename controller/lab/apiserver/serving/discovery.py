@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.serving.negotiation import accepts_json, clauses
 from controller.lab.metrics_feed import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS
 
 if TYPE_CHECKING:
@@ -133,7 +132,3 @@ def _metrics_resources(feed: MetricsFeed, group: str) -> list[Object]:
             return [listed(metric, "ExternalMetricValueList", ["get"]) for metric in metrics]
         case _:
             return []
-
-
-
-

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.apiserver.objects import errors
 from controller.api.selectors import Selector
 from controller.api.selectors import parse as parse_label_selector
+from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.serving.service import UnknownPathError, json_response
 from controller.lab.metrics_feed import (
     CUSTOM_METRICS,

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
-from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.serving.protobuf import PROTOBUF, parse_protobuf
 from controller.analysis.lint import yaml_reader
 from controller.analysis.lint.tree import to_json
+from controller.lab.apiserver.objects import errors
+from controller.lab.apiserver.serving.protobuf import PROTOBUF, parse_protobuf
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

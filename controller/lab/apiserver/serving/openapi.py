@@ -31,8 +31,6 @@ _PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _KIND_EXTENSION = "x-kubernetes-group-version-kind"
 
 
-
-
 def openapi_v3_index(service: Service) -> Object:
     """Return the URL of each API version's document. Its hash is derived from the resource names."""
     paths = {}

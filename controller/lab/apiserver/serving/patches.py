@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
-
-import msgspec
+from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects import errors, scale
-from controller.lab.apiserver.objects.resources import copied
 from controller.lab.apiserver.operations import bodies, writing
-from controller.lab.apiserver.operations.writing import WriteOptions
 from controller.lab.apiserver.patching.json_patch import apply_json_patch, apply_merge_patch
 from controller.lab.apiserver.patching.strategic import apply_strategic_patch
 from controller.lab.apiserver.schema.metadata import SCALE
-from controller.lab.apiserver.serving.negotiation import parse_json, parse_yaml
+from controller.lab.apiserver.serving.negotiation import parse_json
 from controller.lab.apiserver.serving.parameters import check_parameters
-from controller.lab.apiserver.serving.service import boolean, object_namespace
-from controller.lab.apiserver.serving.writes import check_name, write_options, write_scale, written
+from controller.lab.apiserver.serving.service import object_namespace
+from controller.lab.apiserver.serving.writes import write_options, write_scale, written
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -24,7 +20,6 @@ if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Endpoint, Object
     from controller.lab.apiserver.schema.types import Message
     from controller.lab.apiserver.serving.service import Exchange, Service
-    from controller.lab.apiserver.storage.stored import Stored
 
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
@@ -71,5 +66,3 @@ def _patched(before: Object, body: bytes, media_type: str, schema: Message | Non
     if media_type == MERGE_PATCH:
         return apply_merge_patch(before, content)
     return apply_strategic_patch(before, content, schema)
-
-

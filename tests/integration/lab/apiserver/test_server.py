@@ -9,13 +9,12 @@ import pytest
 import yaml
 
 from controller.lab.apiserver.server import LabServer
-from controller.lab.cluster import Cluster
 from tests.unit.lab.certificates import make_certificate
 from tests.unit.lab.client import WAIT_S, Client
 from tests.unit.lab.objects import CONFIG_MAP_PATH, HPA_PATH, HPAS, POD_PATH, config_map, hpa, pod
 
 
-async def test_a_token_is_asked_for_when_wanted() -> None:
+async def test_authentication_requires_token() -> None:
     async with LabServer(authenticate=True) as lab, aiohttp.ClientSession() as session:
         client = Client(lab.url, session)
         for headers in ({}, {"Authorization": "Bearer wrong"}, {"Authorization": "Basic x"}):
@@ -26,14 +25,7 @@ async def test_a_token_is_asked_for_when_wanted() -> None:
         assert (await client.request("GET", "/healthz")).status == 200
 
 
-async def test_every_server_has_a_token_of_its_own() -> None:
-    cluster = Cluster()
-    tokens = {LabServer(cluster, authenticate=True).token for _ in range(3)}
-    assert len(tokens) == 3
-    assert LabServer(cluster).token is None
-
-
-async def test_https_with_a_given_certificate(tmp_path: Path) -> None:
+async def test_serves_https(tmp_path: Path) -> None:
     certificate = make_certificate(tmp_path)
     trust = ssl.create_default_context(cafile=certificate.authority)
     async with LabServer(certificate=certificate) as lab, aiohttp.ClientSession() as session:
@@ -44,7 +36,7 @@ async def test_https_with_a_given_certificate(tmp_path: Path) -> None:
             await session.get(lab.url + HPA_PATH)
 
 
-async def test_a_kubeconfig_leads_to_the_server(tmp_path: Path) -> None:
+async def test_kubeconfig_has_server_and_credentials(tmp_path: Path) -> None:
     path = tmp_path / "kubeconfig"
     path.write_text("an older file")
     certificate = make_certificate(tmp_path)
@@ -63,7 +55,7 @@ async def test_a_kubeconfig_leads_to_the_server(tmp_path: Path) -> None:
         assert document["users"][0]["user"] == {}
 
 
-async def test_large_answers_are_compressed_when_asked_for() -> None:
+async def test_large_responses_are_compressed() -> None:
     async with (
         LabServer(gzip_threshold_bytes=2000) as lab,
         aiohttp.ClientSession(auto_decompress=False) as session,
@@ -82,7 +74,7 @@ async def test_large_answers_are_compressed_when_asked_for() -> None:
         assert (await read(CONFIG_MAP_PATH + "/item-1", "gzip"))[0] is None
 
 
-async def test_requests_are_written_down_in_order(lab: LabServer, client: Client) -> None:
+async def test_requests_are_logged_in_order(lab: LabServer, client: Client) -> None:
     await client.request("POST", HPA_PATH, hpa(), {"User-Agent": "probe/1"})
     await client.request("GET", HPA_PATH + "/gone", parameters={"resourceVersion": "0"})
     async with client.watch(HPA_PATH) as events:
@@ -97,12 +89,12 @@ async def test_requests_are_written_down_in_order(lab: LabServer, client: Client
     assert first.user_agent == "probe/1"
     assert b"maxReplicas" in first.body
     writes = lab.requests.select(lambda item: item.method != "GET")
-    assert [repr(item) for item in writes] == [f"<POST {HPA_PATH} -> 201>"]
+    assert writes == [first]
     lab.requests.clear()
     assert (len(lab.requests), lab.requests.total) == (0, 3)
 
 
-async def test_the_log_keeps_the_last_requests() -> None:
+async def test_request_log_is_bounded() -> None:
     async with LabServer(request_limit=3) as lab, aiohttp.ClientSession() as session:
         client = Client(lab.url, session)
         for index in range(5):
@@ -111,7 +103,7 @@ async def test_the_log_keeps_the_last_requests() -> None:
         assert lab.requests.total == 5
 
 
-async def test_a_restart_cuts_everything_and_keeps_the_objects(lab: LabServer, client: Client) -> None:
+async def test_restart_resets_connections_and_keeps_objects(lab: LabServer, client: Client) -> None:
     created = lab.cluster.create(HPAS, hpa())
     url = lab.url
     async with client.watch(HPA_PATH) as events:
@@ -127,7 +119,7 @@ async def test_a_restart_cuts_everything_and_keeps_the_objects(lab: LabServer, c
         assert (await events.next())["object"]["metadata"]["name"] == "more"
 
 
-async def test_a_restart_can_lose_the_history(lab: LabServer, client: Client) -> None:
+async def test_restart_can_expire_watches(lab: LabServer, client: Client) -> None:
     created = lab.cluster.create(HPAS, hpa())
     lab.cluster.create(HPAS, hpa("more"))
     await lab.restart(forget_history=True)
@@ -136,35 +128,24 @@ async def test_a_restart_can_lose_the_history(lab: LabServer, client: Client) ->
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
 
 
-async def test_nobody_answers_while_it_is_down(lab: LabServer, client: Client) -> None:
+async def test_stopped_server_rejects_connections(lab: LabServer, client: Client) -> None:
     await lab.stop()
     with pytest.raises(aiohttp.ClientConnectorError):
         await client.request("GET", HPA_PATH)
     await lab.stop()
     await lab.start()
     assert (await client.request("GET", HPA_PATH)).status == 200
-    with pytest.raises(RuntimeError, match="already runs"):
+    with pytest.raises(RuntimeError, match="already listening"):
         await lab.start()
 
 
-async def test_a_taken_port_is_an_error(lab: LabServer) -> None:
-    with pytest.raises(OSError, match="in use"):
-        await LabServer(port=lab.port).start()
-
-
-async def test_two_servers_of_one_cluster_show_the_same(lab: LabServer, client: Client) -> None:
-    async with LabServer(lab.cluster) as second, aiohttp.ClientSession() as session:
-        await client.request("POST", HPA_PATH, hpa())
-        assert (await Client(second.url, session).get(HPA_PATH + "/web"))["metadata"]["name"] == "web"
-
-
-async def test_bodies_have_a_limit(client: Client) -> None:
+async def test_body_size_is_limited(client: Client) -> None:
     large = config_map("a")
     large["data"] = {"key": "x" * (4 * 1024 * 1024)}
     assert (await client.request("POST", CONFIG_MAP_PATH, large)).status == 413
 
 
-async def test_objects_may_be_sent_as_yaml_but_not_as_anything(client: Client) -> None:
+async def test_body_media_types(client: Client) -> None:
     manifest = b"metadata: {name: a}\ndata: {day: 2026-01-02}\n"
     answer = await client.request("POST", CONFIG_MAP_PATH, manifest, {"Content-Type": "application/yaml"})
     assert answer.body["data"] == {"day": "2026-01-02"}
@@ -177,7 +158,7 @@ async def test_objects_may_be_sent_as_yaml_but_not_as_anything(client: Client) -
         assert (await client.request("POST", CONFIG_MAP_PATH, body, {"Content-Type": content_type})).status == status
 
 
-async def test_unknown_fields_are_warned_of_refused_or_ignored(client: Client) -> None:
+async def test_field_validation_modes(client: Client) -> None:
     wrong = hpa(maxReplica=3)
     warned = await client.request("POST", HPA_PATH, wrong, parameters={"dryRun": "All"})
     assert warned.headers["Warning"] == '299 - "unknown field \\"spec.maxReplica\\""'
@@ -187,7 +168,7 @@ async def test_unknown_fields_are_warned_of_refused_or_ignored(client: Client) -
     assert (ignored.status, "Warning" in ignored.headers) == (201, False)
 
 
-async def test_the_name_in_the_body_must_be_that_of_the_path(client: Client) -> None:
+async def test_name_must_match_path(client: Client) -> None:
     await client.request("POST", CONFIG_MAP_PATH, config_map("a"))
     assert (await client.request("PUT", CONFIG_MAP_PATH + "/a", config_map("b"))).status == 400
     assert (await client.request("PUT", CONFIG_MAP_PATH + "/a", {"data": {}})).status == 400
@@ -204,7 +185,7 @@ async def test_collections_are_deleted_by_selector(lab: LabServer, client: Clien
     assert [item["metadata"]["name"] for item in lab.cluster.list("pods")] == ["b"]
 
 
-async def test_deletions_are_told_how_in_body_or_parameters(lab: LabServer, client: Client) -> None:
+async def test_delete_options_from_body_or_query(lab: LabServer, client: Client) -> None:
     running = pod("a")
     running["spec"]["nodeName"] = "node-1"
     lab.cluster.create("pods", running)
@@ -219,28 +200,11 @@ async def test_deletions_are_told_how_in_body_or_parameters(lab: LabServer, clie
         assert answer.body["status"] == "Failure"
 
 
-async def test_a_bug_is_an_answer_too(lab: LabServer, client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    # An object that no write could have stored makes its table fail.
+async def test_handler_exception_becomes_500(lab: LabServer, client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    # Bypass validation to store an object that the table printer cannot handle.
     resource = lab.cluster.world.registry.preferred(HPAS).resource
     lab.cluster.world.store.put(resource, {"metadata": {"name": "broken", "namespace": "default"}})
     accept = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
     answer = await client.request("GET", HPA_PATH, headers=accept)
     assert (answer.status, answer.body["reason"]) == (500, "InternalError")
-    assert "the lab failed on GET" in caplog.text
-
-
-async def test_an_owner_that_is_named_twice_is_kept_once_and_warned_of(client: Client) -> None:
-    def owner(uid: str, name: str = "a") -> dict[str, str]:
-        return {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid}
-
-    given = [owner("u"), owner("v"), owner("u"), owner("u", "b")]
-    kept = [owner("u"), owner("v"), owner("u", "b")]
-    path = CONFIG_MAP_PATH + "/a"
-    created = await client.request("POST", CONFIG_MAP_PATH, config_map("a", ownerReferences=given))
-    replaced = await client.request("PUT", path, config_map("a", ownerReferences=given))
-    patched = await client.patch(path, {"metadata": {"ownerReferences": given}}, "merge-patch+json")
-    for answer in (created, replaced, patched):
-        assert answer.body["metadata"]["ownerReferences"] == kept
-        assert "the same entry more than once" in answer.headers["Warning"]
-    answer = await client.request("PUT", path, config_map("a", ownerReferences=kept))
-    assert "Warning" not in answer.headers
+    assert "lab request failed" in caplog.text

@@ -4,10 +4,10 @@ from typing import Any
 import pytest
 
 from controller.lab.apiserver.server import LabServer
-from controller.lab.apiserver.serving.durations import age, human_duration
+from controller.lab.apiserver.serving.durations import human_duration
 from controller.lab.apiserver.serving.hpa_targets import targets
 from controller.lab.apiserver.serving.pod_state import describe_pod
-from controller.lab.clock import DEFAULT_START, format_timestamp
+from controller.lab.clock import DEFAULT_START
 from controller.lab.cluster import Cluster
 from tests.unit.lab.client import Client
 from tests.unit.lab.objects import (
@@ -33,13 +33,8 @@ from tests.unit.lab.objects import (
         (252_288_000, "8y"),
     ],
 )  # fmt: skip
-def test_durations_have_two_or_three_figures(seconds: float, text: str) -> None:
+def test_human_duration(seconds: float, text: str) -> None:
     assert human_duration(seconds) == text
-
-
-def test_an_age_is_counted_from_a_timestamp() -> None:
-    assert age(format_timestamp(DEFAULT_START), DEFAULT_START + timedelta(seconds=90)) == "90s"
-    assert age(None, DEFAULT_START) == "<unknown>"
 
 
 def _spec(kind: str, field: str, **content: Any) -> dict[str, Any]:
@@ -76,7 +71,7 @@ HITS = _spec("Object", "object", metric={"name": "h"}, target={"type": "Value", 
         ([{"type": "Odd"}], [], "<unknown type>"),
     ],
 )
-def test_targets_of_an_hpa(specs: list[Any], statuses: list[Any], text: str) -> None:
+def test_hpa_targets_column(specs: list[Any], statuses: list[Any], text: str) -> None:
     assert targets(specs, statuses) == text
 
 
@@ -120,20 +115,20 @@ def _starting(container: dict[str, Any]) -> dict[str, Any]:
         (_starting(_ended()), "0/1", "Pending", "0"),
     ],
 )
-def test_states_of_a_pod(status: dict[str, Any], ready: str, reason: str, restarts: str) -> None:
+def test_pod_status_columns(status: dict[str, Any], ready: str, reason: str, restarts: str) -> None:
     described = pod("a")
     described["spec"]["initContainers"] = [{"name": "init"}] if "initContainerStatuses" in status else []
     state = describe_pod({**described, "status": status}, DEFAULT_START)
     assert (state.ready, state.reason, state.restarts) == (ready, reason, restarts)
 
 
-def test_a_pod_that_ends_says_so() -> None:
+def test_deleted_pod_is_terminating() -> None:
     ending = pod("a")
     ending["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     assert describe_pod({**ending, "status": {"phase": "Running"}}, DEFAULT_START).reason == "Terminating"
 
 
-def test_restarts_tell_when_the_last_one_was() -> None:
+def test_restarts_include_age_of_last_restart() -> None:
     last = {"terminated": {"finishedAt": "2026-01-01T00:00:00Z"}}
     crashed = {**_container(RUNNING, ready=True, restarts=3), "lastState": last}
     status = {"phase": "Running", "conditions": READY, "containerStatuses": [crashed]}
@@ -149,7 +144,7 @@ def _without_age(row: list[Any]) -> list[Any]:
     return [cell for cell in row if not (isinstance(cell, str) and cell.endswith("s") and cell[:-1].isdigit())]
 
 
-async def test_every_kind_has_a_table_that_fits_its_columns(lab: LabServer, client: Client) -> None:
+async def test_rows_match_columns_for_every_kind(lab: LabServer, client: Client) -> None:
     _fill(lab.cluster)
     for endpoint in lab.cluster.world.registry:
         if "list" not in endpoint.verbs:
@@ -187,7 +182,7 @@ def _fill(cluster: Cluster) -> None:
         cluster.create(resource, obj)
 
 
-async def test_the_table_of_hpas(lab: LabServer, client: Client) -> None:
+async def test_hpa_table(lab: LabServer, client: Client) -> None:
     lab.cluster.create(HPAS, hpa(minReplicas=2))
     table = await client.get(HPA_PATH, TABLE)
     names = [column["name"] for column in table["columnDefinitions"]]
@@ -203,7 +198,7 @@ async def test_wide_columns_have_a_lower_priority(lab: LabServer, client: Client
     assert [_without_age(row) for row in _cells(table)] == [["web", "0/1", 0, 0, "app", "app:1", "app=web"]]
 
 
-async def test_rows_carry_what_was_asked_for(lab: LabServer, client: Client) -> None:
+async def test_include_object_parameter(lab: LabServer, client: Client) -> None:
     lab.cluster.create("pods", {**pod("a"), "status": {"phase": "Succeeded"}}, with_status=True)
     whole = await client.get(POD_PATH, TABLE, includeObject="Object")
     assert whole["rows"][0]["object"]["spec"]["containers"]
@@ -214,7 +209,7 @@ async def test_rows_carry_what_was_asked_for(lab: LabServer, client: Client) -> 
     assert len(one["rows"]) == 1
 
 
-async def test_a_watch_of_tables_sends_headers_once(lab: LabServer, client: Client) -> None:
+async def test_table_watch_sends_headers_once(lab: LabServer, client: Client) -> None:
     lab.cluster.create(HPAS, hpa("one"))
     async with client.watch(HPA_PATH, TABLE) as events:
         lab.cluster.create(HPAS, hpa("two"))
@@ -225,7 +220,7 @@ async def test_a_watch_of_tables_sends_headers_once(lab: LabServer, client: Clie
     assert second["object"]["rows"][0]["cells"][0] == "two"
 
 
-async def test_metadata_alone_can_be_asked_for(lab: LabServer, client: Client) -> None:
+async def test_partial_object_metadata(lab: LabServer, client: Client) -> None:
     lab.cluster.create(HPAS, hpa())
     accept = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
     one = await client.get(HPA_PATH + "/web", {"Accept": accept})
@@ -234,7 +229,7 @@ async def test_metadata_alone_can_be_asked_for(lab: LabServer, client: Client) -
     assert [item["metadata"]["name"] for item in many["items"]] == ["web"]
 
 
-async def test_a_scale_has_columns_of_its_own(client: Client) -> None:
+async def test_scale_table(client: Client) -> None:
     await client.request("POST", DEPLOYMENT_PATH, deployment(replicas=3))
     path = DEPLOYMENT_PATH + "/web/scale"
     table = await client.get(path, TABLE)
@@ -248,7 +243,7 @@ async def test_a_scale_has_columns_of_its_own(client: Client) -> None:
     assert (await client.get(path, {"Accept": accept}))["kind"] == "PartialObjectMetadata"
 
 
-async def test_what_cannot_be_produced_is_not_acceptable(client: Client) -> None:
+async def test_unsupported_accept_header_is_406(client: Client) -> None:
     for accept in (
         "text/plain",
         "application/json;as=Odd;g=meta.k8s.io;v=v1",

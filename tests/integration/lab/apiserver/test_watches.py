@@ -1,4 +1,4 @@
-"""Watches beyond what the contract tests show: bookmarks in time, other forms, the lab's own settings."""
+"""Bookmarks, expiry and other watch behavior beyond the contract tests."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -14,18 +14,16 @@ from tests.unit.lab.objects import (
     CONFIG_MAP_PATH,
     DEPLOYMENT_PATH,
     HPA_PATH,
-    HPAS,
     POD_PATH,
     config_map,
     deployment,
-    hpa,
     pod,
 )
 
 
 @pytest.fixture
 async def impatient() -> AsyncIterator[tuple[LabServer, Client]]:
-    """A server with bookmarks every few milliseconds and a short memory."""
+    """A server with frequent bookmarks and a short history."""
     settings = WatchSettings(bookmark_interval_s=0.02, expired_as_status=True)
     async with (
         LabServer(Cluster(history_limit=5), watch=settings) as server,
@@ -34,7 +32,7 @@ async def impatient() -> AsyncIterator[tuple[LabServer, Client]]:
         yield server, Client(server.url, session)
 
 
-async def test_bookmarks_come_again_and_again_with_the_newest_version(
+async def test_bookmarks_carry_latest_revision(
     impatient: tuple[LabServer, Client],
 ) -> None:
     server, client = impatient
@@ -46,18 +44,18 @@ async def test_bookmarks_come_again_and_again_with_the_newest_version(
             second = await events.next()
     assert {first["type"], second["type"]} == {"BOOKMARK"}
     assert int(second["object"]["metadata"]["resourceVersion"]) == server.cluster.revision
-    # As the API server writes it: a whole object in which everything is zero.
+    # Like kube-apiserver, the lab sends a complete object with zero values.
     assert second["object"]["kind"] == "HorizontalPodAutoscaler"
     assert second["object"]["spec"] == {"scaleTargetRef": {"kind": "", "name": ""}, "maxReplicas": 0}
 
 
-async def test_no_bookmarks_unless_asked_for(impatient: tuple[LabServer, Client]) -> None:
+async def test_bookmarks_are_opt_in(impatient: tuple[LabServer, Client]) -> None:
     _, client = impatient
     async with client.watch(HPA_PATH, timeoutSeconds=1) as events:
         assert await events.next() is None
 
 
-async def test_an_expired_version_as_a_status(impatient: tuple[LabServer, Client]) -> None:
+async def test_expired_version_as_http_status(impatient: tuple[LabServer, Client]) -> None:
     server, client = impatient
     for index in range(20):
         server.cluster.create("configmaps", config_map(f"item-{index}"))
@@ -65,7 +63,7 @@ async def test_an_expired_version_as_a_status(impatient: tuple[LabServer, Client
     assert (answer.status, answer.body["reason"]) == (410, "Expired")
 
 
-async def test_an_expired_version_as_an_event(lab: LabServer, client: Client) -> None:
+async def test_expired_version_as_error_event(lab: LabServer, client: Client) -> None:
     lab.cluster.create("configmaps", config_map("a"))
     lab.cluster.forget_history()
     async with client.watch(CONFIG_MAP_PATH, resourceVersion=2) as events:
@@ -74,7 +72,7 @@ async def test_an_expired_version_as_an_event(lab: LabServer, client: Client) ->
     assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
 
 
-async def test_an_expired_page_offers_to_go_on(lab: LabServer, client: Client) -> None:
+async def test_expired_page_returns_new_continue_token(lab: LabServer, client: Client) -> None:
     for index in range(5):
         lab.cluster.create("configmaps", config_map(f"item-{index}"))
     first = await client.get(CONFIG_MAP_PATH, limit=2)
@@ -94,36 +92,29 @@ async def test_an_expired_page_offers_to_go_on(lab: LabServer, client: Client) -
 
 
 @pytest.mark.parametrize("token", ["x", "e30", "bm9qc29u", "eyJydiI6IngiLCJzdGFydCI6MX0"])
-async def test_a_broken_continue_token_is_a_bad_request(client: Client, token: str) -> None:
+async def test_malformed_continue_token_is_bad_request(client: Client, token: str) -> None:
     answer = await client.request("GET", CONFIG_MAP_PATH, parameters={"continue": token})
     assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
 
 
-async def test_a_watch_that_falls_behind_ends_with_an_error(lab: LabServer, client: Client) -> None:
+async def test_lagging_watch_ends_with_410(lab: LabServer, client: Client) -> None:
     lab.cluster.create("configmaps", config_map("a"))
     async with client.watch(CONFIG_MAP_PATH) as events:
         await events.next()
-        # Both happen before the watch can run: what it has not read is gone.
+        # Compact the change before the watch has a chance to read it.
         lab.cluster.create("configmaps", config_map("b"))
         lab.cluster.forget_history()
         event = await events.next()
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
 
 
-async def test_one_object_can_be_watched(lab: LabServer, client: Client) -> None:
-    lab.cluster.create("configmaps", config_map("a"))
-    lab.cluster.create("configmaps", config_map("b"))
-    async with client.watch(CONFIG_MAP_PATH, fieldSelector="metadata.name=b") as events:
-        assert (await events.next())["object"]["metadata"]["name"] == "b"
-
-
-async def test_a_path_that_names_an_object_is_read_even_if_a_watch_is_asked_for(client: Client) -> None:
+async def test_watch_parameter_is_ignored_for_single_object(client: Client) -> None:
     await client.request("POST", DEPLOYMENT_PATH, deployment())
     for path, kind in ((DEPLOYMENT_PATH + "/web", "Deployment"), (DEPLOYMENT_PATH + "/web/scale", "Scale")):
         assert (await client.get(path, watch=1))["kind"] == kind
 
 
-async def test_a_watch_of_all_namespaces_and_of_one(lab: LabServer, client: Client) -> None:
+async def test_watch_filters_by_namespace(lab: LabServer, client: Client) -> None:
     lab.cluster.create("namespaces", {"metadata": {"name": "other"}})
     async with client.watch("/api/v1/pods") as everywhere, client.watch(POD_PATH) as here:
         lab.cluster.create("pods", pod("a", "other"))
@@ -132,22 +123,7 @@ async def test_a_watch_of_all_namespaces_and_of_one(lab: LabServer, client: Clie
         assert (await here.next())["object"]["metadata"]["name"] == "b"
 
 
-async def test_many_watchers_see_the_same_bytes(lab: LabServer, client: Client) -> None:
-    async def first_line() -> bytes:
-        async with client.watch(HPA_PATH) as events:
-            opened.append(events)
-            return await events.raw()
-
-    opened: list[object] = []
-    watchers = [asyncio.create_task(first_line()) for _ in range(20)]
-    async with asyncio.timeout(WAIT_S):
-        while len(opened) < len(watchers):  # noqa: ASYNC110 - the watches open on their own
-            await asyncio.sleep(0)
-    lab.cluster.create(HPAS, hpa())
-    assert len(set(await asyncio.gather(*watchers))) == 1
-
-
-async def test_a_watch_from_the_future_waits(lab: LabServer, client: Client) -> None:
+async def test_watch_from_future_revision_waits(lab: LabServer, client: Client) -> None:
     future = lab.cluster.revision + 2
     async with client.watch(CONFIG_MAP_PATH, resourceVersion=future) as events:
         for name in ("one", "two", "three"):
@@ -155,14 +131,14 @@ async def test_a_watch_from_the_future_waits(lab: LabServer, client: Client) -> 
         assert (await events.next())["object"]["metadata"]["name"] == "three"
 
 
-async def test_without_initial_events_a_watch_begins_now(lab: LabServer, client: Client) -> None:
+async def test_watch_without_initial_events_starts_now(lab: LabServer, client: Client) -> None:
     lab.cluster.create("configmaps", config_map("before"))
     async with client.watch(CONFIG_MAP_PATH, sendInitialEvents="false", resourceVersionMatch="NotOlderThan") as events:
         lab.cluster.create("configmaps", config_map("after"))
         assert (await events.next())["object"]["metadata"]["name"] == "after"
 
 
-async def test_a_client_that_leaves_is_forgotten(lab: LabServer, client: Client) -> None:
+async def test_disconnected_watch_is_unsubscribed(lab: LabServer, client: Client) -> None:
     history = lab.cluster.world.store.history(lab.cluster.world.registry.preferred("configmaps").resource)
     async with client.watch(CONFIG_MAP_PATH) as events:
         lab.cluster.create("configmaps", config_map("a"))

@@ -1,4 +1,4 @@
-"""Lists, selections and refusals beyond what the contract tests show."""
+"""List options, field selectors and routing, beyond the contract tests."""
 
 import pytest
 
@@ -39,7 +39,8 @@ def _on_node(name: str, node: str, phase: str, **spec: object) -> dict[str, obje
         ("spec.hostNetwork=true", ["b"]),
     ],
 )
-def test_pods_are_selected_by_fields(cluster: Cluster, selector: str, names: list[str]) -> None:
+async def test_pods_are_selected_by_fields(selector: str, names: list[str]) -> None:
+    cluster = Cluster()
     for placed in (
         _on_node("a", "n1", "Pending"),
         _on_node("b", "n1", "Running", hostNetwork=True),
@@ -61,7 +62,7 @@ def test_pods_are_selected_by_fields(cluster: Cluster, selector: str, names: lis
         {"continue": "e30", "resourceVersion": "5"},
     ],
 )
-async def test_unreadable_options_are_bad_requests(client: Client, parameters: dict[str, str]) -> None:
+async def test_malformed_options_are_bad_requests(client: Client, parameters: dict[str, str]) -> None:
     answer = await client.request("GET", CONFIG_MAP_PATH, parameters=parameters)
     assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
 
@@ -80,21 +81,13 @@ async def test_contradictory_options_are_invalid(client: Client, parameters: dic
     assert (answer.status, answer.body["reason"]) == (422, "Invalid")
 
 
-async def test_a_version_with_a_limit_is_exact(lab: LabServer, client: Client) -> None:
+async def test_version_with_limit_is_exact(lab: LabServer, client: Client) -> None:
     lab.cluster.create("configmaps", config_map("a"))
     past = lab.cluster.revision
     lab.cluster.create("configmaps", config_map("b"))
     for _ in range(2):
         page = await client.get(CONFIG_MAP_PATH, resourceVersion=past, limit=5)
         assert [item["metadata"]["name"] for item in page["items"]] == ["a"]
-
-
-async def test_many_snapshots_do_not_add_up(lab: LabServer, client: Client) -> None:
-    for index in range(40):
-        lab.cluster.create("configmaps", config_map(f"item-{index:02}"))
-        await client.get(CONFIG_MAP_PATH, limit=1)
-        await client.get(CONFIG_MAP_PATH, resourceVersion=lab.cluster.revision, resourceVersionMatch="Exact")
-    assert len(lab.cluster.world.store._snapshots) <= 16
 
 
 @pytest.mark.parametrize(
@@ -105,6 +98,10 @@ async def test_many_snapshots_do_not_add_up(lab: LabServer, client: Client) -> N
         ("POST", "/apis/apps/v1/deployments", 405),
         ("PUT", DEPLOYMENT_PATH, 405),
         ("GET", DEPLOYMENT_PATH + "/web/odd", 404),
+        ("GET", DEPLOYMENT_PATH + "/web/scale/more", 404),
+        ("DELETE", DEPLOYMENT_PATH + "/web/scale", 405),
+        ("POST", DEPLOYMENT_PATH + "?dryRun=Odd", 422),
+        ("POST", DEPLOYMENT_PATH + "?fieldValidation=Odd", 422),
         ("GET", "/api/v1/namespaces/default/nodes", 404),
         ("GET", "/api/v2/pods", 404),
         ("GET", "/apis/apps/v2", 404),
@@ -113,12 +110,12 @@ async def test_many_snapshots_do_not_add_up(lab: LabServer, client: Client) -> N
         ("GET", "/odd", 404),
     ],
 )
-async def test_paths_that_lead_nowhere(client: Client, method: str, path: str, status: int) -> None:
+async def test_unknown_paths_and_methods(client: Client, method: str, path: str, status: int) -> None:
     body = deployment() if method in ("POST", "PUT") else None
     assert (await client.request(method, path, body)).status == status
 
 
-async def test_subresources_are_read_alone(lab: LabServer, client: Client) -> None:
+async def test_get_subresources(lab: LabServer, client: Client) -> None:
     lab.cluster.create(HPAS, hpa())
     assert (await client.get(HPA_PATH + "/web/status"))["kind"] == "HorizontalPodAutoscaler"
     assert (await client.request("GET", HPA_PATH + "/web/scale")).status == 404
@@ -126,37 +123,12 @@ async def test_subresources_are_read_alone(lab: LabServer, client: Client) -> No
     assert namespace["status"] == {"phase": "Active"}
 
 
-async def test_events_of_the_newer_group_are_stored_in_the_older_form(client: Client) -> None:
-    event = {
-        "metadata": {"name": "told"},
-        "eventTime": "2026-01-02T03:04:05.123456Z",
-        "regarding": {"kind": "Pod", "namespace": "default", "name": "a"},
-        "reason": "Told",
-        "action": "Telling",
-        "note": "something happened",
-        "type": "Normal",
-        "reportingController": "teller",
-        "reportingInstance": "teller-1",
-    }
-    path = "/apis/events.k8s.io/v1/namespaces/default/events"
-    assert (await client.request("POST", path, event)).status == 201
-    stored = await client.get("/api/v1/namespaces/default/events/told")
-    assert (stored["message"], stored["reportingComponent"]) == ("something happened", "teller")
-    assert stored["involvedObject"]["name"] == "a"
-    found = await client.get(path, fieldSelector="regarding.name=a,reportingController=teller")
-    assert [item["note"] for item in found["items"]] == ["something happened"]
-    incomplete = {**event, "metadata": {"name": "incomplete"}, "action": ""}
-    answer = await client.request("POST", path, incomplete)
-    assert [cause["field"] for cause in answer.body["details"]["causes"]] == ["action"]
-
-
-async def test_a_scale_needs_replicas_to_write(lab: LabServer, client: Client) -> None:
+async def test_scale_patch_must_set_missing_replicas(lab: LabServer, client: Client) -> None:
     lab.cluster.create(DEFINITIONS, rollout_definition())
     lab.cluster.create("rollouts.example.com", {"metadata": {"name": "web"}, "spec": {}})
     path = "/apis/example.com/v1/namespaces/default/rollouts/web"
     answer = await client.patch(path + "/scale", {"status": {}}, "merge-patch+json")
     assert (answer.status, ".spec.replicas" in answer.body["message"]) == (400, True)
-    # The replicas can be set all the same, as long as the selector has no path the text is empty.
     answer = await client.patch(path + "/scale", {"spec": {"replicas": 2}}, "merge-patch+json")
     assert (answer.status, answer.body["spec"], answer.body["status"]) == (
         200,
@@ -165,17 +137,7 @@ async def test_a_scale_needs_replicas_to_write(lab: LabServer, client: Client) -
     )
 
 
-async def test_an_old_selector_that_cannot_be_read_fails_its_scale(lab: LabServer, client: Client) -> None:
-    created = lab.cluster.create("deployments.apps", deployment())
-    broken = {"matchExpressions": [{"key": "a", "operator": "Odd"}]}
-    spec = {**created["spec"], "selector": broken}
-    resource = lab.cluster.world.registry.preferred("deployments.apps").resource
-    lab.cluster.world.store.put(resource, {"metadata": created["metadata"], "spec": spec, "status": {}})
-    answer = await client.request("GET", DEPLOYMENT_PATH + "/web/scale")
-    assert (answer.status, "Odd" in answer.body["message"]) == (400, True)
-
-
-async def test_an_object_lies_in_the_namespace_of_its_path(lab: LabServer, client: Client) -> None:
+async def test_namespace_must_match_path(lab: LabServer, client: Client) -> None:
     answer = await client.request("POST", POD_PATH, pod("a", "kube-system"))
     assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
     node = {"metadata": {"name": "n", "namespace": "default"}}

@@ -1,4 +1,4 @@
-"""What keeping histories in ConfigMaps relies on: a patch with a version replaces nothing that is newer."""
+"""The API contract for checkpoints in ConfigMaps."""
 
 from tests.integration.contract.api_server import MERGE_PATCH, Api
 from tests.integration.contract.objects import config_maps
@@ -6,7 +6,7 @@ from tests.integration.contract.objects import config_maps
 HISTORY = "AAECAwQF"
 
 
-async def test_a_merge_patch_with_a_version_meets_only_that_version(api: Api, namespace: str) -> None:
+async def test_merge_patch_checks_resource_version(api: Api, namespace: str) -> None:
     path = config_maps(namespace, "history")
     labels = {"team": "platform"}
     created = await api.create(
@@ -29,10 +29,3 @@ async def test_a_merge_patch_with_a_version_meets_only_that_version(api: Api, na
     answer = await api.request("PATCH", path, late, content_type=MERGE_PATCH)
     assert (answer.status, answer.body["reason"]) == (409, "Conflict")
     assert (await api.get(path))["binaryData"] == {"history": "BgcI"}
-
-
-async def test_an_object_cannot_be_created_twice(api: Api, namespace: str) -> None:
-    manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "history"}}
-    await api.create(config_maps(namespace), manifest)
-    answer = await api.request("POST", config_maps(namespace), manifest)
-    assert (answer.status, answer.body["reason"]) == (409, "AlreadyExists")

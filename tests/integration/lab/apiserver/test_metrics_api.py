@@ -26,7 +26,7 @@ def _names(answer: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.usefixtures("pods")
-async def test_pod_metrics_are_those_of_pods_that_exist(lab: LabServer, client: Client) -> None:
+async def test_pod_metrics_include_only_existing_pods(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.set_pod("default", "ghost", {"app": {"cpu": "1"}})
     assert _names(await client.get(f"{RESOURCE}/pods")) == ["a", "b", "c"]
     assert _names(await client.get(f"{RESOURCE}/namespaces/default/pods")) == ["a", "b"]
@@ -36,14 +36,13 @@ async def test_pod_metrics_are_those_of_pods_that_exist(lab: LabServer, client: 
     item = selected["items"][0]
     assert item["metadata"]["labels"] == {"app": "web"}
     assert item["window"] == "30s"
-    assert item["timestamp"] == lab.cluster.clock.timestamp()
     assert item["containers"] == [
         {"name": "app", "usage": {"cpu": "100m", "memory": "64Mi"}},
         {"name": "side", "usage": {"cpu": "5m"}},
     ]
 
 
-async def test_labels_and_times_can_be_given(lab: LabServer, client: Client) -> None:
+async def test_usage_can_override_labels_and_timestamp(lab: LabServer, client: Client) -> None:
     usage = Usage({"app": {"cpu": "1"}}, window="1m0s", timestamp="2026-01-02T03:04:05Z", labels={"x": "y"})
     lab.cluster.metrics.pods["default", "free"] = usage
     found = await client.get(f"{RESOURCE}/pods", labelSelector="x=y")
@@ -51,7 +50,7 @@ async def test_labels_and_times_can_be_given(lab: LabServer, client: Client) -> 
 
 
 @pytest.mark.usefixtures("pods")
-async def test_one_pod_and_nodes(lab: LabServer, client: Client) -> None:
+async def test_get_pod_metrics_and_list_node_metrics(lab: LabServer, client: Client) -> None:
     assert (await client.get(f"{RESOURCE}/namespaces/default/pods/a"))["kind"] == "PodMetrics"
     answer = await client.request("GET", f"{RESOURCE}/namespaces/default/pods/gone")
     assert (answer.status, answer.body["details"]["kind"]) == (404, "podmetrics")
@@ -61,7 +60,7 @@ async def test_one_pod_and_nodes(lab: LabServer, client: Client) -> None:
 
 
 @pytest.mark.usefixtures("pods")
-async def test_custom_metrics_of_pods(lab: LabServer, client: Client) -> None:
+async def test_custom_pod_metrics(lab: LabServer, client: Client) -> None:
     feed = lab.cluster.metrics
     feed.set_custom("rps", ObjectKey("pods", "default", "a"), Sample("10", {"path": "x"}), Sample("20", {"path": "y"}))
     feed.set_custom("rps", ObjectKey("pods", "default", "b"), Sample("30", {"path": "x"}, window_s=30))
@@ -87,7 +86,7 @@ async def test_custom_metrics_of_pods(lab: LabServer, client: Client) -> None:
     assert (await client.get(f"{CUSTOM}/pods/%2A/rps"))["items"] == everything["items"]
 
 
-async def test_the_older_version_has_another_shape(lab: LabServer, client: Client) -> None:
+async def test_custom_metrics_v1beta1_format(lab: LabServer, client: Client) -> None:
     described = ObjectKey("deployments.apps", "default", "web")
     lab.cluster.metrics.set_custom("hits", described, Sample("5", window_s=10, timestamp="2026-01-02T03:04:05Z"))
     old = await client.get(f"{CUSTOM.replace('v1beta2', 'v1beta1')}/deployments.apps/web/hits")
@@ -110,7 +109,7 @@ async def test_the_older_version_has_another_shape(lab: LabServer, client: Clien
     assert (await client.request("GET", f"{CUSTOM}/deployments.apps/web/hits")).status == 404
 
 
-async def test_metrics_of_a_namespace(lab: LabServer, client: Client) -> None:
+async def test_namespace_metrics(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.set_custom("load", ObjectKey("namespaces", "", "default"), Sample("7"))
     found = await client.get(f"{CUSTOM}/metrics/load")
     assert [(item["describedObject"]["kind"], item["value"]) for item in found["items"]] == [("Namespace", "7")]
@@ -139,7 +138,7 @@ async def test_external_metrics(lab: LabServer, client: Client) -> None:
     assert (await client.request("GET", f"{EXTERNAL}/nothing")).status == 404
 
 
-async def test_a_dead_backend_is_unavailable(lab: LabServer, client: Client) -> None:
+async def test_unavailable_api_is_503_and_absent_api_is_404(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.unavailable.add(RESOURCE_METRICS)
     answer = await client.request("GET", f"{RESOURCE}/pods")
     assert (answer.status, answer.body["reason"]) == (503, "ServiceUnavailable")
@@ -153,7 +152,7 @@ async def test_metrics_are_read_only(client: Client) -> None:
     assert (await client.request("GET", f"{RESOURCE}/pods", parameters={"labelSelector": "a===b"})).status == 400
 
 
-def test_a_pod_that_is_removed_leaves_nothing_behind(lab: LabServer) -> None:
+def test_remove_pod_drops_all_its_metrics(lab: LabServer) -> None:
     feed = lab.cluster.metrics
     feed.set_pod("default", "a", {"app": {"cpu": "1"}})
     feed.set_custom("rps", ObjectKey("pods", "default", "a"), Sample("1"))

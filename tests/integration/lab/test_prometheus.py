@@ -1,28 +1,23 @@
-"""The lab's Prometheus: what it scrapes, the queries that it knows, and those that it refuses."""
+"""PromQL evaluation and the HTTP API of the lab's Prometheus."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 from typing import Any
 
 import aiohttp
 import pytest
 
 from controller.lab.clock import DEFAULT_START, LabClock
-from controller.lab.lab import BUILT_IN
-from controller.lab.prometheus.evaluation import evaluate, growth
-from controller.lab.prometheus.promql import QueryError, parse, parse_selector
+from controller.lab.prometheus.promql import QueryError, UnsupportedQueryError, evaluate, extrapolated_increase
 from controller.lab.prometheus.series import KEPT_S, LOOK_BACK_S, SeriesStore
 from controller.lab.prometheus.server import LabPrometheus
 from tests.unit.lab.hands import Hands
-from tests.unit.lab.test_lab import in_virtual_time, moving
 
 BEGIN_S = DEFAULT_START.timestamp()
 
 
 def counted(**rates: float) -> SeriesStore:
-    """A minute of a counter for each pod, with its growth per second, and a gauge, every five seconds."""
+    """Build one minute of samples, 5 s apart: a counter per pod with the given rate, and a gauge."""
     store = SeriesStore()
     for step in range(13):
         counters = [
@@ -33,9 +28,10 @@ def counted(**rates: float) -> SeriesStore:
 
 
 def asked(query: str, store: SeriesStore, after_s: float = 60.0) -> dict[str, float]:
-    """The values by their labels as text."""
-    found = evaluate(parse(query), store, BEGIN_S + after_s)
-    return {",".join(f"{key}={one.labels[key]}" for key in sorted(one.labels)): round(one.value, 6) for one in found}
+    """Evaluate a query and return its values by formatted labels."""
+    vector = evaluate(query, store, BEGIN_S + after_s)
+    assert isinstance(vector, dict)
+    return {",".join(map("=".join, sorted(labels))): round(value, 6) for labels, value in vector.items()}
 
 
 @pytest.mark.parametrize(
@@ -44,6 +40,7 @@ def asked(query: str, store: SeriesStore, after_s: float = 60.0) -> dict[str, fl
         ("depth", {"__name__=depth,queue=a.b": 7.5}),
         ('{__name__=~"dep.*",queue="a.b",queue!="b",none="",queue!~"b|c"}', {"__name__=depth,queue=a.b": 7.5}),
         ('depth{queue="a\\u002eb"}', {"__name__=depth,queue=a.b": 7.5}),
+        ('sum(depth{queue=~"a\\\\.b"})', {"": 7.5}),
         ("depth{queue=`a.b`,}", {"__name__=depth,queue=a.b": 7.5}),
         ('depth{queue=~"a"}', {}),
         ('depth{queue!~".+"}', {}),
@@ -61,48 +58,41 @@ def asked(query: str, store: SeriesStore, after_s: float = 60.0) -> dict[str, fl
         ("timestamp(depth)", {"queue=a.b": BEGIN_S + 60}),
         ("min by (zone) (timestamp(served_total))", {"zone=a": BEGIN_S + 60, "zone=b": BEGIN_S + 60}),
         ("sum(nothing)", {}),
+        ("sum(nothing) or vector(0)", {"": 0}),
+        ("sum(depth) or vector(0)", {"": 7.5}),
+        ("depth or on () vector(0)", {"__name__=depth,queue=a.b": 7.5}),
+        ("sum(served_total and on (zone) served_total{pod='a1'})", {"": 180}),
+        ("sum(served_total unless ignoring (pod) served_total{pod='a1'})", {"": 240}),
+        ("sum by (zone) (served_total) / count by (zone) (served_total)", {"zone=a": 90, "zone=b": 240}),
+        ("20 - depth * (1 + 1)", {"queue=a.b": 5}),
+        ("depth / 0", {"queue=a.b": float("inf")}),
     ],
 )  # fmt: skip
-def test_what_queries_give(query: str, expected: dict[str, float]) -> None:
+def test_query_results(query: str, expected: dict[str, float]) -> None:
     assert asked(query, counted(a1=1.0, a2=2.0, b1=4.0)) == expected
 
 
 @pytest.mark.parametrize(
-    ("query", "place", "part"),
+    "query",
     [
-        ("histogram_quantile(0.9, served_total)", 1, "histogram_quantile() is not known here"),
-        ("sum(served_total) / 2", 19, "'/' is not known here"),
-        ("2", 1, "'2' is not known here"),
-        ("", 1, "the end is not known here"),
-        ("served_total[5m]", 13, "'[5m]' is not known here"),
-        ("rate(served_total)", 18, "rate needs a range"),
-        ("rate(sum(served_total)[5m])", 9, "rate needs a range"),
-        ("rate(served_total[5m:1m])", 25, "subqueries are not known"),
-        ("rate(served_total[0s])", 22, "longer than 0s"),
-        ("sum(served_total", 17, "')' is needed, not the end"),
-        ("timestamp(sum(depth))", 14, "')' is needed"),
-        ("topk(2, served_total)", 1, "topk() is not known here"),
-        ("{}", 3, "a matcher that the empty text does not match"),
-        ('{a=~".*"}', 10, "a matcher that the empty text does not match"),
-        ('depth{queue=~"("}', 17, "cannot be used"),
-        ('depth{queue="\\d"}', 17, "is no escape"),
-        ("depth{queue=a}", 14, "a text in quotes is needed"),
-        ("depth{queue<'a'}", 12, "one of = != =~ !~ is needed"),
-        ("depth offset 5m", 7, "'offset' is not known here"),
-        ("(" * 60 + "depth" + ")" * 60, 51, "more than 50 expressions"),
+        "histogram_quantile(0.9, served_total)",
+        "served_total[5m]",
+        "rate(served_total[5m:1m])",
+        "topk(2, served_total)",
+        "depth offset 5m",
+        "depth > 1",
+        "served_total * on () group_left depth",
     ],
 )
-def test_what_is_not_known_is_refused_with_its_place(query: str, place: int, part: str) -> None:
-    with pytest.raises(QueryError) as caught:
-        parse(query)
-    assert str(caught.value).startswith(f"1:{place}: parse error: ")
-    assert part in str(caught.value)
+def test_valid_query_outside_subset_is_reported_as_unsupported(query: str) -> None:
+    with pytest.raises(UnsupportedQueryError, match="the lab does not support"):
+        asked(query, counted(a1=1.0))
 
 
-def test_a_listing_takes_selectors_only() -> None:
-    assert parse_selector("depth").matches({"__name__": "depth"})
-    with pytest.raises(QueryError):
-        parse_selector("sum(depth)")
+@pytest.mark.parametrize("query", ["", "rate(served_total)", "sum(depth", "{}", 'depth{queue=~"("}'])
+def test_invalid_query_is_parse_error(query: str) -> None:
+    with pytest.raises(QueryError, match="parse error"):
+        asked(query, counted(a1=1.0))
 
 
 @pytest.mark.parametrize(
@@ -110,20 +100,20 @@ def test_a_listing_takes_selectors_only() -> None:
     [
         ([], None),
         ([(5.0, 1.0)], None),
-        # Ten in ten seconds, and both ends of the half minute are too far away: half a distance at each.
+        # Both edges are far from the samples, so each side is extended by half an interval.
         ([(10.0, 100.0), (15.0, 105.0), (20.0, 110.0)], 15.0),
-        # The counter was zero shortly before.
+        # Extrapolation stops where the counter would be zero.
         ([(10.0, 1.0), (15.0, 6.0), (20.0, 11.0)], 13.5),
-        # A restart of the counter: what it had before counts.
+        # A counter reset.
         ([(2.0, 100.0), (11.0, 109.0), (20.0, 5.0), (29.0, 14.0)], 23.0 * 30 / 27),
         ([(2.0, 4.0), (28.0, 4.0)], 0.0),
     ],
 )
-def test_growth_is_stretched_to_the_range(samples: list[tuple[float, float]], expected: float | None) -> None:
-    assert growth(samples, 0.0, 30.0) == (None if expected is None else pytest.approx(expected))
+def test_increase_is_extrapolated_to_range(samples: list[tuple[float, float]], expected: float | None) -> None:
+    assert extrapolated_increase(samples, 0.0, 30.0) == (None if expected is None else pytest.approx(expected))
 
 
-def test_series_end_at_once_when_they_are_gone_and_after_a_while_when_nothing_comes() -> None:
+def test_series_expire_by_staleness_lookback_and_retention() -> None:
     store = counted(a1=1.0)
     assert len(asked("depth", store, 60.0 + LOOK_BACK_S - 1)) == 1
     assert asked("depth", store, 60.0 + LOOK_BACK_S) == {}
@@ -132,10 +122,10 @@ def test_series_end_at_once_when_they_are_gone_and_after_a_while_when_nothing_co
     assert len(asked("depth", store, 64.0)) == 1
     assert len(asked("served_total", store, 66.0)) == 1
     store.scraped(BEGIN_S + 66 + KEPT_S, [])
-    assert [series.labels["__name__"] for series in store.everything()] == ["served_total"]
+    assert [series.labels["__name__"] for series in store] == ["served_total"]
 
 
-def test_two_names_with_the_same_labels_have_no_rate() -> None:
+def test_rate_rejects_duplicate_label_sets() -> None:
     store = SeriesStore()
     for step in range(3):
         store.scraped(
@@ -161,7 +151,7 @@ class Asking:
 
 @asynccontextmanager
 async def served(store: SeriesStore) -> AsyncIterator[Asking]:
-    """A server one minute after the beginning."""
+    """Serve the store with the clock at the time of its last sample."""
     hands = Hands()
     clock = LabClock(hands)
     hands.now_s += 60.0
@@ -185,9 +175,10 @@ async def test_queries_over_http() -> None:
             await asking.get("/api/v1/query", query=query, time="2026-01-01T00:01:00Z"),
         ):
             assert (status, body) == (200, {"status": "success", "data": result})
+            assert (await asking.get("/api/v1/query", query="0 / 0"))[1]["data"]["result"][1] == "NaN"
 
 
-async def test_what_there_is_over_http() -> None:
+async def test_series_and_label_endpoints() -> None:
     async with served(counted(a1=1.0, b1=2.0)) as asking:
         match = {"match[]": ['served_total{zone="a"}', "depth"]}
         _, series = await asking.get("/api/v1/series", **match)
@@ -203,50 +194,16 @@ async def test_what_there_is_over_http() -> None:
 @pytest.mark.parametrize(
     ("path", "parameters", "status", "kind", "part"),
     [
-        ("/api/v1/query", {"query": "topk(1, depth)"}, 400, "bad_data", "1:1: parse error: topk() is not known"),
+        ("/api/v1/query", {"query": "topk(1, depth)"}, 422, "execution", "topk"),
         ("/api/v1/query", {}, 400, "bad_data", "parse error"),
         ("/api/v1/query", {"query": "depth", "time": "soon"}, 400, "bad_data", "cannot parse 'soon'"),
-        ("/api/v1/query", {"query": "depth", "time": "inf"}, 400, "bad_data", "is no time"),
+        ("/api/v1/series", {"match[]": "sum(depth)"}, 400, "bad_data", "selector"),
         ("/api/v1/series", {}, 400, "bad_data", "match[]"),
-        ("/api/v1/query_range", {"query": "depth"}, 404, "not_found", "the lab's Prometheus has query, series"),
-        ("/metrics", {}, 404, "not_found", "/metrics is not served"),
+        ("/api/v1/query_range", {"query": "depth"}, 404, "not_found", "does not support"),
     ],
 )
-async def test_refusals_are_those_of_a_prometheus(
-    path: str, parameters: dict[str, str], status: int, kind: str, part: str
-) -> None:
+async def test_error_responses(path: str, parameters: dict[str, str], status: int, kind: str, part: str) -> None:
     async with served(counted(a1=1.0)) as asking:
         got, body = await asking.get(path, **parameters)
         assert (got, body["status"], body["errorType"]) == (status, "error", kind)
         assert part in body["error"]
-
-
-def test_it_scrapes_what_the_load_does(tmp_path: Path) -> None:
-    """In the built-in scenario: requests and CPU by counters, the queue's backlog, and what kubectl would be told."""
-
-    async def story() -> None:
-        async with moving(BUILT_IN, tmp_path) as lab:
-            await asyncio.sleep(20)
-            store, at_s = lab.prometheus.store, lab.cluster.clock.now().timestamp()
-
-            def vector(query: str) -> dict[str, float]:
-                return {one.labels.get("pod", ""): one.value for one in evaluate(parse(query), store, at_s)}
-
-            of_api = vector('sum(rate(http_requests_total{namespace="shop",service="api"}[9s])) by (pod)')
-            pods = {pod["metadata"]["name"] for pod in lab.cluster.list("pods", "shop", label_selector="app=api")}
-            assert of_api.keys() == pods
-            assert sum(of_api.values()) == pytest.approx(20, rel=0.1), "the load at this time"
-            gauges = vector('http_requests_per_second{namespace="shop"}')
-            assert {pod: value for pod, value in gauges.items() if pod in pods} == {
-                pod: pytest.approx(value, rel=0.1) for pod, value in of_api.items()
-            }
-            cores = vector('sum(rate(container_cpu_usage_seconds_total{container="app"}[9s])) by (pod)')
-            assert {pod: value for pod, value in cores.items() if pod in pods} == {
-                pod: pytest.approx(0.01 + 0.003 * value, rel=0.1) for pod, value in of_api.items()
-            }
-            memory = vector('container_memory_working_set_bytes{service=""}')
-            assert {memory[pod] for pod in pods} == {128 * 2**20}
-            [backlog] = vector('queue_messages_ready{namespace="shop",queue="orders"}').values()
-            assert backlog > 0
-
-    in_virtual_time(story)

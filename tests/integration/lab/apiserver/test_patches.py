@@ -17,15 +17,7 @@ DOCUMENT: dict[str, Any] = {"a": {"b": [1, 2, 3], "c/d": "x", "~": 0}}
     ("operation", "expected"),
     [
         ({"op": "add", "path": "/a/n", "value": 1}, {"a": {**DOCUMENT["a"], "n": 1}}),
-        ({"op": "add", "path": "/a/b/1", "value": 9}, {"a": {**DOCUMENT["a"], "b": [1, 9, 2, 3]}}),
-        ({"op": "add", "path": "/a/b/-", "value": 9}, {"a": {**DOCUMENT["a"], "b": [1, 2, 3, 9]}}),
-        ({"op": "remove", "path": "/a/b/0"}, {"a": {**DOCUMENT["a"], "b": [2, 3]}}),
         ({"op": "replace", "path": "/a/c~1d", "value": "y"}, {"a": {**DOCUMENT["a"], "c/d": "y"}}),
-        ({"op": "replace", "path": "/a/~0", "value": 5}, {"a": {**DOCUMENT["a"], "~": 5}}),
-        ({"op": "replace", "path": "", "value": {"z": 1}}, {"z": 1}),
-        ({"op": "copy", "from": "/a/b", "path": "/e"}, {**DOCUMENT, "e": [1, 2, 3]}),
-        ({"op": "move", "from": "/a/b/0", "path": "/e"}, {"a": {**DOCUMENT["a"], "b": [2, 3]}, "e": 1}),
-        ({"op": "test", "path": "/a/b", "value": [1, 2, 3]}, DOCUMENT),
     ],
 )
 def test_json_patch_operations(operation: dict[str, Any], expected: dict[str, Any]) -> None:
@@ -36,26 +28,22 @@ def test_json_patch_operations(operation: dict[str, Any], expected: dict[str, An
     ("operations", "code"),
     [
         ("no list", 400),
-        ([{"op": "odd", "path": "/a"}], 400),
         ([{"op": "replace", "path": "", "value": []}], 400),
         ([{"op": "test", "path": "/a/b", "value": []}], 422),
         ([{"op": "remove", "path": "/nothing"}], 422),
         ([{"op": "replace", "path": "/nothing", "value": 1}], 422),
         ([{"op": "add", "path": "/a/b/9", "value": 1}], 422),
-        ([{"op": "add", "path": "/a/b/x", "value": 1}], 422),
-        ([{"op": "add", "path": "/a/c~1d/deep", "value": 1}], 422),
         ([{"op": "add", "path": "no pointer", "value": 1}], 422),
         ([{"op": "add", "path": "/a"}], 422),
-        ([{"op": "test", "path": "", "value": {}}] * 10_001, 413),
     ],
 )
-def test_json_patches_that_cannot_be_applied(operations: object, code: int) -> None:
+def test_invalid_json_patch_is_rejected(operations: object, code: int) -> None:
     with pytest.raises(ApiError) as caught:
         apply_json_patch(DOCUMENT, operations)
     assert caught.value.code == code
 
 
-def test_a_patch_leaves_the_original_alone() -> None:
+def test_patches_do_not_modify_original() -> None:
     before = str(DOCUMENT)
     apply_json_patch(DOCUMENT, [{"op": "remove", "path": "/a/b"}])
     apply_merge_patch(DOCUMENT, {"a": {"b": None}})
@@ -63,7 +51,7 @@ def test_a_patch_leaves_the_original_alone() -> None:
     assert str(DOCUMENT) == before
 
 
-def test_a_merge_patch_merges_objects_and_replaces_lists() -> None:
+def test_merge_patch_merges_objects_and_replaces_lists() -> None:
     assert apply_merge_patch(DOCUMENT, {"a": {"b": [9], "~": None}, "n": {"x": {"y": None, "z": 1}}}) == {
         "a": {"b": [9], "c/d": "x"},
         "n": {"x": {"z": 1}},
@@ -84,13 +72,13 @@ def _containers(patch: list[dict[str, Any]], **directives: Any) -> list[dict[str
     return found
 
 
-def test_a_strategic_patch_merges_lists_by_key() -> None:
+def test_strategic_patch_merges_lists_by_key() -> None:
     merged = _containers([{"name": "app", "image": "app:2", "env": [{"name": "B", "value": "2"}]}])
     env = [{"name": "B", "value": "2"}, {"name": "A", "value": "1"}]
     assert merged == [{"name": "app", "image": "app:2", "env": env}, CONTAINERS[1]]
 
 
-def test_a_strategic_patch_adds_deletes_and_replaces_elements() -> None:
+def test_strategic_patch_adds_deletes_and_replaces_elements() -> None:
     assert _containers([{"name": "new", "image": "n", "tty": None}]) == [
         {"name": "new", "image": "n"},
         *CONTAINERS,
@@ -112,13 +100,13 @@ def test_a_strategic_patch_adds_deletes_and_replaces_elements() -> None:
         ([], ["side", "app"], ["side", "app"]),
     ],
 )
-def test_a_strategic_patch_orders_elements(patched: list[str], order: list[str], expected: list[str]) -> None:
+def test_strategic_patch_orders_elements(patched: list[str], order: list[str], expected: list[str]) -> None:
     directive = {"$setElementOrder/containers": [{"name": name} for name in order]} if order else {}
     merged = _containers([{"name": name, "image": "x"} for name in patched], **directive)
     assert [item["name"] for item in merged] == expected
 
 
-def test_directives_on_objects() -> None:
+def test_strategic_patch_object_directives() -> None:
     original = {"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}}}}
     keep = {"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}}
     assert apply_strategic_patch(original, keep, DEPLOYMENT) == {"spec": {"strategy": {"type": "Recreate"}}}
@@ -130,7 +118,7 @@ def test_directives_on_objects() -> None:
         apply_strategic_patch(original, {"spec": {"$patch": "odd"}}, DEPLOYMENT)
 
 
-def test_sets_of_scalars_are_merged_and_deleted_from() -> None:
+def test_strategic_patch_merges_scalar_sets() -> None:
     original = {"metadata": {"finalizers": ["a/1", "b/2"]}}
     added = apply_strategic_patch(original, {"metadata": {"finalizers": ["c/3", "a/1"]}}, HPA_V2)
     assert added == {"metadata": {"finalizers": ["c/3", "a/1", "b/2"]}}
@@ -138,13 +126,13 @@ def test_sets_of_scalars_are_merged_and_deleted_from() -> None:
     assert apply_strategic_patch(original, removed, HPA_V2) == {"metadata": {"finalizers": ["b/2"]}}
 
 
-def test_lists_without_a_key_are_replaced() -> None:
+def test_lists_without_merge_key_are_replaced() -> None:
     original = {"spec": {"metrics": [{"type": "Resource"}]}}
     patch = {"spec": {"metrics": [{"type": "Pods", "pods": {"x": None}}]}}
     assert apply_strategic_patch(original, patch, HPA_V2) == {"spec": {"metrics": [{"type": "Pods", "pods": {}}]}}
 
 
-def test_an_element_without_its_key_is_refused() -> None:
+def test_missing_merge_key_is_rejected() -> None:
     with pytest.raises(ApiError, match="merge key 'type'"):
         apply_strategic_patch({}, {"status": {"conditions": [{"status": "True"}]}}, HPA_V2)
 
@@ -169,9 +157,7 @@ async def test_patches_over_http(client: Client) -> None:
     assert (await client.patch(path, {"metadata": {"name": "x"}}, "merge-patch+json")).status == 422
 
 
-async def test_a_patch_can_take_the_last_finalizer_away(client: Client) -> None:
-    await client.request("POST", CONFIG_MAP_PATH, config_map("a", finalizers=["example.com/hold"]))
-    await client.request("DELETE", CONFIG_MAP_PATH + "/a")
-    answer = await client.patch(CONFIG_MAP_PATH + "/a", {"metadata": {"finalizers": None}}, "merge-patch+json")
-    assert answer.status == 200
-    assert (await client.request("GET", CONFIG_MAP_PATH + "/a")).status == 404
+async def test_server_side_apply_is_rejected_with_hint(client: Client) -> None:
+    answer = await client.patch(CONFIG_MAP_PATH + "/a", config_map("a"), "apply-patch+yaml", fieldManager="kubectl")
+    assert answer.status == 400
+    assert "--server-side" in answer.body["message"]

@@ -1,4 +1,4 @@
-"""Bodies in protobuf. The encoder here is the test's own: a witness for the decoder of the lab."""
+"""Decoding of protobuf bodies, built here with a minimal encoder."""
 
 from typing import Any
 
@@ -57,7 +57,7 @@ STATUS = message((2, message((1, 1_767_225_600), (2, 0))), (3, 0), (4, 0))
 HPA = envelope("autoscaling/v2", "HorizontalPodAutoscaler", message((1, METADATA), (2, SPEC), (3, STATUS)))
 
 
-def test_an_hpa_is_read_as_its_json_would_be() -> None:
+def test_hpa_decodes_to_json_form() -> None:
     value = parse_protobuf(HPA, HPA_V2, "HorizontalPodAutoscaler")
     assert (value["apiVersion"], value["kind"]) == ("autoscaling/v2", "HorizontalPodAutoscaler")
     assert value["metadata"]["labels"] == {"app": "web", "tier": "x"}
@@ -77,7 +77,7 @@ def test_an_hpa_is_read_as_its_json_would_be() -> None:
     assert value["status"]["lastScaleTime"].startswith("2026-01-01T00:00:00")
 
 
-def test_negative_numbers_and_either_kind_of_number_or_text() -> None:
+def test_negative_integer_and_int_or_string() -> None:
     rolling = message((1, message((1, 1), (2, 0), (3, "25%"))), (2, message((1, 0), (2, 3), (3, ""))))
     strategy = message((1, "RollingUpdate"), (2, rolling))
     content = message((2, message((1, -1), (4, strategy))))
@@ -89,22 +89,22 @@ def test_negative_numbers_and_either_kind_of_number_or_text() -> None:
 @pytest.mark.parametrize(
     ("body", "hint"),
     [
-        (b"{}", "does not begin with its mark"),
+        (b"{}", "prefix"),
         (b"k8s\x00\x0a\x05ab", "too short"),
-        (b"k8s\x00\xff", "does not end"),
+        (b"k8s\x00\xff", "varint"),
         (b"k8s\x00\x0d\x00\x00\x00\x00", "wire type"),
         (envelope("autoscaling/v2", "HorizontalPodAutoscaler", message((9, "x"))), r"\.9.*send JSON"),
-        (envelope("autoscaling/v2", "HorizontalPodAutoscaler", message((1, 5))), "a number stands where"),
+        (envelope("autoscaling/v2", "HorizontalPodAutoscaler", message((1, 5))), "got a number"),
         (envelope("autoscaling/v2", "HorizontalPodAutoscaler", message((1, message((1, b"\xff"))))), "utf-8"),
     ],
 )
-def test_what_cannot_be_read_is_refused(body: bytes, hint: str) -> None:
+def test_malformed_body_is_rejected(body: bytes, hint: str) -> None:
     with pytest.raises(ApiError, match=hint) as caught:
         parse_protobuf(body, HPA_V2, "HorizontalPodAutoscaler")
     assert caught.value.code == 400
 
 
-def test_kinds_without_a_protobuf_form_ask_for_json() -> None:
+def test_custom_resource_does_not_accept_protobuf() -> None:
     with pytest.raises(ApiError) as caught:
         parse_protobuf(HPA, None, "Rollout")
     assert caught.value.code == 415
