@@ -1,24 +1,19 @@
 """The lab's PromQL evaluator agrees with a real Prometheus on the same samples."""
 
 from __future__ import annotations
+
+import time
 from contextlib import asynccontextmanager
-from controller.lab.prometheus.promql import QueryError
-from controller.lab.prometheus.promql import evaluate
-from controller.lab.prometheus.series import KEPT_S
-from controller.lab.prometheus.series import NAME_LABEL
-from controller.lab.prometheus.series import SeriesStore
-from tests.e2e.prometheus.programs import Prometheus
-from tests.e2e.prometheus.programs import make_blocks
-from tests.e2e.prometheus.stored_series import STEPS
-from tests.e2e.prometheus.stored_series import STEP_S
-from tests.e2e.prometheus.stored_series import open_metrics
-from tests.e2e.prometheus.stored_series import stored_series
-from typing import Any
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
 import aiohttp
 import pytest
 import pytest_asyncio
-import time
+
+from controller.lab.prometheus.promql import QueryError, evaluate
+from controller.lab.prometheus.series import KEPT_S, NAME_LABEL, SeriesStore
+from tests.e2e.prometheus.programs import Prometheus, make_blocks
+from tests.e2e.prometheus.stored_series import STEP_S, STEPS, open_metrics, stored_series
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
