@@ -1,4 +1,6 @@
-"""Prometheus as a source of metrics, by the rules of prometheus-adapter (docs/prometheus.md).
+"""Read metrics directly from Prometheus, using the rules format of prometheus-adapter.
 
-rules → catalogue (which metrics there are) → matchers, templates (the query) → server (HTTP) → answers → source.
+`rules` parses the configuration and `catalog` discovers the available metrics. For each query, `client` builds
+PromQL with `matchers` and `templates` and sends it through `server`. `annotated` runs PromQL from HPA annotations
+instead.
 """

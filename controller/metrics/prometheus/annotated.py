@@ -1,4 +1,4 @@
-"""Answers metrics by the queries that HPAs name for them in an annotation, each confined to the HPA's namespace."""
+"""Run PromQL from an HPA's annotation, restricted to the HPA's namespace."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -18,16 +18,16 @@ from controller.metrics.prometheus.server import Asked, PrometheusServer
 from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
 
 POD: Final = "pod"
-"""The label by which the results of a query for a Pods metric are told apart."""
+"""The label that identifies the pod in the results for a Pods metric."""
 
 Pods = Callable[[str, Selector], Sequence[Pod]]
-"""The pods of a namespace that a selector matches."""
+"""Returns the pods of a namespace that match a selector."""
 
 AnnotatedQuestion = PodsQuery | ObjectQuery | ExternalQuery
 
 
 class AnnotatedMetrics:
-    """Asks one Prometheus; close it when done."""
+    """Reads metrics whose HPA supplies the PromQL."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class AnnotatedMetrics:
         self._complaints = complaints
 
     async def read(self, question: AnnotatedQuestion) -> Reading:
-        """The answer to a question with a query; whatever is wrong is a failure that names annotation and metric."""
+        """Run `query.promql`. A failure message names the annotation and the metric."""
         where = f"annotation {ANNOTATION}, metric {question.metric.name}"
         try:
             return await self._read(question, restrict_to_namespace(question.query or "", question.namespace))
@@ -56,21 +56,20 @@ class AnnotatedMetrics:
         return ReadFailure(message)
 
     async def close(self) -> None:
-        """End what is under way."""
+        """Close the connections."""
         await self._server.close()
 
     async def _read(self, question: AnnotatedQuestion, query: Query) -> Reading:
-        """Raises PromqlError or PrometheusError."""
         selector = question.metric.selector
         if selector is not None and selectors.from_object(selector).requirements:
-            raise PromqlError("the metric has a selector, which nothing would heed: write its labels into the query")
+            raise PromqlError("metric.selector cannot be combined with a query; write its labels into the query")
         per_pod = isinstance(question, PodsQuery)
         vector, times = await asyncio.gather(
             self._queries.get((query.text, question.namespace)),
             self._times.of(query, (POD,) if per_pod else (), question.namespace),
         )
         if any(point.value_milli is None for point in vector.points) and not per_pod:
-            raise PromqlError("the query gives no number, but NaN or infinity")
+            raise PromqlError("the query returned NaN or infinity")
         match question:
             case PodsQuery():
                 names = frozenset(pod.name for pod in self._pods(question.namespace, question.selector))
@@ -83,7 +82,7 @@ class AnnotatedMetrics:
 
 
 def pods_reading(points: Mapping[str, Point], times: Times) -> PodsReading:
-    """The samples of pods by name; those without a number are left out."""
+    """Build a reading from points by pod name, skipping NaN and infinite values."""
     samples: dict[str, Sample] = {}
     undated: list[str] = []
     for pod, point in points.items():
@@ -97,11 +96,11 @@ def pods_reading(points: Mapping[str, Point], times: Times) -> PodsReading:
 
 
 def _of_pods(vector: Vector, times: Times, names: frozenset[str]) -> Reading:
-    """What the pods of these names have; the query may know of others in the namespace."""
+    """Build a reading for the named pods, ignoring other pods in the result."""
     if not names:
         raise PromqlError("no pod matches the selector of the target")
     if vector.kind != "vector":
-        raise PromqlError(f"the query gives a {vector.kind} where a vector with a value for each {POD} is needed")
+        raise PromqlError(f"the query returned a {vector.kind}, expected a vector with one value per pod")
     points: dict[str, Point] = {}
     for point in vector.points:
         pod = point.labels.get(POD, "")
@@ -113,7 +112,7 @@ def _of_pods(vector: Vector, times: Times, names: frozenset[str]) -> Reading:
     points = {pod: point for pod, point in points.items() if pod in names}
     reading = pods_reading(points, times)
     if points and not reading.samples:
-        raise PromqlError("the query gives no number for any pod, only NaN or infinity")
+        raise PromqlError("the query returned NaN or infinity for all pods")
     return reading
 
 

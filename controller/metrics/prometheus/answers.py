@@ -1,4 +1,4 @@
-"""What Prometheus answers, as samples in milli-units; what is no number is never taken for one."""
+"""Decode Prometheus API responses. Values are in milli-units; NaN and infinity become None."""
 
 import math
 from collections.abc import Iterable, Mapping
@@ -10,25 +10,26 @@ from controller.api.quantity import INT64_MAX, INT64_MIN
 from controller.util.timestamps import NANOSECONDS
 
 SERIES_MAX: Final = 20_000
-"""The most series that one query may give; a rule that gives more has forgotten to aggregate."""
+"""The most series in one query result. A larger result usually lacks an aggregation."""
 
 WINDOW_NS: Final = 60 * NANOSECONDS
-"""What an answer of the adapter means by saying nothing (§18.2)."""
+"""The window that upstream assumes for a custom metric without `windowSeconds`."""
 
 _TEXT_MAX: Final = 300
 _NAME: Final = "__name__"
 _REMARK: Final = "PromQL info"
-"""What a remark about the query begins with, such as that the name is none of a counter's. Prometheus 2.48 to 2.53, and
-Thanos, have those among the warnings."""
+"""The prefix of harmless notices, which Prometheus 2.48 to 2.53 and Thanos report as warnings."""
 
 _OF_QUERY: Final = ("bad_data", "execution", "400", "422")
-"""Types of errors that lie in the query; the numbers are VictoriaMetrics', which says the HTTP status instead."""
+"""Error types caused by the query. VictoriaMetrics uses the HTTP status as the type."""
 
 
 class PrometheusError(Exception):
-    """Prometheus gave no usable answer.
+    """A Prometheus request failed or its response is unusable.
 
-    `cause` is the same for failures that one log line is enough for; `of_query`: it lies in what was asked, not in who.
+    Attributes:
+        cause: Groups similar failures for log throttling.
+        is_query_error: Whether the query is at fault rather than the server.
     """
 
     def __init__(self, message: str, cause: str, *, of_query: bool = False) -> None:
@@ -37,14 +38,14 @@ class PrometheusError(Exception):
         self.of_query = of_query
 
     def of_rule(self, line: int) -> "PrometheusError":
-        """The same with the rule that has to be changed, if that is what helps."""
+        """Return the error with the rule's line number added, if the query is at fault."""
         if not self.of_query:
             return self
         return PrometheusError(f"the rule in line {line}: {self}", f"{self.cause} {line}")
 
 
 class Point(msgspec.Struct, frozen=True):
-    """One series of a vector. `value_milli` None: it is NaN, infinite or stale. `at_ns`: when it was evaluated."""
+    """One element of a vector. `value_milli` is None for NaN or infinity; `at_ns` is the evaluation time."""
 
     labels: Mapping[str, str]
     value_milli: int | None
@@ -52,14 +53,14 @@ class Point(msgspec.Struct, frozen=True):
 
 
 class Vector(msgspec.Struct, frozen=True):
-    """All series of an answer; a scalar is one without labels. `kind` is Prometheus's word for what it was."""
+    """A query result. `kind` is its `resultType`; a scalar is one point without labels."""
 
     points: tuple[Point, ...]
     kind: str = "vector"
 
 
 class Family(msgspec.Struct, frozen=True):
-    """Series of one name that have the same label names."""
+    """A series name and its set of label names."""
 
     name: str
     labels: frozenset[str]
@@ -93,7 +94,7 @@ _SERIES: Final = msgspec.json.Decoder(list[dict[str, str]] | None)
 
 
 def decode_vector(status: int, body: bytes) -> Vector:
-    """The series that a query gave. Raises PrometheusError."""
+    """Decode a /api/v1/query response. Raise PrometheusError if it is an error or unusable."""
     data = _data(status, body)
     try:
         result = _RESULT.decode(data)
@@ -116,23 +117,23 @@ def decode_vector(status: int, body: bytes) -> Vector:
                 )
     except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
         raise PrometheusError(
-            f"the answer of Prometheus cannot be understood: {shown(str(error))}", "answer"
+            f"invalid response: {shown(str(error))}", "response"
         ) from error
 
 
 def decode_families(status: int, body: bytes) -> tuple[Family, ...]:
-    """The names of the series of a listing, with their label names, each once and in order. Raises PrometheusError."""
+    """Decode a /api/v1/series response into sorted, distinct families. Raise PrometheusError on failure."""
     data = _data(status, body)
     try:
         listed: Iterable[dict[str, str]] = _SERIES.decode(data) or ()
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PrometheusError(f"the list of series cannot be understood: {shown(str(error))}", "answer") from error
+        raise PrometheusError(f"invalid series list: {shown(str(error))}", "response") from error
     found = {Family(series.get(_NAME, ""), frozenset(series) - {_NAME}) for series in listed}
     return tuple(sorted(found, key=lambda family: (family.name, sorted(family.labels))))
 
 
 def is_error(body: bytes) -> bool:
-    """Whether it says in the words of Prometheus that something is wrong, and what."""
+    """Return whether the body is a Prometheus error document."""
     try:
         answer = _ANSWER.decode(body)
     except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -141,7 +142,7 @@ def is_error(body: bytes) -> bool:
 
 
 def shown(text: str) -> str:
-    """A foreign text on one line, cut to what fits into a condition."""
+    """Reduce untrusted text to one printable line that fits in a condition message."""
     line = " ".join("".join(character if character.isprintable() else " " for character in text).split())
     return line if len(line) <= _TEXT_MAX else f"{line[:_TEXT_MAX]}…"
 
@@ -164,7 +165,7 @@ def _data(status: int, body: bytes) -> msgspec.Raw:
             f"refused {status}",
             of_query=of_query,
         )
-    # Thanos and others say so where a part of the stores did not answer: the rest is not the value.
+    # Thanos and others warn when some stores are down. A partial result could cause a wrong scale-down.
     warnings = [warning for warning in answer.warnings or () if not warning.startswith(_REMARK)]
     if answer.is_partial:
         warnings.append("some of the storage nodes have not answered")
@@ -174,7 +175,6 @@ def _data(status: int, body: bytes) -> msgspec.Raw:
 
 
 def _point(sampled: _Sampled) -> Point:
-    """Raises PrometheusError for a native histogram, and ValueError without any value."""
     if sampled.value is not None:
         return Point(sampled.metric, _milli(sampled.value[1]), _ns(sampled.value[0]))
     if sampled.histogram is None:
@@ -188,7 +188,7 @@ def _point(sampled: _Sampled) -> Point:
 
 
 def _milli(text: str) -> int | None:
-    """Milli-units, cut off towards zero as the adapter has it; None for what is no finite number."""
+    """Convert to milli-units, truncating like prometheus-adapter. Return None for NaN and infinity."""
     value = float(text)
     if not math.isfinite(value):
         return None
@@ -199,5 +199,5 @@ def _milli(text: str) -> int | None:
 
 
 def _ns(seconds: float) -> int:
-    """Nanoseconds of a time that Prometheus gives in seconds with thousandths."""
+    """Convert a timestamp in seconds, with millisecond precision, to nanoseconds."""
     return round(seconds * 1000) * (NANOSECONDS // 1000)

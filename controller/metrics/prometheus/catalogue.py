@@ -1,7 +1,7 @@
-"""Which metrics there are: the rules applied to the series that Prometheus has, listed now and then.
+"""Discover metrics by applying the rules to Prometheus's series, like prometheus-adapter's series registry.
 
-A listing that fails leaves what its selector gave before. Until a selector has been listed once, nobody can say that a
-metric is unknown.
+If a series query fails, its previous result is kept. Until every series query has succeeded once, an unknown metric
+is a read failure rather than `MetricNotFound`.
 """
 
 import asyncio
@@ -22,17 +22,18 @@ from controller.metrics.throttled_log import ThrottledLogger
 RETRY_S: Final = 5.0
 FAMILIES_PER_ITERATION: Final = 200
 _IN_QUERIES: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:.]*")
-"""What a series has to be called: its name stands in queries as it is, and whoever is scraped chooses it.
+"""Series names that are safe to insert into a query.
 
-Since Prometheus 3 it may select of another namespace. A dot, as OpenTelemetry has it, is an error outside of quotes.
+Prometheus 3 accepts any name from a scrape target, which would allow PromQL injection. OpenTelemetry's dots are
+safe.
 """
 
 _UNREACHABLE_BY_HPAS: Final = {GroupResource("", "nodes"), GroupResource("", "persistentvolumes")}
-"""The adapter has these without a namespace only, and an HPA always asks with one."""
+"""prometheus-adapter serves these only without a namespace, but HPA queries always have a namespace."""
 
 
 class Offer(msgspec.Struct, frozen=True):
-    """How a metric is had: which series, by which rule."""
+    """The series and rule that provide a metric."""
 
     series: str
     rule: Rule
@@ -40,14 +41,14 @@ class Offer(msgspec.Struct, frozen=True):
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """Why a part of the metrics is not known; see PrometheusError."""
+    """The reason why discovery is incomplete. `cause` groups log lines, as in `PrometheusError`."""
 
     message: str
     cause: str
 
 
 class Contents(msgspec.Struct, frozen=True):
-    """What there is; `unlisted` says why some of it is not known yet, None when all is."""
+    """The discovered metrics. `problem` is None if discovery is complete."""
 
     custom: Mapping[tuple[GroupResource, str], Offer]
     external: Mapping[str, Offer]
@@ -56,7 +57,7 @@ class Contents(msgspec.Struct, frozen=True):
 
 
 class Catalogue:
-    """Lists series when asked for contents that are too old; only for the first listing anybody waits."""
+    """The available metrics. Only the first discovery blocks callers; later runs happen in the background."""
 
     def __init__(
         self,
@@ -71,7 +72,7 @@ class Catalogue:
         age_max_s: float,
         complaints: ThrottledLogger,
     ) -> None:
-        """`time_s` counts up; `wall_s` is Unix time; a series counts for `age_max_s` after its last sample."""
+        """Rediscover every `relist_s`, looking back `age_max_s`. `time_s` is monotonic and `wall_s` is Unix time."""
         self._server = server
         self._mapper = mapper
         self._custom = tuple(custom)
@@ -84,18 +85,18 @@ class Catalogue:
         self._kept = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, failed=self._not_renewed)
 
     async def contents(self) -> Contents:
-        """What there is. Raises ApiError when the names of resources could never be read."""
+        """Return the discovered metrics. Raise ApiError if API discovery has never succeeded."""
         return await self._kept.value()
 
     async def close(self) -> None:
-        """End a listing that is under way."""
+        """Cancel any discovery in progress."""
         await self._kept.close()
 
     def _not_renewed(self, error: Exception) -> None:
-        self._complaints.say("the list of metrics cannot be renewed", str(error), type(error).__name__)
+        self._complaints.say("failed to refresh the metric list", str(error), type(error).__name__)
 
     async def _list(self) -> tuple[Contents, float]:
-        """What there is now, and for how long that is good enough."""
+        """Run discovery, and return the result and its TTL."""
         names = await self._mapper.renewed()
         selectors = list(dict.fromkeys(rule.series_query for rule in (*self._custom, *self._external)))
         start_s = self._wall_s() - self._age_max_s
@@ -107,7 +108,7 @@ class Catalogue:
         missing = [selector for selector in selectors if selector not in self._listed]
         custom: dict[tuple[GroupResource, str], Offer] = {}
         unusable: list[Problem] = []
-        # Of two rules for one metric the later one wins.
+        # If two rules provide the same metric, the later rule wins.
         async for name, offer, resources in self._offers(self._custom, names, unusable):
             custom.update(((resource, name), offer) for resource in resources - _UNREACHABLE_BY_HPAS)
         external = {name: offer async for name, offer, _ in self._offers(self._external, names, unusable)}
@@ -115,7 +116,7 @@ class Catalogue:
         return contents, min(RETRY_S, self._relist_s) if problems else self._relist_s
 
     async def _list_one(self, selector: str, start_s: float) -> Problem | None:
-        """Why the series of a selector could not be listed; None if they were."""
+        """Run one series query, and return its problem or None."""
         try:
             self._listed[selector] = await self._server.families(selector, start_s)
         except PrometheusError as error:
@@ -126,10 +127,7 @@ class Catalogue:
     async def _offers(
         self, rules: Iterable[Rule], names: ResourceNames, unusable: list[Problem]
     ) -> AsyncIterator[tuple[str, Offer, set[GroupResource]]]:
-        """Names, how they are had, and the resources they are about, with the loop turning in between.
-
-        Rules that cannot be used are added to `unusable`.
-        """
+        """Yield each metric's name, definition and resources. Append invalid rules to `unusable`."""
         for rule in rules:
             try:
                 mapping = LabelMapping(rule.mapping, names)
@@ -145,7 +143,7 @@ class Catalogue:
                 if not name:
                     continue
                 if not _IN_QUERIES.fullmatch(family.name):
-                    said = f"{shown(repr(family.name))} may not stand in a query"
+                    said = f"{shown(repr(family.name))} is not safe to use in a query"
                     self._complaints.say("a series is passed over for its name", said, "names of series")
                     continue
                 yield name, Offer(family.name, rule, mapping), mapping.resources_of(family.labels)

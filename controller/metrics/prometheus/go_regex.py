@@ -1,4 +1,4 @@
-"""Go's regular expressions as rules use them, by RE2: the same syntax, in a time that no text makes exponential."""
+"""The part of Go's `regexp` package that rules need, built on RE2 for the same syntax and linear run time."""
 
 import re
 from collections.abc import Collection
@@ -11,27 +11,27 @@ _REFERENCE: Final = re.compile(r"\$(?:(\$)|(\w+)|\{(\w+)\})")
 
 
 class RegexError(ValueError):
-    """The expression cannot be used; the message says why."""
+    """A regular expression is invalid or unsupported."""
 
 
 class GoRegex:
-    """An expression. What it finds is the first match anywhere in a text, as Go's `Find` methods have it."""
+    """A compiled expression. Like Go's `Find` methods, it uses the first match anywhere in a string."""
 
     def __init__(self, text: str) -> None:
-        """Raises RegexError."""
-        import re2  # noqa: PLC0415 - three megabytes, for those who have rules
+        """Compile `text`. Raise RegexError if it is invalid."""
+        import re2  # noqa: PLC0415  # Saves 3 MB when no rules are configured.
 
         if _ANY_BYTE.search(text) is not None:
             raise RegexError(f"{text!r} is no regular expression: \\C is not supported")
         names = _NAMED_GROUP.findall(text)
         if len(names) > len(set(names)):
-            # Go takes the one of them that took part, RE2 tells only of the first.
+            # Go uses whichever group matched, but RE2 exposes only the first.
             twice = next(name for index, name in enumerate(names) if name in names[:index])
             raise RegexError(f"{text!r}: a group named {twice!r} is there twice, which is not supported")
         options = re2.Options()
         options.log_errors = False
         try:
-            # As bytes, both it and what it is held against: with str the library spends most of its time on positions.
+            # Use bytes: with str, the library spends most of its time converting offsets.
             self._compiled = re2.compile(text.encode(), options)
         except (re2.error, UnicodeEncodeError) as error:
             said = error.args[0].decode() if isinstance(error, re2.error) else str(error)
@@ -41,24 +41,24 @@ class GoRegex:
 
     @property
     def names(self) -> Collection[str]:
-        """The names of its groups."""
+        """The names of the capture groups."""
         return self._numbers.keys()
 
     def matches(self, text: str) -> bool:
-        """Whether it is found in a text."""
+        """Return whether `text` contains a match."""
         return self._compiled.search(text.encode()) is not None
 
     def named(self, text: str) -> dict[str, str] | None:
-        """What its named groups have found, nothing where one took no part; None where it is not found itself."""
+        """Return the named groups of the first match, or None. Unmatched groups are empty."""
         found = self._compiled.search(text.encode())
         return (
             None if found is None else {name: (found[number] or b"").decode() for name, number in self._numbers.items()}
         )
 
     def expanded(self, template: str, text: str) -> str | None:
-        """The template with `$1`, `${1}` and `${name}` replaced by what was found; None where it is not found.
+        """Substitute `$1`, `${1}` and `${name}` like Go's `Expand`, or return None if `text` does not match.
 
-        A group that does not exist, or took no part, is empty (Go's `Expand`).
+        Unknown and unmatched groups expand to the empty string.
         """
         found = self._compiled.search(text.encode())
         if found is None:

@@ -1,4 +1,4 @@
-"""Which label names which resource, by the overrides and the template of one rule."""
+"""Map between Prometheus labels and Kubernetes resources, like prometheus-adapter's `ResourceConverter`."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -14,18 +14,18 @@ _SANITIZED: Final = str.maketrans("._", "__") | str.maketrans("-", "_")
 
 
 class MappingError(Exception):
-    """A label or a resource cannot be mapped; the message says which."""
+    """A label or resource cannot be mapped."""
 
 
 class LabelMapping:
-    """One rule's labels and resources, with the names that the API server has now.
+    """A rule's `resources` section, resolved against API discovery.
 
-    A template works both ways: filled with a resource it gives the label, filled with groups of a regular expression it
-    recognises labels.
+    The template is used in both directions. Rendered with a resource, it produces a label. Rendered with capture
+    groups, it produces a pattern that matches labels.
     """
 
     def __init__(self, mapping: Mapping, names: ResourceNames) -> None:
-        """Raises MappingError when an override names a resource that is not served, or the template is no use."""
+        """Resolve the mapping. Raise MappingError for an unknown resource or an invalid template."""
         self._mapping = mapping
         self._names = names
         self._resources: dict[str, GroupResource | None] = {}
@@ -39,11 +39,11 @@ class LabelMapping:
         self._pattern = self._recogniser()
 
     def resources_of(self, labels: Iterable[str]) -> set[GroupResource]:
-        """The resources that a series with these labels is about."""
+        """Return the resources that these labels refer to."""
         return {found for label in labels if (found := self._resource(label)) is not None}
 
     def label_of(self, resource: GroupResource) -> str:
-        """The label that names objects of a resource. Raises MappingError."""
+        """Return the label for a resource. Raise MappingError if the rule defines none."""
         label = self._labels.get(resource)
         if label is None:
             label = self._labels[resource] = self._templated(resource)

@@ -1,7 +1,6 @@
-"""From the names that rules and labels use (`pod`, `pods`, `deployment`) to resources of the API server and back.
+"""Resolve resource names such as `pod` or `deployments`, like client-go's discovery `RESTMapper`.
 
-The same names mean the same resources as in client-go's discovery mapper: groups in the order of discovery with the
-core group first, in each the preferred version first.
+Ambiguous names resolve in discovery order: the core group first, and each group's preferred version first.
 """
 
 import asyncio
@@ -26,7 +25,7 @@ _log = structlog.get_logger(__name__)
 
 
 class Named(msgspec.Struct, frozen=True):
-    """A resource with both of its names, lower-case as mappers compare them."""
+    """A resource's group and its lowercase plural and singular names."""
 
     group: str
     plural: str
@@ -34,15 +33,15 @@ class Named(msgspec.Struct, frozen=True):
 
     @property
     def group_resource(self) -> GroupResource:
-        """The group and the plural."""
+        """The group and plural name."""
         return GroupResource(self.group, self.plural)
 
 
 class ResourceNames:
-    """What the API server serves, as names that can be looked up; a value, so that a query never waits for it."""
+    """A snapshot of the API server's resource names."""
 
     def __init__(self, served: list[Named]) -> None:
-        """`served` is in the order of preference."""
+        """Index `served`, which is in order of preference."""
         self._by_name: dict[str, list[Named]] = {}
         self._singulars: dict[str, str] = {}
         for named in served:
@@ -51,7 +50,7 @@ class ResourceNames:
             self._singulars.setdefault(named.plural, named.singular)
 
     def find(self, wanted: GroupResource) -> GroupResource | None:
-        """The resource that a name stands for, of the group, else of one whose name begins so; None if none is."""
+        """Resolve a singular or plural name, or return None. An exact group match wins over a prefix match."""
         candidates = self._by_name.get(wanted.resource.lower(), [])
         if wanted.group:
             exact = [named for named in candidates if named.group == wanted.group]
@@ -59,15 +58,12 @@ class ResourceNames:
         return candidates[0].group_resource if candidates else None
 
     def singular(self, plural: str) -> str:
-        """The singular of a plural; the text itself if it is none, as the mapper has it."""
+        """Return the singular name, or `plural` unchanged if it is unknown."""
         return self._singulars.get(plural, plural)
 
 
 class ResourceMapper:
-    """Reads the names and keeps them for ten minutes; what could not be read is tried again soon.
-
-    Only for the first time anybody waits. Close it when done.
-    """
+    """Caches API discovery for ten minutes and refreshes it in the background."""
 
     def __init__(self, client: RestClient, time_s: Callable[[], float]) -> None:
         self._client = client
@@ -76,19 +72,19 @@ class ResourceMapper:
         self._listed: dict[str, list[Named]] = {}
 
     async def names(self) -> ResourceNames:
-        """All names. Raises ApiError if they could never be read."""
+        """Return the cached names. Raise ApiError if discovery has never succeeded."""
         return await self._kept.value()
 
     async def renewed(self) -> ResourceNames:
-        """The same, for whoever can wait until names that are due have been read again."""
+        """Return the names after any due refresh has finished."""
         return await self._kept.settled()
 
     async def close(self) -> None:
-        """End what is under way."""
+        """Cancel any discovery in progress."""
         await self._kept.close()
 
     async def _read(self) -> tuple[ResourceNames, float]:
-        """The names, good for long if all groups could be read; one that cannot harms no other."""
+        """Return the names and their TTL, which is short if any API group failed."""
         core, groups = await get_core_versions(self._client), await discovery_documents.get_groups(self._client)
         served_by = [("", version) for version in core]
         served_by += [(group.name, version) for group in groups for version in group.preferred_first]
@@ -96,7 +92,7 @@ class ResourceMapper:
         places = asyncio.Semaphore(_CONCURRENT_MAX)
         answers = await asyncio.gather(*(self._list(group, path, places) for group, path in paths))
         self._unread = frozenset(path for (_, path), answer in zip(paths, answers, strict=True) if answer is None)
-        # What was there goes on being there until the API server says that it is not.
+        # Keep the previous resources of a group that failed.
         self._listed = {
             path: self._listed.get(path, []) if answer is None else answer
             for (_, path), answer in zip(paths, answers, strict=True)
@@ -113,7 +109,7 @@ class ResourceMapper:
             except ApiError as error:
                 if path not in self._unread:
                     _log.warning(
-                        "an API group cannot be read; labels that name its resources mean nothing new",
+                        "API group discovery failed, keeping its last known resources",
                         path=path,
                         error=str(error),
                     )
@@ -122,7 +118,7 @@ class ResourceMapper:
 
 
 def _not_read(error: Exception) -> None:
-    _log.debug("the names of resources cannot be read again", error=str(error))
+    _log.debug("failed to refresh API discovery", error=str(error))
 
 
 def _named(group: str, listed: list[ResourceEntry]) -> Iterator[Named]:

@@ -1,4 +1,4 @@
-"""What a template is filled in with: label matchers of a metric's selector, the namespace and the objects."""
+"""Build label matchers and render a rule's query, like prometheus-adapter's `MetricsQuery`."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -14,23 +14,19 @@ from controller.metrics.prometheus.templates import Template
 
 _LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:@-]*")
-"""Of an object, of whatever kind; an HPA may name one that could not exist, and rules put names where they like."""
+"""Object names that are safe in a query. An HPA can contain any name, and templates may insert it unquoted."""
 _ORDERED: Final = (">", "<")
 _SIGNS: Final[dict[str, str]] = {"=": "=", "!=": "!=", "in": "=~", "notin": "!~", "exists": "!=", "!": "="}
-"""By the operator of a requirement; a label that does not exist is one that is empty."""
+"""PromQL operators by selector operator. Prometheus treats a missing label as empty."""
 
 
 class QueryError(Exception):
-    """No query can be made; the message says of what."""
+    """A PromQL query cannot be built."""
 
 
 @contextmanager
 def of_rule(line: int) -> Iterator[None]:
-    """For what only the rule in this line can cure: labels that it gives no name, a query that cannot be filled in.
-
-    Raises:
-        PrometheusError: instead of MappingError and QueryError, with the line.
-    """
+    """Convert MappingError and QueryError to a PrometheusError that names the rule's line."""
     try:
         yield
     except (MappingError, QueryError) as error:
@@ -39,10 +35,10 @@ def of_rule(line: int) -> Iterator[None]:
 
 
 class Matchers:
-    """Matchers in the order in which the adapter writes them, and the values by label."""
+    """Label matchers, in the order that prometheus-adapter produces."""
 
     def __init__(self, selector: Selector | None = None) -> None:
-        """Begins with a metric's selector. Raises QueryError when PromQL cannot say what it says."""
+        """Start from a metric's selector. Raise QueryError if PromQL cannot express it."""
         self._texts: list[str] = []
         self.values: dict[str, str] = {}
         for requirement in () if selector is None else selector.requirements:
@@ -55,18 +51,18 @@ class Matchers:
             self._add(requirement.key, requirement.operator, requirement.values)
 
     def add_equal(self, label: str, value: str) -> None:
-        """A label that has to have a value, such as the namespace."""
+        """Add the matcher `label="value"`."""
         self._add(label, "=", (value,))
 
     def add_objects(self, label: str, names: Sequence[str]) -> None:
-        """A label that has to have one of these objects' names. Raises QueryError for what cannot be one."""
+        """Match any of the object names. Raise QueryError for an invalid name."""
         for name in names:
             if not _NAME.fullmatch(name):
                 raise QueryError(f"{name!r} cannot be the name of an object")
         self._add(label, "=" if len(names) == 1 else "in", names)
 
     def fill(self, template: Template, series: str, group_by: Sequence[str]) -> str:
-        """The query. Raises QueryError."""
+        """Render the query. Raise QueryError if the template fails or the result is empty."""
         values: dict[str, Any] = {
             "Series": series,
             "LabelMatchers": ",".join(self._texts),

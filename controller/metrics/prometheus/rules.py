@@ -1,4 +1,4 @@
-"""The configuration file of prometheus-adapter, read as it is: every mistake is named with file and line."""
+"""Parse prometheus-adapter's configuration file. Errors name the file and line."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -27,11 +27,11 @@ T = TypeVar("T")
 
 
 class RulesError(ConfigurationError):
-    """The rules cannot be used; the message begins with file and line."""
+    """The rules file is unreadable or invalid."""
 
 
 class GroupResource(msgspec.Struct, frozen=True, order=True):
-    """A resource as rules name it, singular or plural, its group possibly left out."""
+    """A singular or plural resource name with an optional API group."""
 
     group: str
     resource: str
@@ -41,7 +41,7 @@ class GroupResource(msgspec.Struct, frozen=True, order=True):
 
 
 class Mapping(msgspec.Struct, frozen=True):
-    """How labels and resources belong together; `line` is where that is said."""
+    """A rule's `resources` section and its line number."""
 
     overrides: tuple[tuple[str, GroupResource], ...] = ()
     template: Template | None = None
@@ -50,18 +50,18 @@ class Mapping(msgspec.Struct, frozen=True):
 
 
 class SeriesFilter(msgspec.Struct, frozen=True):
-    """A condition on the name of a series."""
+    """One entry of `seriesFilters`. `positive` is True for `is` and False for `isNot`."""
 
     pattern: GoRegex
     positive: bool
 
     def passes(self, name: str) -> bool:
-        """Whether a series of this name is meant."""
+        """Return whether the filter accepts a series name."""
         return self.pattern.matches(name) is self.positive
 
 
 class Rule(msgspec.Struct, frozen=True):
-    """Which series are meant, what they are called, and how they are queried."""
+    """One entry of `rules` or `externalRules`, like prometheus-adapter's `DiscoveryRule`."""
 
     series_query: str
     filters: tuple[SeriesFilter, ...]
@@ -72,14 +72,14 @@ class Rule(msgspec.Struct, frozen=True):
     line: int
 
     def metric_name(self, series: str) -> str | None:
-        """The name of the metric that is made of a series; None if the rule does not mean the series."""
+        """Return the metric name for a series, or None if the rule does not apply to it."""
         if not all(condition.passes(series) for condition in self.filters):
             return None
         return self.name_pattern.expanded(self.name_as, series)
 
 
 class UsageRule(msgspec.Struct, frozen=True):
-    """How the use of cpu or memory is queried, by container."""
+    """The `cpu` or `memory` entry of `resourceRules`."""
 
     query: Template
     mapping: Mapping
@@ -88,7 +88,7 @@ class UsageRule(msgspec.Struct, frozen=True):
 
 
 class UsageRules(msgspec.Struct, frozen=True):
-    """`resourceRules`: what metrics.k8s.io would say. `window_ns` is what a query looks back on."""
+    """The `resourceRules` section. `window_ns` is reported as the window of each sample."""
 
     cpu: UsageRule
     memory: UsageRule
@@ -96,7 +96,7 @@ class UsageRules(msgspec.Struct, frozen=True):
 
 
 class Rules(msgspec.Struct, frozen=True):
-    """A whole file; `usage` is None where it has no resourceRules."""
+    """A rules file. `usage` is None without `resourceRules`."""
 
     custom: tuple[Rule, ...] = ()
     external: tuple[Rule, ...] = ()
@@ -104,7 +104,7 @@ class Rules(msgspec.Struct, frozen=True):
 
 
 def read_rules(path: str) -> Rules:
-    """The rules of a file. Raises RulesError."""
+    """Read and parse a rules file. Raise RulesError on failure."""
     try:
         with Path(path).open("rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
@@ -117,7 +117,7 @@ def read_rules(path: str) -> Rules:
 
 
 def parse_rules(text: str, source: str) -> Rules:
-    """The rules of a text; `source` is what messages call it. Raises RulesError."""
+    """Parse YAML rules. Raise RulesError, with `source` as the file name, if they are invalid."""
     try:
         root = yaml.compose(text, Loader=yaml.SafeLoader)
     except yaml.MarkedYAMLError as error:
@@ -129,7 +129,7 @@ def parse_rules(text: str, source: str) -> Rules:
     if root is None:
         raise RulesError(f"{source}:1: the file is empty")
     if isinstance(root, yaml.MappingNode) and any(key.value == "kind" for key, _ in root.value):
-        raise reader.error(root, "a Kubernetes object; what is needed is the text in its data, under config.yaml")
+        raise reader.error(root, "expected rules, got a Kubernetes object; use the ConfigMap's config.yaml entry")
     fields = reader.fields(root, {"rules", "externalRules", "resourceRules"})
     usage = fields.get("resourceRules")
     return Rules(
@@ -140,7 +140,7 @@ def parse_rules(text: str, source: str) -> Rules:
 
 
 class _Reader:
-    """YAML nodes into values; nodes know their lines, which plain values do not."""
+    """Converts YAML nodes to rules. Nodes carry the line numbers for error messages."""
 
     def __init__(self, source: str) -> None:
         self._source = source
@@ -152,7 +152,7 @@ class _Reader:
         return isinstance(node, yaml.ScalarNode) and node.tag == "tag:yaml.org,2002:null"
 
     def fields(self, node: yaml.Node | None, known: set[str]) -> dict[str, yaml.Node]:
-        """The fields of a mapping; unknown and repeated ones are refused, as the adapter does."""
+        """Return a mapping's fields. Reject unknown and duplicate fields, like prometheus-adapter."""
         found: dict[str, yaml.Node] = {}
         for key, value in self._pairs(node):
             if key.value not in known:
@@ -176,7 +176,7 @@ class _Reader:
             raise self.error(node, "a text is needed here")
         text = str(node.value)
         if not text.isascii() and any("\ud800" <= character <= "\udfff" for character in text):
-            raise self.error(node, f"half of a character, as {text!r} has it, cannot be sent")
+            raise self.error(node, f"unpaired surrogate in {text!r}")
         return text
 
     def rule(self, node: yaml.Node) -> Rule:
@@ -188,7 +188,7 @@ class _Reader:
         name_as = self.text(name.get("as"))
         if not name_as:
             if pattern.groups > 1:
-                raise self.error(name["matches"], "`as` is needed beside `matches` with more than one group")
+                raise self.error(name["matches"], "`as` is required when `matches` has more than one group")
             name_as = "$1" if pattern.groups else "$0"
         query = fields.get("metricsQuery")
         series_query = self.text(fields.get("seriesQuery"))
@@ -214,7 +214,7 @@ class _Reader:
         fields = self.fields(node, {"cpu", "memory", "window"})
         for name in ("cpu", "memory"):
             if name not in fields:
-                raise self.error(node, f"resourceRules need {name}: the adapter answers only with both")
+                raise self.error(node, f"resourceRules.{name} is required")
         window = fields.get("window")
         return UsageRules(
             self._usage_rule(fields["cpu"]),
@@ -254,17 +254,17 @@ class _Reader:
         )
 
     def _check_labels(self, node: yaml.Node, mapping: Mapping, *needed: str) -> None:
-        """Refuse a rule of which no query could be made, since nothing says which label these resources have."""
+        """Reject a rule that maps no label to a required resource."""
         overridden = {wanted.resource.lower().removesuffix("s") for _, wanted in mapping.overrides if not wanted.group}
         for singular in needed:
             if mapping.template is None and singular not in overridden:
-                raise self.error(node, f"no label is said for {singular}: resources need an override or a template")
+                raise self.error(node, f"no label is mapped to {singular}: set resources.overrides or resources.template")
 
     def _filter(self, node: yaml.Node) -> SeriesFilter:
         fields = self.fields(node, {"is", "isNot"})
         texts = {name: self.text(value) for name, value in fields.items() if self.text(value)}
         if len(texts) != 1:
-            raise self.error(node, "a filter has either `is` or `isNot`")
+            raise self.error(node, "a filter must have either `is` or `isNot`")
         ((name, text),) = texts.items()
         return SeriesFilter(self._made(fields[name], GoRegex, text), positive=name == "is")
 
@@ -275,7 +275,7 @@ class _Reader:
         try:
             return Template(text, known)
         except TemplateError as error:
-            # The text of a block begins in the line below its mark.
+            # A block scalar starts on the line after its indicator.
             below = 1 if isinstance(node, yaml.ScalarNode) and node.style in ("|", ">") else 0
             raise self.error(node, f"{name}: {error}", error.line + below) from error
 
@@ -304,7 +304,7 @@ class _Reader:
 
 
 def _duration_ns(text: str) -> int:
-    """Nanoseconds of a duration as Prometheus writes it: `5m`, `1h30m`; `0` needs no unit."""
+    """Parse a Prometheus duration, such as `5m`, `1h30m` or `0`, to nanoseconds."""
     matched = _DURATION.fullmatch(text)
     if text == "0":
         return 0

@@ -1,4 +1,4 @@
-"""When the samples behind a query's results were taken, which Prometheus tells only if asked for it (decision 0016)."""
+"""Find the scrape times behind a query result, which itself carries only the evaluation time."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
@@ -15,22 +15,22 @@ from controller.metrics.throttled_log import ThrottledLogger
 from controller.util.timestamps import NANOSECONDS
 
 SELECTORS_MAX: Final = 8
-"""Queries with more selectors are not dated: each one costs a query."""
+"""Skip the lookup for queries with more series selectors, because each selector costs one request."""
 
 _NS_PER_MILLI: Final = NANOSECONDS // 1000
 
 
 class Times(msgspec.Struct, frozen=True):
-    """The oldest samples by selector and values of `labels`; `oldest_ns` None: nobody knows."""
+    """The oldest scrape time for each series selector, by the values of `labels`. `oldest_ns` is None if unknown."""
 
     labels: tuple[str, ...] = ()
     oldest_ns: tuple[tuple[Selector, Mapping[tuple[str, ...], int]], ...] | None = None
 
     def of(self, labels: Mapping[str, str], evaluated_ns: int) -> int | None:
-        """When the oldest sample behind a result with these labels was taken; None where that is not known.
+        """Return the oldest scrape time behind the result with these labels, or None if unknown.
 
-        A result that rests on no series is as old as its evaluation. A selector that finds nothing at the moment has
-        given nothing, unless it looks back over a range, where older samples may be.
+        A query without selectors has its evaluation time. An instant selector without series is ignored. A range
+        selector without current series makes the time unknown, because the range may contain older samples.
         """
         if self.oldest_ns is None:
             return None
@@ -39,7 +39,7 @@ class Times(msgspec.Struct, frozen=True):
         key = tuple(labels.get(label, "") for label in self.labels)
         found: list[int] = []
         for selector, oldest_ns in self.oldest_ns:
-            # Series without the labels belong to every result.
+            # Series without the grouping labels may contribute to every result.
             at_ns = [oldest_ns[one] for one in {key, ("",) * len(key)} if one in oldest_ns]
             if not at_ns and selector.ranged:
                 return None
@@ -48,26 +48,25 @@ class Times(msgspec.Struct, frozen=True):
 
 
 def oldest(times_ns: Sequence[int | None]) -> int | None:
-    """The earliest of all; None where one is not known, or there is none."""
+    """Return the earliest time, or None if there are no times or any is unknown."""
     known = [at_ns for at_ns in times_ns if at_ns is not None]
     return min(known) if known and len(known) == len(times_ns) else None
 
 
 class SampleTimes:
-    """Asks for the times of samples beside the query that uses them."""
+    """Looks up scrape times with one `timestamp()` query per series selector."""
 
     def __init__(
         self, ask: Callable[[Asked], Awaitable[Vector]], complaints: ThrottledLogger, *, enabled: bool
     ) -> None:
-        """`ask` shares queries that are the same."""
         self._ask = ask
         self._complaints = complaints
         self._enabled = enabled
 
     async def of(self, query: Query | str, labels: Sequence[str], kind: Hashable) -> Times:
-        """The times by these labels; never fails, since a value is one even if its age is not known.
+        """Return the scrape times of a query, grouped by `labels`. Failures are logged and give unknown times.
 
-        `kind` is that of the query; see PrometheusServer.query.
+        `group` is the query's bulkhead group.
         """
         if not self._enabled:
             return Times()

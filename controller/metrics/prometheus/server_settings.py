@@ -1,4 +1,4 @@
-"""How a Prometheus is reached, as a value that needs no HTTP library to be made and checked."""
+"""Prometheus connection settings. Flag parsing imports this module, so it does not import aiohttp."""
 
 import re
 from typing import Final
@@ -12,7 +12,7 @@ _HEADER_NAME: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
 class ServerSettings(msgspec.Struct, frozen=True):
-    """How to reach a Prometheus. Empty texts mean not given; secrets are named by file only."""
+    """The values of the --prometheus-* connection flags. An empty string means unset."""
 
     url: str
     token_file: str = ""
@@ -28,18 +28,18 @@ class ServerSettings(msgspec.Struct, frozen=True):
 
 
 def check_settings(settings: ServerSettings) -> None:
-    """Return if they can be used. Raises ValueError, which names the flag."""
+    """Raise ValueError, naming the flag, if the settings are invalid."""
     try:
         parts = urlsplit(settings.url)
         usable = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0 and is_host(parts.hostname)
     except ValueError:
         usable = False
     if not usable:
-        raise ValueError(f"--prometheus-url: {settings.url!r} is not an address such as http://prometheus:9090")
+        raise ValueError(f"invalid --prometheus-url {settings.url!r}: expected a URL such as http://prometheus:9090")
     if parts.username or parts.password:
         raise ValueError("--prometheus-url: no user or password may stand there; use --prometheus-password-file")
     if parts.query or parts.fragment:
-        raise ValueError("--prometheus-url: the address must end with its path; add queries as headers or not at all")
+        raise ValueError("--prometheus-url must not have a query string or fragment")
     if bool(settings.username) is not bool(settings.password_file):
         raise ValueError("--prometheus-username and --prometheus-password-file belong together")
     if settings.username and settings.token_file:

@@ -1,4 +1,4 @@
-"""Answers the questions about pods, objects, external metrics and usage from one Prometheus, by its rules."""
+"""The Prometheus metrics client, which replaces prometheus-adapter's metrics providers."""
 
 import asyncio
 from collections.abc import Sequence
@@ -34,7 +34,7 @@ from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
 
 
 class PrometheusMetricsClient:
-    """A MetricsClient for all families. Close it when done."""
+    """Reads resource, custom and external metrics from Prometheus according to the rules."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class PrometheusMetricsClient:
         self._times = times
 
     async def read(self, question: MetricQuery) -> MetricResult:
-        """See MetricsClient."""
+        """Read a metric of any type, and log failures."""
         try:
             answer = await self._answer(question)
         except PrometheusError as error:
@@ -84,21 +84,20 @@ class PrometheusMetricsClient:
                 return await self._external(question, await self._catalogue.contents())
 
     async def known(self) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
-        """Resource (such as `deployments.apps`) and name of each custom metric, and the names of external ones.
+        """Return the custom metrics as (resource, name) pairs, and the names of the external metrics.
 
         Raises:
-            ApiError: the API server's resources could never be read.
+            ApiError: API discovery has never succeeded.
         """
         contents = await self._catalogue.contents()
         return frozenset((str(resource), name) for resource, name in contents.custom), frozenset(contents.external)
 
     async def close(self) -> None:
-        """See MetricsClient."""
+        """Stop discovery and close the connections."""
         await self._catalogue.close()
         await self._mapper.close()
         await self._server.close()
 
-    # --- families ---
 
     async def _usage(self, question: ResourceQuery) -> MetricResult:
         rules = self._rules.usage
@@ -122,7 +121,7 @@ class PrometheusMetricsClient:
         reading = pods_reading(of_ours, times)
         if of_ours and not reading.samples:
             raise PrometheusError(
-                f"the rule in line {offer.rule.line} gives no number for any of the pods, only NaN or infinity",
+                f"the rule in line {offer.rule.line} returned NaN or infinity for all pods",
                 f"number {offer.rule.line}",
             )
         return reading
@@ -140,10 +139,10 @@ class PrometheusMetricsClient:
         points, times = await self._objects(offer, question.metric, namespace, resource, [name])
         point = points.get(name)
         if point is None:
-            return ReadFailure(f"{self._server.place} has no value of {metric} for {resource} {name} at the moment")
+            return ReadFailure(f"{self._server.place} has no current value of {metric} for {resource} {name}")
         if point.value_milli is None:
             raise PrometheusError(
-                f"the rule in line {offer.rule.line} gives no number for {resource} {name}, but NaN or infinity",
+                f"the rule in line {offer.rule.line} returned NaN or infinity for {resource} {name}",
                 f"number {offer.rule.line}",
             )
         return ObjectReading(point.value_milli, times.of(point.labels, point.at_ns))
@@ -167,12 +166,12 @@ class PrometheusMetricsClient:
             )
         return ExternalReading(values, oldest([times.of(point.labels, point.at_ns) for point in vector.points]))
 
-    # --- parts ---
 
     async def _ask(self, query: str, line: int, labels: Sequence[str], *, scalar: bool = False) -> tuple[Vector, Times]:
-        """What the query of the rule in a line gives, and when the samples behind it were taken, by these labels.
+        """Run the query of the rule at `line`, and return its result and scrape times by `labels`.
 
-        `scalar`: a single number will do. Raises PrometheusError.
+        Raises:
+            PrometheusError: The query failed, or returned a scalar although `scalar` is False.
         """
         try:
             vector, times = await asyncio.gather(self._queries.get((query, line)), self._times.of(query, labels, line))
@@ -187,9 +186,11 @@ class PrometheusMetricsClient:
     async def _objects(
         self, offer: Offer, metric: MetricIdentifier, namespace: str, resource: GroupResource, names: Sequence[str]
     ) -> tuple[dict[str, Point], Times]:
-        """The series of each object by its name, and their times.
+        """Return one point per object name, and the scrape times.
 
-        Raises PrometheusError when one has two, or the query has left out whose they are, and QueryError.
+        Raises:
+            PrometheusError: The query failed or is not aggregated by the object's label.
+            QueryError: The selector or an object name is invalid.
         """
         matchers = Matchers(_selector(metric))
         with of_rule(offer.rule.line):
@@ -212,14 +213,13 @@ class PrometheusMetricsClient:
             found[name] = point
         if found.keys() == {""}:
             raise PrometheusError(
-                f"the rule in line {offer.rule.line} gives a series without the label {label}; let its query "
-                f"aggregate by {label}",
+                f"the rule in line {offer.rule.line} gives a series without the label {label}; aggregate by {label}",
                 f"unlabelled {offer.rule.line}",
             )
         return found, times
 
     async def _described(self, question: ObjectQuery) -> tuple[GroupResource, str]:
-        """The described object's resource and name; a namespace is always the HPA's own (§18.4)."""
+        """Return the described object's resource and name. As upstream, a Namespace is always the HPA's own."""
         described: Reference = question.described
         try:
             group = group_of(described.api_version)
@@ -233,8 +233,8 @@ class PrometheusMetricsClient:
     def _not_offered(self, what: str, contents: Contents) -> MetricResult:
         problem = contents.unlisted
         if problem is not None:
-            raise PrometheusError(f"whether there is {what} cannot be said: {problem.message}", problem.cause)
-        return MetricNotFound(f"no rule for {self._server.place} gives {what}")
+            raise PrometheusError(f"cannot look up {what}: {problem.message}", problem.cause)
+        return MetricNotFound(f"no rule for {self._server.place} provides {what}")
 
 
 def _selector(metric: MetricIdentifier) -> Selector | None:

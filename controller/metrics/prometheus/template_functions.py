@@ -1,4 +1,4 @@
-"""The functions that templates may call, and how values are printed, as Go's text/template has both."""
+"""The built-in functions and value formatting of Go's text/template."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -9,14 +9,14 @@ from controller.api.promql.literals import needs_no_escape
 _VERB: Final = re.compile(r"%([svqd%])")
 _TAKES: Final[Mapping[str, tuple[type, ...]]] = {"s": (str, list, Mapping), "q": (str,), "d": (int,)}
 NO_VALUE: Final = "<no value>"
-"""What Go prints for a key that a map lacks."""
+"""Go's output for a missing map key."""
 
 Value = Any
-"""A string, an integer, a truth value, a list or a mapping of strings, or None for what a mapping lacks."""
+"""A string, integer, boolean, list or map of strings, or None for a missing map key."""
 
 
 def printed(value: Value) -> str:
-    """The value as Go prints it: lists as `[a b]`, mappings as `map[k:v]` by key."""
+    """Format a value like Go: lists as `[a b]` and maps as `map[k:v]`, sorted by key."""
     match value:
         case None:
             return NO_VALUE
@@ -31,10 +31,11 @@ def printed(value: Value) -> str:
 
 
 def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
-    """Return if a function may be called like this: the values of literals, None for what is not known yet.
+    """Check a call at parse time. `arguments` holds literal values, and None for other expressions.
 
     Raises:
-        TypeError, ValueError: with fewer or more values, or a format that does not go with them.
+        TypeError: The number of arguments is wrong.
+        ValueError: A printf format does not match its arguments.
     """
     least, most = _ARITIES[function]
     count = len(arguments) + piped
@@ -47,10 +48,10 @@ def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
 
 def _index(container: Value, *keys: Value) -> Value:
     if container is None:
-        raise TypeError("there is nothing to look into")
+        raise TypeError("cannot index nil")
     for key in keys:
         if isinstance(container, Mapping):
-            # A key that is missing gives the zero value of Go's map of strings.
+            # A missing key returns the zero value, as for Go's map[string]string.
             if not isinstance(key, str):
                 raise TypeError(f"a key is a string, not {printed(key)}")
             container = container.get(key, "")
@@ -62,14 +63,14 @@ def _index(container: Value, *keys: Value) -> Value:
 
 
 def _length(value: Value) -> int:
-    """Of a string Go counts bytes."""
+    """Return the length. Like Go, count a string's bytes."""
     if value is None or isinstance(value, int):
         raise TypeError(f"{printed(value)} has no length")
     return len(value.encode() if isinstance(value, str) else value)
 
 
 def _print(*values: Value) -> str:
-    """With a space between two that are both no strings."""
+    """Concatenate like `fmt.Sprint`, with a space between two non-string values."""
     text = ""
     for before, value in zip(("", *values), values, strict=False):
         text += "" if isinstance(before, str) or isinstance(value, str) else " "
@@ -107,7 +108,7 @@ def _printf(form: Value, *values: Value) -> str:
 
 
 def quoted(text: str) -> str:
-    """The text in double quotes with Go's escapes, which are those of PromQL."""
+    """Quote a string like `strconv.Quote`. PromQL uses the same escapes."""
     if needs_no_escape(text):
         return f'"{text}"'
     escapes = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\t": "\\t", "\r": "\\r", "\a": "\\a", "\b": "\\b"}
@@ -122,11 +123,11 @@ def _escaped(character: str) -> str:
     code = ord(character)
     if code <= 0x7F:  # noqa: PLR2004 - the last ASCII character
         return f"\\x{code:02x}"
-    return f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"  # noqa: PLR2004 - the last of four digits
+    return f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}"  # noqa: PLR2004  # the largest four-digit code point
 
 
 def _equal(first: Value, *others: Value) -> bool:
-    """Whether the first one is equal to any of the others. Neither lists nor different kinds can be compared."""
+    """Return whether `first` equals any other value. Lists, maps and mixed types are not comparable."""
     for other in others:
         if None not in (first, other) and (type(first) is not type(other) or isinstance(first, list | Mapping)):
             raise TypeError(f"{_kind(first)} {printed(first)} and {_kind(other)} {printed(other)} cannot be compared")
@@ -160,10 +161,10 @@ FUNCTIONS: Final[Mapping[str, Callable[..., Value]]] = {
     "print": _print,
     "printf": _printf,
 }
-"""By name. Of `and` and `or` this is what they give where no value before the last one has settled it."""
+"""Functions by name. `and` and `or` are called only if they did not short-circuit."""
 
 SETTLED_BY: Final[Mapping[str, bool]] = {"and": False, "or": True}
-"""These look at one value after the other, and no further than at the first one that is as true as this."""
+"""The truth value at which each function stops evaluating its arguments."""
 
 NAMES_OF_FUNCTIONS: Final = ", ".join(sorted(FUNCTIONS))
 
@@ -178,4 +179,4 @@ _ARITIES: Final[Mapping[str, tuple[int, int | None]]] = {
     "print": (0, None),
     "printf": (1, None),
 }
-"""The least and the most values of each; None: any number."""
+"""The minimum and maximum number of arguments. None means unlimited."""

@@ -1,7 +1,7 @@
-"""The part of Go's text/template that rules are written in, parsed into a tree.
+"""Parse the subset of Go's text/template that rules use, with `<<` and `>>` as delimiters.
 
-Between `<<` and `>>`: fields (`.Series`), variables, strings, integers, pipelines, the functions of `FUNCTIONS`, and
-`if`, `else`, `range`, `with`, `end`. Whatever else is refused when the rules are read, not when a query is made.
+The subset has fields, variables, strings, integers, pipelines, `FUNCTIONS`, `if`, `else`, `range` and `with`. Other
+syntax is rejected when the rules are loaded.
 """
 
 from collections.abc import Sequence
@@ -14,34 +14,34 @@ from controller.metrics.prometheus.template_tokens import Action, TemplateError,
 
 
 class Call(msgspec.Struct, frozen=True):
-    """A function with its arguments."""
+    """A function call."""
 
     function: str
     arguments: tuple[Any, ...]
 
 
 class Literal(msgspec.Struct, frozen=True):
-    """A string, an integer or a truth value that the template holds itself."""
+    """A string, integer or boolean constant."""
 
     value: Value
 
 
 class Path(msgspec.Struct, frozen=True):
-    """A variable (empty: the dot) and the fields behind it."""
+    """A field access on a variable, or on dot if `variable` is empty."""
 
     variable: str
     fields: tuple[str, ...]
 
 
 class Pipeline(msgspec.Struct, frozen=True):
-    """Commands, each given the result of the one before; `declared` are the variables that it sets."""
+    """Commands joined by `|`. The result is assigned to the `declared` variables."""
 
     commands: tuple[Any, ...]
     declared: tuple[str, ...] = ()
 
 
 class Block(msgspec.Struct):
-    """`if`, `range` or `with`; an `else if` is a block inside of `otherwise`."""
+    """An `if`, `range` or `with` block. An `else if` is a nested block in `else_body`."""
 
     keyword: str
     pipeline: Pipeline
@@ -50,19 +50,19 @@ class Block(msgspec.Struct):
 
 
 class _Scope(msgspec.Struct, frozen=True):
-    """The variables that are known, and which of them, and of the dot (""), are what the dot is at the top."""
+    """The variables in scope. `root` lists the variables that refer to the root data, with "" for dot."""
 
     variables: frozenset[str] = frozenset({"$"})
     top: frozenset[str] = frozenset({"$", ""})
 
     def having(self, names: tuple[str, ...], *, top: bool) -> "_Scope":
-        """With these variables, or the dot, set anew."""
+        """Return a scope in which `names` are newly bound."""
         others = self.top - {*names}
         return _Scope(self.variables | {*names} - {""}, others | {*names} if top else others)
 
 
 class _Open(msgspec.Struct, frozen=True):
-    """A block that has not ended: where it stands, and what is known around it and inside of it."""
+    """A block whose `end` has not been parsed yet, with its parent node list and scopes."""
 
     block: Block
     around: list[Any]
@@ -72,10 +72,10 @@ class _Open(msgspec.Struct, frozen=True):
 
 
 def parsed(text: str, fields: Sequence[str]) -> list[Any]:
-    """A template as a tree of texts, pipelines and blocks. `fields` are the names that the dot has at the top.
+    """Parse a template into strings, pipelines and blocks. `fields` are the field names of the root data.
 
     Raises:
-        TemplateError: something is not supported or not known.
+        TemplateError: The syntax is invalid or unsupported.
     """
     return _Parser(frozenset(fields)).parse(text)
 
@@ -104,7 +104,7 @@ class _Parser:
         return TemplateError(message, self._line)
 
     def _action(self, action: Action, current: list[Any]) -> list[Any]:
-        """Put one action into the tree; returns the list that what follows belongs to."""
+        """Add an action to the tree, and return the list that receives the following nodes."""
         match action.keyword:
             case "if" | "range" | "with":
                 block = self._begin(action, current, self._scope)
@@ -142,7 +142,7 @@ class _Parser:
         inner = action.inner()
         if inner.keyword != "if" or opened.block.keyword != "if":
             raise self._error(f"'else {action.text}' is not supported")
-        # One `end` closes them all: the inner block takes the outer one's place.
+        # One `end` closes the whole chain, so the inner block replaces the outer block on the stack.
         self._open.pop()
         block = self._begin(inner, opened.around, opened.scope_around)
         opened.block.otherwise.append(block)
@@ -161,7 +161,7 @@ class _Parser:
         return Pipeline(pipeline.commands, declared)
 
     def _is_top(self, node: Any) -> bool:
-        """Whether it is nothing but the dot as it is at the top, which may be kept and looked into, but not shown."""
+        """Return whether the node is the root data, which can be assigned but not printed or passed to a function."""
         match node:
             case Path(variable=variable, fields=()):
                 return variable in self._scope.top
@@ -174,7 +174,7 @@ class _Parser:
         return self._error(f"all fields together are no value, name one; {self._known()}")
 
     def _declared(self, tokens: list[Token], action: Action) -> tuple[str, ...]:
-        """Take the variables before `:=` off the tokens."""
+        """Consume a leading `$x :=` or `$k, $v :=`, and return the variable names."""
         kinds = [token.text if token.kind == "mark" else token.kind for token in tokens[:4]]
         if kinds[:2] == ["variable", "="] or kinds == ["variable", ",", "variable", "="]:
             raise self._error(f"{action.text!r}: = is not supported, := sets a variable anew")
@@ -193,7 +193,7 @@ class _Parser:
         return declared
 
     def _commands(self, tokens: list[Token]) -> Pipeline:
-        """Take commands off the tokens until they end or a parenthesis closes."""
+        """Consume commands up to the end of the action or a closing parenthesis."""
         commands = [self._command(tokens, piped=0)]
         while tokens and tokens[0].is_mark("|"):
             if self._is_top(commands[0]):

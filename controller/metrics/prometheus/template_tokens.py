@@ -1,4 +1,4 @@
-"""A template of rules taken apart: what is text, what is an action, and what words and marks an action is made of."""
+"""Split a rule template into text and actions, and actions into tokens."""
 
 import re
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ _DIGITS_MAX: Final = 19
 
 
 class TemplateError(ValueError):
-    """The template cannot be parsed or filled in; `line` counts from 0 within its text."""
+    """A template cannot be parsed or rendered. `line` is zero-based within the template."""
 
     def __init__(self, message: str, line: int = 0) -> None:
         super().__init__(message)
@@ -34,29 +34,29 @@ class TemplateError(ValueError):
 
 
 class Action(msgspec.Struct, frozen=True):
-    """What stands between `<<` and `>>`: a keyword, or none, and the text behind it. Comments are left out."""
+    """The contents of `<< >>`: an optional keyword and the text after it."""
 
     keyword: str
     text: str
     line: int
 
     def inner(self) -> "Action":
-        """What follows an `else`, as an action of its own."""
+        """Return the text after `else` as a separate action."""
         return _action(self.text, self.line)
 
 
 class Token(msgspec.Struct, frozen=True):
-    """A word, a value or a mark of an action. `kind` is a group of the token's expression."""
+    """One token of an action. `kind` is the name of the matching group in `_TOKEN`."""
 
     kind: str
     text: str
 
     def is_mark(self, text: str) -> bool:
-        """Whether it is this mark."""
+        """Return whether the token is this punctuation."""
         return self.kind == "mark" and self.text == text
 
     def value(self, line: int) -> Value:
-        """The value of a string or an integer. Raises TemplateError."""
+        """Return the value of a string or integer literal. Raise TemplateError if it is invalid."""
         if self.kind == "integer":
             if len(self.text.lstrip("+-")) > _DIGITS_MAX or not INT64_MIN <= int(self.text) <= INT64_MAX:
                 raise TemplateError(f"{self.text[: _DIGITS_MAX + 2]} is too large", line)
@@ -67,15 +67,15 @@ class Token(msgspec.Struct, frozen=True):
             return str(msgspec.json.decode(self.text))
         except msgspec.DecodeError as error:
             raise TemplateError(
-                f"{self.text} cannot be read: known escapes are those of JSON, \\n, \\t, \\u0041 and so on", line
+                f"{self.text} is not supported: use only JSON escapes, such as \\n and \\u0041", line
             ) from error
 
 
 def actions(text: str) -> Iterator[str | Action]:
-    """Texts and actions in turn, with the space around `<<-` and `->>` cut off.
+    """Yield text and actions. Skip comments, and trim whitespace next to `<<-` and `->>`.
 
     Raises:
-        TemplateError: an action has no end.
+        TemplateError: An action is not closed.
     """
     position, trim = 0, False
     for matched in _ACTION.finditer(text):
@@ -88,7 +88,7 @@ def actions(text: str) -> Iterator[str | Action]:
 
 
 def tokens_of(action: Action) -> list[Token]:
-    """The tokens of an action. Raises TemplateError."""
+    """Split an action into tokens. Raise TemplateError for invalid syntax."""
     tokens: list[Token] = []
     position = 0
     while position < len(action.text):

@@ -1,4 +1,4 @@
-"""Templates that rules are written in (`template_syntax` says which): parsed once, filled in for every query."""
+"""Render the Go templates of prometheus-adapter rules."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -7,14 +7,14 @@ from controller.metrics.prometheus.template_functions import FUNCTIONS, SETTLED_
 from controller.metrics.prometheus.template_syntax import Block, Call, Literal, Path, Pipeline, parsed
 from controller.metrics.prometheus.template_tokens import TemplateError
 
-_TOO_DEEP: Final = "blocks or parentheses stand too deep inside of each other"
+_TOO_DEEP: Final = "blocks or parentheses are nested too deeply"
 
 
 class Template:
-    """One template. `fields` are the names that the dot has at the top; others are refused at once."""
+    """A parsed template."""
 
     def __init__(self, text: str, fields: Sequence[str]) -> None:
-        """Raises TemplateError."""
+        """Parse `text`. Raise TemplateError if it is invalid or uses a root field that is not in `fields`."""
         self.text = text
         try:
             self._nodes = parsed(text, fields)
@@ -22,7 +22,7 @@ class Template:
             raise TemplateError(_TOO_DEEP) from error
 
     def fill(self, values: Mapping[str, Value]) -> str:
-        """The text for these values of the fields. Raises TemplateError."""
+        """Render the template with these root fields. Raise TemplateError if evaluation fails."""
         parts: list[str] = []
         try:
             _run(self._nodes, values, {"$": values}, parts)

@@ -1,4 +1,4 @@
-"""Usage of pods by `resourceRules`: cpu and memory queried at once, put together by container."""
+"""Read CPU and memory usage with `resourceRules`, like prometheus-adapter's resource provider."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -12,23 +12,23 @@ from controller.metrics.prometheus.rules import UsageRule, UsageRules
 from controller.metrics.prometheus.sample_times import Times, oldest
 
 Ask = Callable[[str, int, Sequence[str]], Awaitable[tuple[Vector, Times]]]
-"""A vector for a query and the line of its rule, and when the samples behind it were taken, by these labels."""
+"""Takes PromQL, its rule's line and grouping labels, and returns the result and its scrape times."""
 
 _Taken = tuple[Point, int | None]
-"""A series, and when its oldest sample was taken; None where that is not known."""
+"""A point and its oldest scrape time, if known."""
 
 
 async def usage_reading(
     rules: UsageRules, names: ResourceNames, namespace: str, pods: Sequence[str], ask: Ask
 ) -> ResourceReading:
-    """The usage of the pods that have both cpu and memory, in name order.
+    """Return the usage of the pods that have both CPU and memory series, sorted by name.
 
-    A container that has only one of both uses nothing of the other. What is below zero counts as zero; a container with
-    NaN or infinity has no usage of that resource, so that its pod has no metric.
+    A container's missing or negative value counts as zero. NaN and infinity are omitted, so the pod counts as
+    missing that metric.
 
     Raises:
-        PrometheusError: a query failed, leaves out whose the values are, or alone gives none.
-        QueryError: what is named is no pod.
+        PrometheusError: A query failed or is not aggregated by pod, or only one of the two queries has results.
+        QueryError: A pod name is invalid.
     """
     cpu, memory = await asyncio.gather(
         _points(rules.cpu, names, namespace, pods, ask), _points(rules.memory, names, namespace, pods, ask)
@@ -48,7 +48,7 @@ async def usage_reading(
 async def _points(
     rule: UsageRule, names: ResourceNames, namespace: str, pods: Sequence[str], ask: Ask
 ) -> dict[str, dict[str, _Taken]]:
-    """The series of each pod by container, and when their samples were taken."""
+    """Return the points and scrape times by pod and container."""
     matchers = Matchers()
     with of_rule(rule.line):
         mapping = LabelMapping(rule.mapping, names)
@@ -71,8 +71,7 @@ async def _points(
         containers[container] = point, taken.of(point.labels, point.at_ns)
     if found.keys() == {""}:
         raise PrometheusError(
-            f"the rule in line {rule.line} gives a series without the label {label}; let its query "
-            f"aggregate by {label}",
+            f"the rule in line {rule.line} gives a series without the label {label}; aggregate by {label}",
             f"unlabelled {rule.line}",
         )
     return found
@@ -83,7 +82,7 @@ def _taken(containers: dict[str, _Taken]) -> list[int | None]:
 
 
 def _item(pod: str, found: dict[str, dict[str, _Taken]], taken_ns: int | None, window_ns: int) -> PodUsage:
-    """`taken_ns` None: it is not known, and the time of the answer stands for it, as the adapter has it."""
+    """Build a pod's usage. Without a scrape time, use the evaluation time like prometheus-adapter."""
     answered_ns = [point.at_ns for containers in found.values() for point, _ in containers.values()]
     names = sorted(set().union(*found.values()))
     containers = []

@@ -1,4 +1,4 @@
-"""Our source before a Prometheus and an API server that a test plays."""
+"""Metric queries, and Prometheus clients connected to fake servers."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -61,7 +61,7 @@ async def _api(received: Received, writer: asyncio.StreamWriter) -> None:
 
 
 def web_pods(namespace: str, selector: Selector) -> tuple[Pod, ...]:
-    """Two that run, and one of another application that is about to."""
+    """Select from two running web pods and one pending mail pod."""
     pods = [Pod(name, {"app": "web"}, "Running", PodRequests(())) for name in ("web-0", "web-1")]
     starting = Pod("mail-0", {"app": "mail"}, "Pending", PodRequests(()))
     return tuple(pod for pod in (*pods, starting) if namespace == "default" and selector.matches(pod.labels))
@@ -77,10 +77,10 @@ async def asking(
     relist_s: float = 60.0,
     sample_times: bool = False,
 ) -> AsyncIterator[PrometheusMetricsClient]:
-    """The source that follows rules; answers are not shared beyond what is under way."""
+    """Open a rule-based client with a cache TTL of zero."""
     path = folder / "rules.yaml"
     path.write_text(rules)
-    reached = server or ServerSettings(fake.url, timeout_s=2.0)
+    reached = server or ServerSettings(fake.url, timeout_s=60.0)
     settings = SourceSettings(
         {"custom": ("prometheus",)}, reached, str(path), relist_s=relist_s, sample_times=sample_times
     )
@@ -94,10 +94,10 @@ async def asking(
 
 @asynccontextmanager
 async def asking_by_annotations(fake: FakePrometheus, *, sample_times: bool = False) -> AsyncIterator[AnnotatedMetrics]:
-    """The source that answers what HPAs ask for themselves."""
+    """Open a client for PromQL annotations."""
     settings = SourceSettings(query_annotations=True, sample_times=sample_times)
     async with serving(_api) as api, connected_to(api.url) as client:
-        source = OnePrometheus(ServerSettings(fake.url, timeout_s=2.0), settings, _around(client)).by_annotations()
+        source = OnePrometheus(ServerSettings(fake.url, timeout_s=60.0), settings, _around(client)).by_annotations()
         try:
             yield source
         finally:
@@ -117,7 +117,7 @@ def _around(client: RestClient) -> Dependencies:
 
 
 class CountedAges:
-    """What was counted of ages, by family and source."""
+    """Records sample age measurements."""
 
     def __init__(self) -> None:
         self.aged: list[tuple[str, str, float]] = []

@@ -1,4 +1,4 @@
-"""A Prometheus that says what a test sets, over real HTTP."""
+"""A fake Prometheus HTTP server."""
 
 import asyncio
 import ssl
@@ -15,10 +15,14 @@ AT_S = 1_767_225_600.25
 
 
 class FakePrometheus:
-    """`series` are what listings give, but for those that `listings` has something else for, by a part of the selector.
+    """Serves canned responses: result data, raw HTTP bytes or a handler function.
 
-    `answers` are results by query, or what to say instead of any answer: bytes, or a function that says it in its own
-    way. `otherwise` is what queries without an answer of their own give.
+    Attributes:
+        series: The result of series requests.
+        listings: Overrides for series requests, by a substring of the selector.
+        responses: Query responses by PromQL.
+        default: The response to other queries.
+        override: If set, the raw response to every request.
     """
 
     def __init__(self) -> None:
@@ -32,7 +36,7 @@ class FakePrometheus:
         self.listings_asked: list[str] = []
 
     def listed(self, part: str) -> int:
-        """How often series were listed by a selector with this part."""
+        """Count the series requests whose selector contains `part`."""
         return sum(part in selector for selector in self.listings_asked)
 
     @property

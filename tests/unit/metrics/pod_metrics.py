@@ -1,4 +1,4 @@
-"""A metrics API of pods, and HPAs that ask about them."""
+"""A fake metrics.k8s.io server with a resource metrics client."""
 
 import asyncio
 import json
@@ -28,10 +28,10 @@ def kind(target: str) -> str:
 
 
 class Cluster:
-    """A metrics API, how many pods there are, and the time.
+    """A fake metrics API, pod counter and clock.
 
-    Requests are of three kinds: of the cluster, of a namespace, and of what is selected there. `refusals` are what it
-    says to those of a kind. `pods_counted`: how many pods a namespace has, most of which the API leaves out.
+    `errors` overrides responses by request kind: cluster, namespace or selected. `pods_counted` overrides the pod
+    count of each namespace without adding items.
     """
 
     def __init__(self, namespaces: int, hpas: int, pods_each: int) -> None:
@@ -89,13 +89,13 @@ class Cluster:
         writer.write(answer(json.dumps({"kind": "PodMetricsList", "items": items}).encode()))
 
     def taken(self) -> Counter[str]:
-        """What was asked since this was last called, by kind."""
+        """Count the requests since the last call, by kind."""
         asked, self.asked = self.asked, []
         return Counter(map(kind, asked))
 
 
 class Asking:
-    """The source before a cluster."""
+    """A client and its fake cluster."""
 
     def __init__(self, cluster: Cluster, source: ResourceMetricsClient) -> None:
         self.cluster = cluster
@@ -105,7 +105,7 @@ class Asking:
         return await self._source.read(ResourceQuery(namespace, selectors.parse(f"app={name}")))
 
     async def round(self, namespaces: Iterable[str] | None = None) -> list[MetricResult]:
-        """Every HPA asks once, and a period passes."""
+        """Query once for every HPA, then advance the clock by one period."""
         asked = self.cluster.namespaces if namespaces is None else namespaces
         answers = await asyncio.gather(*(self.ask(one, name) for one in asked for name in self.cluster.names))
         self.cluster.now_s += PERIOD_S

@@ -1,4 +1,4 @@
-"""How old samples are: counted by family and source, and left out beyond --max-sample-age."""
+"""Sample age measurement and --max-sample-age."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def checked(reading: Reading, age_max_s: float, counted: CountedAges | None = No
     return Ages(lambda: NOW_NS, counted or CountedAges(), age_max_s).checked("custom", "api", reading)
 
 
-def test_without_a_limit_everything_passes_and_is_counted() -> None:
+def test_no_limit_only_measures() -> None:
     counted = CountedAges()
     for reading in (usage(a=10, b=500), of_pods("b", a=20, b=0), ObjectReading(1, ago(30)), ExternalReading((1,))):
         assert checked(reading, 0.0, counted) is reading
@@ -46,23 +46,23 @@ def test_without_a_limit_everything_passes_and_is_counted() -> None:
     assert counted.left_out == []
 
 
-def test_what_is_young_enough_is_the_same_object() -> None:
+def test_samples_at_the_limit_are_kept() -> None:
     for reading in (usage(a=60), of_pods(a=60), ObjectReading(1, ago(60)), ExternalReading((1, 2), ago(60))):
         assert checked(reading, 60.0) is reading
 
 
-def test_samples_of_the_future_are_new() -> None:
+def test_future_timestamp_has_zero_age() -> None:
     counted = CountedAges()
     assert checked(usage(a=-5), 1.0, counted) == usage(a=-5)
     assert counted.aged == [("custom", "api", 0.0)]
 
 
-def test_a_pod_with_an_old_sample_is_one_without() -> None:
+def test_old_pod_samples_are_dropped() -> None:
     counted = CountedAges()
     found = checked(usage(a=10, b=61.5), 60.0, counted)
     assert isinstance(found, ResourceReading)
     assert found.items == usage(a=10).items
-    assert found.left_out == {"b": "its sample is 1m1s old, and --max-sample-age is 1m0s"}
+    assert "1m1s old" in found.left_out["b"]
     assert counted.left_out == [("custom", "api", 1)]
     of_custom = checked(of_pods("c", a=10, b=3600, c=0), 60.0)
     assert isinstance(of_custom, PodsReading)
@@ -83,14 +83,14 @@ def test_a_pod_with_an_old_sample_is_one_without() -> None:
         (ExternalReading((0,)), "the value has no timestamp"),
     ],
 )
-def test_a_metric_of_which_nothing_may_be_used_fails(reading: Reading, part: str) -> None:
+def test_reading_fails_when_all_samples_are_dropped(reading: Reading, part: str) -> None:
     found = checked(reading, 60.0)
     assert isinstance(found, ReadFailure)
     assert part in found.message
 
 
 @pytest.mark.parametrize("reading", [ReadFailure("down"), PodsReading({}), ResourceReading(()), ExternalReading(())])
-def test_no_samples_have_no_age(reading: Reading) -> None:
+def test_empty_reading_is_not_measured(reading: Reading) -> None:
     counted = CountedAges()
     assert checked(reading, 60.0, counted) is reading
     assert counted.aged == counted.undated == counted.left_out == []

@@ -1,4 +1,4 @@
-"""Metrics by queries that HPAs name themselves: confined, shaped as their type needs, and never anybody else's."""
+"""PromQL from HPA annotations: namespace restriction, result shapes and scrape times."""
 
 import asyncio
 
@@ -28,7 +28,7 @@ def by(question: Asked, query: str) -> Asked:
 
 
 async def answered(question: Asked, data: object) -> Reading:
-    """What becomes of data that Prometheus gives for a query."""
+    """Read a metric while Prometheus returns `data`."""
     async with fake_prometheus() as fake, asking_by_annotations(fake) as source:
         fake.answers = {UP: data}
         reading = await source.read(by(question, "up"))
@@ -43,14 +43,14 @@ async def failure(question: Asked, data: object) -> str:
     return reading.message
 
 
-async def test_pods_by_their_label_and_only_those_of_the_target() -> None:
+async def test_pods_metric_keeps_only_target_pods() -> None:
     data = [sample("1.5", pod="web-0"), sample("NaN", pod="web-1"), sample("9", pod="somebody-elses")]
     reading = await answered(of_pods("rps"), data)
     assert isinstance(reading, PodsReading)
     assert {pod: one.value_milli for pod, one in reading.samples.items()} == {"web-0": 1500}
 
 
-async def test_an_object_has_one_value_and_an_external_metric_any_number() -> None:
+async def test_object_and_external_results() -> None:
     assert await answered(of_deployment("rps"), [sample("7", any="label")]) == ObjectReading(7000)
     scalar = {"resultType": "scalar", "result": [AT_S, "4"]}
     assert await answered(of_deployment("rps"), scalar) == ObjectReading(4000)
@@ -61,13 +61,13 @@ async def test_an_object_has_one_value_and_an_external_metric_any_number() -> No
     assert await answered(of_pods("rps"), []) == PodsReading({})
 
 
-async def test_answers_of_another_shape_fail_with_a_remedy() -> None:
+async def test_wrong_result_shape_is_explained() -> None:
     assert "aggregate by (pod)" in await failure(of_pods("rps"), [sample("1", instance="a")])
     twice = [sample("1", pod="web-0", code="200"), sample("1", pod="web-0", code="500")]
     assert "two values or more for pod web-0" in await failure(of_pods("rps"), twice)
     scalar = {"resultType": "scalar", "result": [AT_S, "4"]}
-    assert "gives a scalar where a vector" in await failure(of_pods("rps"), scalar)
-    assert "no number for any pod" in await failure(of_pods("rps"), [sample("NaN", pod="web-0")])
+    assert "expected a vector" in await failure(of_pods("rps"), scalar)
+    assert "NaN" in await failure(of_pods("rps"), [sample("NaN", pod="web-0")])
     assert "2 values where one is needed" in await failure(of_deployment("rps"), [sample("1", a="1"), sample("2")])
     assert "no value at the moment" in await failure(of_deployment("rps"), [])
     assert "NaN or infinity" in await failure(external("depth"), [sample("1", a="1"), sample("+Inf")])
@@ -76,7 +76,7 @@ async def test_answers_of_another_shape_fail_with_a_remedy() -> None:
 
 
 @pytest.mark.parametrize("query", ["up{", "info(up)", '{a="b" or c="d"}', "up " * 400, ""])
-async def test_a_query_that_is_not_taken_is_never_sent(query: str) -> None:
+async def test_invalid_query_is_not_sent(query: str) -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake) as source:
         reading = await source.read(by(external("depth"), query))
         assert isinstance(reading, ReadFailure)
@@ -84,7 +84,7 @@ async def test_a_query_that_is_not_taken_is_never_sent(query: str) -> None:
         assert fake.requests() == []
 
 
-async def test_a_selector_beside_a_query_is_refused() -> None:
+async def test_selector_with_query_is_rejected() -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake) as source:
         selected = external("depth", LabelSelector((("queue", "orders"),)))
         reading = await source.read(by(selected, "up"))
@@ -95,7 +95,7 @@ async def test_a_selector_beside_a_query_is_refused() -> None:
         assert fake.queries == ['up{namespace="default"}'], "an empty selector selects all"
 
 
-async def test_the_same_query_of_two_namespaces_is_two_queries() -> None:
+async def test_cache_is_not_shared_between_namespaces() -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake) as source:
         fake.answers = {'up{namespace="default"}': [sample("1")], 'up{namespace="other"}': [sample("2")]}
         mine = by(external("depth"), "up")
@@ -109,7 +109,7 @@ def times_of(fake: FakePrometheus) -> list[str]:
     return [query for query in fake.queries if query.startswith("min")]
 
 
-async def test_samples_have_the_time_at_which_they_were_taken() -> None:
+async def test_samples_carry_scrape_time() -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake, sample_times=True) as source:
         hits = 'hits{namespace="default"}'
         fake.answers = {
@@ -132,9 +132,9 @@ async def test_samples_have_the_time_at_which_they_were_taken() -> None:
 @pytest.mark.parametrize(
     ("query", "times", "expected"),
     [
-        # Of several selectors the oldest sample counts.
+        # The oldest sample wins.
         ("a + b", {"a": 5.0, "b": 50.0}, 50.0),
-        # One that finds nothing at the moment has given nothing, unless it looks back over a range.
+        # An empty instant selector is ignored. An empty range selector makes the age unknown.
         ("a or b", {"b": 50.0}, 50.0),
         ("a or rate(b[5m])", {"a": 5.0}, None),
         ("a or vector(0)", {}, None),
@@ -143,7 +143,7 @@ async def test_samples_have_the_time_at_which_they_were_taken() -> None:
         ("max_over_time(a[5m:] offset 5m) + b", {"a": 5.0, "b": 7.0}, None),
     ],
 )
-async def test_how_old_a_value_of_several_series_is(
+async def test_age_with_several_selectors(
     query: str, times: dict[str, float], expected: float | None
 ) -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake, sample_times=True) as source:
@@ -158,7 +158,7 @@ async def test_how_old_a_value_of_several_series_is(
 
 
 @pytest.mark.parametrize(("count", "dated"), [(SELECTORS_MAX, True), (SELECTORS_MAX + 1, False)])
-async def test_a_query_of_very_many_selectors_is_not_dated(count: int, *, dated: bool) -> None:
+async def test_age_lookup_has_selector_limit(count: int, *, dated: bool) -> None:
     query = " + ".join(f"a{number}" for number in range(count))
     async with fake_prometheus() as fake, asking_by_annotations(fake, sample_times=True) as source:
         fake.otherwise = [sample("1")]
@@ -167,29 +167,28 @@ async def test_a_query_of_very_many_selectors_is_not_dated(count: int, *, dated:
         assert (reading.timestamp_ns is not None, len(times_of(fake))) == (dated, count if dated else 0)
 
 
-def test_series_without_the_labels_belong_to_every_result() -> None:
+def test_ungrouped_series_apply_to_every_result() -> None:
     selector = Selector("up{}", ranged=False)
     times = Times(("pod",), ((selector, {("web-0",): 50, ("web-1",): 10, ("",): 30}),))
     assert [times.of({"pod": pod}, 99) for pod in ("web-0", "web-1", "web-2")] == [30, 10, 30]
 
 
-async def test_a_value_is_one_even_if_nobody_says_how_old_it_is() -> None:
+async def test_failed_age_lookup_keeps_value() -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake, sample_times=True) as source:
         up = 'up{namespace="default"}'
         fake.answers = {up: [sample("3")], f"min(timestamp({up}))": answer(b"", status="502 Bad Gateway")}
         assert await source.read(by(external("depth"), "up")) == ExternalReading((3000,), None)
 
 
-async def test_a_question_with_a_query_reaches_no_other_source() -> None:
-    """And without permission it reaches none at all."""
+async def test_router_runs_promql_only_when_enabled() -> None:
     async with fake_prometheus() as fake, asking_by_annotations(fake) as source:
         fake.answers = {'up{namespace="default"}': [sample("3")]}
         counted = CountedAges()
         ages, complaints = Ages(lambda: AT_NS, counted, 0.0), ThrottledLogger("all", lambda: 0.0)
-        allowed = MetricsRouter(resource=(), custom=(), external=(), complaints=complaints, ages=ages, annotated=source)
+        allowed = MetricsRouter({"external": ()}, complaints=complaints, ages=ages, annotated=source)
         expected = ExternalReading((3000,), None, "annotation")
         assert await allowed.read(by(external("depth"), "up")) == expected
         assert counted.undated == [("external", "annotation", 1)]
-        forbidden = MetricsRouter(resource=(), custom=(), external=(), complaints=complaints, ages=ages)
+        forbidden = MetricsRouter({"external": ()}, complaints=complaints, ages=ages)
         assert isinstance(await forbidden.read(by(external("depth"), "up")), ReadFailure)
         assert len(fake.queries) == 1

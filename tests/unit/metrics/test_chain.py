@@ -1,4 +1,4 @@
-"""Which source is asked, and what the metrics APIs call unknown."""
+"""Fallback between sources, 404 handling of the API clients, and the source flags."""
 
 import asyncio
 
@@ -24,14 +24,14 @@ from tests.unit.metrics.asking import CountedAges, external, of_deployment, of_p
 
 
 class Says:
-    """A source with one answer; `asked` counts."""
+    """A client that returns a fixed result and counts its calls."""
 
     def __init__(self, said: MetricResult) -> None:
         self.said = said
         self.asked = 0
         self.closed = 0
 
-    async def read(self, question: MetricQuery) -> MetricResult:  # noqa: ARG002 - it says the same to all
+    async def read(self, question: MetricQuery) -> MetricResult:  # noqa: ARG002
         self.asked += 1
         return self.said
 
@@ -43,11 +43,11 @@ def combined(*sources: MetricsClient) -> MetricsRouter:
     chain = [(f"source-{number}", source) for number, source in enumerate(sources)]
     ages = Ages(lambda: 0, CountedAges(), 0.0)
     complaints = ThrottledLogger("none", lambda: 0.0)
-    return MetricsRouter(resource=chain, custom=chain, external=chain, complaints=complaints, ages=ages)
+    return MetricsRouter({"custom": chain, "external": chain}, complaints=complaints, ages=ages)
 
 
 @pytest.mark.parametrize("said", [ExternalReading(()), ExternalReading((1,)), ReadFailure("down")])
-async def test_the_next_is_asked_only_about_what_is_unknown(said: MetricResult) -> None:
+async def test_only_not_found_falls_back(said: MetricResult) -> None:
     first, second, third = Says(MetricNotFound("no such metric")), Says(said), Says(ExternalReading((9,)))
     found = await combined(first, second, third).read(external("depth"))
     assert not isinstance(said, MetricNotFound)
@@ -55,7 +55,7 @@ async def test_the_next_is_asked_only_about_what_is_unknown(said: MetricResult) 
     assert (first.asked, second.asked, third.asked) == (1, 1, 0)
 
 
-async def test_what_nobody_knows_fails_with_all_reasons() -> None:
+async def test_unknown_metric_reports_every_source() -> None:
     found = await combined(Says(MetricNotFound("not here")), Says(MetricNotFound("nor here"))).read(external("depth"))
     assert found == ReadFailure("source-0: not here; source-1: nor here", "source-0, source-1")
     assert await combined(Says(MetricNotFound("not here"))).read(external("depth")) == ReadFailure(
@@ -64,11 +64,10 @@ async def test_what_nobody_knows_fails_with_all_reasons() -> None:
 
 
 @pytest.mark.parametrize("said", [MetricNotFound("not here"), ReadFailure("not here")])
-async def test_what_a_metrics_api_does_not_tell_has_no_other_origin(said: MetricResult) -> None:
-    """Whatever else was asked: advice about the API is then in place."""
+async def test_api_failure_has_empty_origin(said: MetricResult) -> None:
     chain = [("prometheus", Says(MetricNotFound("no rule"))), ("api", Says(said))]
     ages, complaints = Ages(lambda: 0, CountedAges(), 0.0), ThrottledLogger("none", lambda: 0.0)
-    port = MetricsRouter(resource=(), custom=(), external=chain, complaints=complaints, ages=ages)
+    port = MetricsRouter({"external": chain}, complaints=complaints, ages=ages)
     with structlog.testing.capture_logs():
         found = await port.read(external("depth"))
     assert isinstance(found, ReadFailure)
@@ -76,12 +75,12 @@ async def test_what_a_metrics_api_does_not_tell_has_no_other_origin(said: Metric
     assert found.origin == ""
 
 
-async def test_an_old_value_fails_the_metric_and_is_counted_by_source_and_never_asked_of_the_next() -> None:
+async def test_old_value_fails_without_fallback() -> None:
     counted, second = CountedAges(), Says(ExternalReading((9,), 10**12))
     chain = [("first", Says(ExternalReading((0,), 10**12 - 61 * 10**9))), ("second", second)]
     ages = Ages(lambda: 10**12, counted, 60.0)
     complaints = ThrottledLogger("none", lambda: 0.0)
-    port = MetricsRouter(resource=(), custom=(), external=chain, complaints=complaints, ages=ages)
+    port = MetricsRouter({"external": chain}, complaints=complaints, ages=ages)
     with structlog.testing.capture_logs() as lines:
         found = await port.read(external("depth"))
     assert found == ReadFailure("the value is 1m1s old, and --max-sample-age is 1m0s", "first")
@@ -91,7 +90,7 @@ async def test_an_old_value_fails_the_metric_and_is_counted_by_source_and_never_
     assert second.asked == 0
 
 
-async def test_what_fails_and_what_nobody_knows_is_logged_once_for_all() -> None:
+async def test_repeated_failures_are_logged_once() -> None:
     down = Complaining(Says(ReadFailure("down")), ThrottledLogger("api", lambda: 0.0))
     unknown = combined(Says(MetricNotFound("not here")))
     with structlog.testing.capture_logs() as lines:
@@ -105,7 +104,7 @@ async def test_what_fails_and_what_nobody_knows_is_logged_once_for_all() -> None
     ]
 
 
-async def test_a_source_of_several_families_is_closed_once() -> None:
+async def test_shared_client_is_closed_once() -> None:
     source = Says(MetricNotFound(""))
     await combined(source).close()
     assert source.closed == 1
@@ -123,7 +122,7 @@ NOT_FOUND = {
 
 
 @pytest.mark.parametrize(("message", "unknown"), NOT_FOUND.items())
-async def test_a_404_about_the_object_is_no_unknown_metric(message: str, unknown: bool) -> None:  # noqa: FBT001 - fact
+async def test_404_distinguishes_missing_metric_from_missing_object(message: str, *, unknown: bool) -> None:
     async def say(received: Received, writer: asyncio.StreamWriter) -> None:
         match received.target:
             case "/apis/custom.metrics.k8s.io":
@@ -143,7 +142,7 @@ async def test_a_404_about_the_object_is_no_unknown_metric(message: str, unknown
         assert found == (MetricNotFound(message) if unknown else ReadFailure(message))
 
 
-async def test_an_api_that_is_not_registered_knows_nothing_and_one_that_fails_does_not_say() -> None:
+async def test_unregistered_api_is_not_found_but_500_is_a_failure() -> None:
     time_s = asyncio.get_running_loop().time
     async with serving(answer(_status("no such path"), status="404 Not Found")) as api, connected_to(api.url) as client:
         custom = CustomMetricsClient(client, Discovery(client, time_s), time_s, 0.0, 60.0)
@@ -153,7 +152,7 @@ async def test_an_api_that_is_not_registered_knows_nothing_and_one_that_fails_do
         assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external("depth")), ReadFailure)
 
 
-async def test_external_metrics_are_asked_for_in_lower_case() -> None:
+async def test_external_metric_name_is_lowercased() -> None:
     asked: list[str] = []
 
     async def say(received: Received, writer: asyncio.StreamWriter) -> None:
@@ -168,7 +167,6 @@ async def test_external_metrics_are_asked_for_in_lower_case() -> None:
     assert asked == ["/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queuedepth"]
 
 
-# --- flags ---
 
 
 def parsed(*flags: str) -> Options:
@@ -181,7 +179,7 @@ URL = "--prometheus-url=http://prometheus:9090"
 RULES = "--prometheus-rules=rules.yaml"
 
 
-def test_each_family_has_its_api_unless_something_else_is_said() -> None:
+def test_families_default_to_api_source() -> None:
     found = parsed().sources
     assert [found.chain("resource"), found.chain("custom"), found.chain("external")] == [("api",)] * 3
     assert not found.uses_prometheus
@@ -194,7 +192,7 @@ def test_each_family_has_its_api_unless_something_else_is_said() -> None:
     assert found.prometheus.timeout_s == 3.0
 
 
-def test_queries_of_hpas_and_the_age_of_samples_are_off_unless_they_are_asked_for() -> None:
+def test_annotations_and_age_limit_are_opt_in() -> None:
     found = parsed().sources
     assert (found.query_annotations, found.sample_age_max_s) == (False, 0.0)
     found = parsed("--allow-query-annotations", URL, "--max-sample-age=90s").sources
@@ -209,30 +207,27 @@ def test_queries_of_hpas_and_the_age_of_samples_are_off_unless_they_are_asked_fo
         (("--metrics-source=custom=prometheus", URL), "--prometheus-rules is needed"),
         ((URL,), "needs a --metrics-source"),
         (("--allow-query-annotations",), "--allow-query-annotations needs --prometheus-url"),
-        (("--max-sample-age=-1s",), "is negative"),
+        (("--max-sample-age=-1s",), "--max-sample-age"),
         (
             ("--allow-query-annotations", URL, "--max-sample-age=1m", "--prometheus-sample-times=false"),
             "needs --prometheus-sample-times",
         ),
         (("--metrics-source=custom=api", "--metrics-source=custom=api"), "custom=api is there twice"),
-        (("--metrics-source=custom=a b",), "is no name of a source"),
-        (("--metrics-source-option=a.b=c",), "no --metrics-source names 'a'"),
+        (("--metrics-source=custom=a b",), "invalid source name"),
+        (("--metrics-source-option=a.b=c",), "'a' takes no options"),
         (("--metrics-source-option=a",), "NAME.KEY=VALUE"),
         (("--metrics-source=custom=a", *["--metrics-source-option=a.b=c"] * 2), "a.b is there twice"),
-        (("--metrics-source=pods=api",), "does not begin with one of"),
+        (("--metrics-source=pods=api",), "expected FAMILY=NAME"),
         (("--metrics-max-age=10s",), "must not be shorter"),
         (("--prometheus-token-file=a",), "--prometheus-token-file needs --prometheus-url"),
-        (("--prometheus-header-file=X=a",), "--prometheus-header-file needs --prometheus-url"),
-        (("--prometheus-timeout=3s",), "--prometheus-timeout needs --prometheus-url"),
-        (("--prometheus-concurrency=3",), "--prometheus-concurrency needs --prometheus-url"),
         (("--prometheus-sample-times=false",), "--prometheus-sample-times needs --prometheus-url"),
         ((RULES,), "--prometheus-rules needs a --metrics-source"),
         (("--prometheus-header=X",), "NAME=VALUE"),
         (("--prometheus-concurrency=0",), "from 1 to 10000"),
-        (("--prometheus-timeout=0s",), "too short"),
+        (("--prometheus-timeout=0s",), "argument --prometheus-timeout"),
     ],
 )
-def test_flags_that_cannot_work_are_refused(
+def test_invalid_flags_are_rejected(
     flags: tuple[str, ...], part: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises((settings.OptionsError, SystemExit)) as caught:

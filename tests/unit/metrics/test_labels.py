@@ -1,4 +1,4 @@
-"""Labels that name resources, and resources that labels name, by the overrides and the template of a rule."""
+"""Mapping between labels and resources."""
 
 import pytest
 
@@ -16,13 +16,13 @@ def mapping(template: str | None = None, **overrides: str) -> LabelMapping:
     return LabelMapping(Mapping(named, None if template is None else Template(template, LABEL_FIELDS)), NAMES)
 
 
-def test_an_override_goes_before_the_template_both_ways() -> None:
+def test_override_wins_over_template() -> None:
     labels = mapping("<<.Group>>_<<.Resource>>", instance="pod")
     assert labels.resources_of(["instance", "apps_deployment", "apps_moon", "job"]) == {PODS, DEPLOYMENTS}
     assert (labels.label_of(PODS), labels.label_of(DEPLOYMENTS)) == ("instance", "apps_deployment")
 
 
-def test_without_a_template_only_overrides_name_anything() -> None:
+def test_overrides_work_without_template() -> None:
     labels = mapping(instance="pod")
     assert labels.resources_of(["instance", "pod", "deployment"]) == {PODS}
     assert labels.label_of(PODS) == "instance"
@@ -36,7 +36,7 @@ def test_without_a_template_only_overrides_name_anything() -> None:
         ("(<<.Resource>>", {}, "the template '(<<.Resource>>' recognises no labels: "),
     ],
 )
-def test_a_mapping_that_is_no_use_is_refused(template: str | None, overrides: dict[str, str], error: str) -> None:
+def test_invalid_mapping_is_rejected(template: str | None, overrides: dict[str, str], error: str) -> None:
     with pytest.raises(MappingError) as refused:
         mapping(template, **overrides)
     assert str(refused.value).startswith(error)
@@ -53,7 +53,7 @@ def test_a_mapping_that_is_no_use_is_refused(template: str | None, overrides: di
         ),
     ],
 )
-def test_a_resource_without_a_label_is_told(template: str | None, error: str) -> None:
+def test_unmapped_resource_raises(template: str | None, error: str) -> None:
     labels = mapping(template)
     with pytest.raises(MappingError) as refused:
         labels.label_of(PODS)

@@ -1,4 +1,4 @@
-"""What stands between the braces of a rule's query."""
+"""Label matchers and query rendering."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def filled(matchers: Matchers, text: str = "<<.LabelMatchers>>") -> str:
         ("queue=mail,verb!=GET", 'queue="mail",verb!="GET"'),
     ],
 )
-def test_a_metrics_selector_in_the_words_of_promql(selector: str, matcher: str) -> None:
+def test_selector_converts_to_matchers(selector: str, matcher: str) -> None:
     assert filled(Matchers(selectors.parse(selector))) == matcher
 
 
@@ -41,12 +41,12 @@ def test_a_metrics_selector_in_the_words_of_promql(selector: str, matcher: str) 
         ("example.com/queue=mail", "names 'example.com/queue', which no Prometheus label can be called"),
     ],
 )
-def test_what_promql_cannot_say_is_refused(selector: str, said: str) -> None:
+def test_inexpressible_selector_is_rejected(selector: str, said: str) -> None:
     with pytest.raises(QueryError, match=said):
         Matchers(selectors.parse(selector))
 
 
-def test_the_namespace_and_objects_come_after_the_selector_and_are_values_by_label_too() -> None:
+def test_namespace_and_objects_follow_selector() -> None:
     matchers = Matchers(selectors.parse("queue=mail"))
     matchers.add_equal("namespace", "shop")
     matchers.add_objects("pod", ["web-1", "web-2"])
@@ -58,23 +58,23 @@ def test_the_namespace_and_objects_come_after_the_selector_and_are_values_by_lab
 
 
 @pytest.mark.parametrize("name", ["", "web|.*", 'web"}', "web 1", "-web"])
-def test_what_could_break_out_of_a_matcher_is_no_object(name: str) -> None:
+def test_unsafe_object_name_is_rejected(name: str) -> None:
     with pytest.raises(QueryError, match="cannot be the name of an object"):
         Matchers().add_objects("pod", ["web-1", name])
 
 
-def test_what_a_query_is_filled_in_with() -> None:
+def test_template_receives_all_fields() -> None:
     matchers = Matchers()
     matchers.add_equal("namespace", "shop")
     text = '<<.Series>> <<.GroupBy>> <<index .LabelValuesByName "namespace">> <<range .GroupBySlice>>(<<.>>)<<end>>'
     assert filled(matchers, text) == "requests pod,container shop (pod)(container)"
 
 
-def test_a_query_that_cannot_be_filled_in_is_refused_with_the_reason() -> None:
+def test_render_failure_raises_query_error() -> None:
     with pytest.raises(QueryError, match="the rule's query cannot be filled in: range cannot go over 'requests'"):
         filled(Matchers(), "<<range .Series>>1<<end>>")
 
 
-def test_a_query_that_is_empty_is_none() -> None:
+def test_empty_query_is_rejected() -> None:
     with pytest.raises(QueryError, match="empty once filled in"):
         filled(Matchers(), " <<.LabelMatchers>> ")

@@ -1,4 +1,4 @@
-"""A value that takes long to read delays only whoever asks first."""
+"""Loading and background refresh of `RefreshingValue`."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ pytestmark = pytest.mark.looptime
 
 
 class Slow:
-    """Reads numbers, five seconds each, good for a minute; `broken` makes it fail."""
+    """A read that takes 5 s and has a TTL of 60 s. It raises `broken` if set."""
 
     def __init__(self) -> None:
         self.reads = 0
@@ -29,14 +29,14 @@ class Slow:
         return RefreshingValue(self.read, time_s=time_s, retry_s=10.0, failed=self.failures.append)
 
 
-async def test_all_who_ask_first_wait_for_one_reading() -> None:
+async def test_first_callers_share_one_read() -> None:
     slow = Slow()
     kept = slow.kept()
     assert await asyncio.gather(*(kept.value() for _ in range(5))) == [1] * 5
     assert slow.reads == 1
 
 
-async def test_what_is_too_old_is_read_anew_beside_whoever_asks() -> None:
+async def test_expired_value_refreshes_in_background() -> None:
     slow = Slow()
     kept = slow.kept()
     await kept.value()
@@ -46,12 +46,12 @@ async def test_what_is_too_old_is_read_anew_beside_whoever_asks() -> None:
     assert await kept.settled() == 2
     await asyncio.sleep(59)
     assert await kept.value() == 2
-    await asyncio.sleep(0)  # a reading that it had begun would have begun by now
-    assert slow.reads == 2, "a minute counts from when it was read"
+    await asyncio.sleep(0)
+    assert slow.reads == 2
 
 
 @pytest.mark.parametrize("error", [OSError("away"), ZeroDivisionError()])
-async def test_a_renewal_that_fails_is_told_and_tried_again_after_a_while(error: Exception) -> None:
+async def test_failed_refresh_is_reported_and_retried(error: Exception) -> None:
     slow = Slow()
     kept = slow.kept()
     await kept.value()
@@ -67,18 +67,9 @@ async def test_a_renewal_that_fails_is_told_and_tried_again_after_a_while(error:
     assert await kept.settled() == 3
 
 
-async def test_a_first_reading_that_fails_fails_whoever_asks_and_is_tried_by_the_next() -> None:
-    slow = Slow()
-    kept = slow.kept()
-    slow.broken = OSError("away")
-    with pytest.raises(OSError, match="away"):
-        await kept.value()
-    slow.broken = None
-    assert await kept.value() == 2
 
 
-async def test_a_first_reading_that_fails_fails_all_who_waited_for_it_at_once() -> None:
-    """Were each to try again in turn, the hundredth HPA would learn of it minutes later."""
+async def test_failed_first_read_fails_all_waiters() -> None:
     slow = Slow()
     kept = slow.kept()
     slow.broken = OSError("away")
@@ -86,10 +77,10 @@ async def test_a_first_reading_that_fails_fails_all_who_waited_for_it_at_once() 
         answers = await asyncio.gather(*(kept.value() for _ in range(100)), return_exceptions=True)
     assert [str(answer) for answer in answers] == ["away"] * 100
     slow.broken = None
-    assert (await kept.value(), slow.reads) == (2, 2), "who asks later asks anew"
+    assert (await kept.value(), slow.reads) == (2, 2)
 
 
-async def test_who_is_cancelled_in_the_first_reading_does_not_cancel_it_for_the_others() -> None:
+async def test_cancelled_caller_does_not_cancel_read() -> None:
     slow = Slow()
     kept = slow.kept()
     first, second = asyncio.create_task(kept.value()), asyncio.create_task(kept.value())
@@ -99,7 +90,7 @@ async def test_who_is_cancelled_in_the_first_reading_does_not_cancel_it_for_the_
         assert await second == 1
 
 
-async def test_a_first_reading_that_nobody_waits_for_any_more_ends_with_it() -> None:
+async def test_close_cancels_first_read() -> None:
     slow = Slow()
     kept = slow.kept()
     asked = asyncio.create_task(kept.value())
@@ -111,7 +102,7 @@ async def test_a_first_reading_that_nobody_waits_for_any_more_ends_with_it() -> 
     assert await kept.value() == 2
 
 
-async def test_a_renewal_under_way_ends_with_it() -> None:
+async def test_close_cancels_refresh() -> None:
     slow = Slow()
     kept = slow.kept()
     await kept.value()

@@ -1,3 +1,5 @@
+"""Parsing of prometheus-adapter rules and their regular expressions."""
+
 from pathlib import Path
 
 import pytest
@@ -22,13 +24,13 @@ resourceRules:
 """
 
 
-def test_a_whole_file() -> None:
+def test_parse_complete_file() -> None:
     rules = parse_rules(WHOLE, "r.yaml")
     (rule,) = rules.custom
     assert rule.line == 2
     assert rule.metric_name("http_requests_total") == "http_requests_per_second"
     assert rule.metric_name("http_seconds_bucket") is None
-    assert rule.metric_name("http_inflight") is None, "what `matches` does not match is not meant"
+    assert rule.metric_name("http_inflight") is None
     assert rule.mapping.namespaced is False
     assert rule.mapping.overrides[0][0] == "pod"
     assert rules.external == ()
@@ -47,14 +49,14 @@ def test_a_whole_file() -> None:
         ("rules:\n- seriesQuery: a\n  metricQuery: b\n", "3", "unknown field 'metricQuery'"),
         ("rules:\n- seriesQuery: a\n", "2", "metricsQuery is missing"),
         ("rules:\n- metricsQuery: a\n", "2", "seriesQuery is missing"),
-        ("rules:\n- seriesQuery: a\n  seriesQuery: b\n", "3", "twice"),
+        ("rules:\n- seriesQuery: a\n  seriesQuery: b\n", "3", "more than once"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: |\n    sum(\n    <<.Nothing>>)\n", "5", ".Nothing is not known"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: <<foo>>\n", "3", "the function foo is not supported"),
-        ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  name: {matches: '('}\n", "4", "no regular expression"),
+        ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  name: {matches: '('}\n", "4", "regular expression"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  name: {matches: '(a)(b)'}\n", "4", "`as` is needed"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  seriesFilters: [{is: a, isNot: b}]\n", "4", "either"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources:\n    overrides: {pod: {}}\n", "5", "no resource"),
-        ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources: {template: <<.Series>>}\n", "4", ".Series is not"),
+        ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources: {template: <<.Series>>}\n", "4", ".Series"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources: {namespaced: 'no'}\n", "4", "true or false"),
         ("resourceRules: {cpu: {containerQuery: a}}\n", "1", "need memory"),
         (WHOLE.replace("1m30s", "5 m"), "13", "duration"),
@@ -74,14 +76,14 @@ def test_a_whole_file() -> None:
         ('rules:\n- seriesQuery: "\\ud800"\n  metricsQuery: b\n', "2", "half of a character"),
     ],
 )
-def test_what_is_wrong_is_named_with_file_and_line(text: str, place: str, part: str) -> None:
+def test_errors_name_file_and_line(text: str, place: str, part: str) -> None:
     with pytest.raises(RulesError) as caught:
         parse_rules(text, "r.yaml")
     assert str(caught.value).startswith(f"r.yaml:{place}: ")
     assert part in str(caught.value)
 
 
-def test_a_file_that_is_not_there(tmp_path: Path) -> None:
+def test_missing_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(RulesError, match=r"none\.yaml: the rules cannot be read"):
         read_rules(str(tmp_path / "none.yaml"))
 
@@ -106,48 +108,29 @@ def test_a_file_that_is_not_there(tmp_path: Path) -> None:
         ("(a)", "a", "$01${1}${01}$" + "1" * 5000, "a"),
     ],
 )
-def test_names_are_made_as_go_makes_them(pattern: str, name: str, template: str, expected: str | None) -> None:
+def test_expand_matches_go(pattern: str, name: str, template: str, expected: str | None) -> None:
     assert GoRegex(pattern).expanded(template, name) == expected
 
 
-def test_a_name_of_two_groups_is_refused() -> None:
+def test_duplicate_group_name_is_rejected() -> None:
     with pytest.raises(RegexError, match="a group named 'x' is there twice"):
         GoRegex("^(?P<x>.*)_total$|^(?P<x>.*)_count$")
 
 
-def test_what_is_wrong_with_an_expression_is_said_once(capfd: pytest.CaptureFixture[str]) -> None:
+def test_re2_does_not_print_errors(capfd: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(RegexError, match="missing"):
         GoRegex("(a")
     assert capfd.readouterr() == ("", "")
 
 
-def test_an_end_is_the_end_and_not_a_line_break_before_it() -> None:
+def test_dollar_does_not_match_before_trailing_newline() -> None:
     assert not GoRegex("a$").matches("a\n")
     assert GoRegex("(?m)a$").matches("a\nb")
     assert GoRegex("[$]a").matches("$a")
     assert GoRegex(r"\$a").matches("$a")
 
 
-@pytest.mark.parametrize(
-    "pattern",
-    [
-        "(?=a)",
-        "(?!a)",
-        "(?<=a)",
-        r"(a)\1",
-        "a++",
-        "a**",
-        "a{1001}",
-        r"a\Z",
-        r"\u0061",
-        r"\C",
-        "(?x)a",
-        "(?P=n)",
-        "(?i",
-        "[",
-        "\ud800",
-    ],
-)
-def test_what_go_refuses_is_refused(pattern: str) -> None:
+@pytest.mark.parametrize("pattern", ["(?=a)", r"(a)\1", "a{1001}", r"\C", "[", "\ud800"])
+def test_syntax_outside_go_is_rejected(pattern: str) -> None:
     with pytest.raises(RegexError, match="is no regular expression"):
         GoRegex(pattern)

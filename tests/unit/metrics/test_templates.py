@@ -1,3 +1,5 @@
+"""Parsing and rendering of Go templates."""
+
 from typing import Any
 
 import pytest
@@ -61,7 +63,7 @@ VALUES: dict[str, Any] = {
         ("a<</* << a >> b \" ' */>>b<</*\n*/ ->> c", "abc"),
     ],
 )
-def test_what_go_makes_of_it(text: str, expected: str) -> None:
+def test_output_matches_go(text: str, expected: str) -> None:
     assert Template(text, QUERY_FIELDS).fill(VALUES) == expected
 
 
@@ -127,8 +129,9 @@ def test_what_go_makes_of_it(text: str, expected: str) -> None:
         ("<<print 08>>", 0, "cannot be understood"),
         ("<<$x.y := 1>>", 0, "cannot be understood"),
     ],
+    ids=lambda value: str(value)[:40],
 )
-def test_what_is_refused_when_it_is_read(text: str, line: int, part: str) -> None:
+def test_parse_errors(text: str, line: int, part: str) -> None:
     with pytest.raises(TemplateError) as caught:
         Template(text, QUERY_FIELDS)
     assert caught.value.line == line
@@ -156,12 +159,13 @@ def test_what_is_refused_when_it_is_read(text: str, line: int, part: str) -> Non
         ("<<len 1>>", "1 has no length"),
         ("<<len .LabelValuesByName.none>>", "<no value> has no length"),
     ],
+    ids=lambda value: value[:40],
 )
-def test_what_fails_when_it_is_filled_in(text: str, part: str) -> None:
+def test_render_errors(text: str, part: str) -> None:
     with pytest.raises(TemplateError) as caught:
         Template(text, QUERY_FIELDS).fill(VALUES)
     assert part in str(caught.value)
 
 
-def test_quoting_is_that_of_go() -> None:
+def test_quoting_matches_go() -> None:
     assert quoted('a"b\\c\n\x01é\u200b') == '"a\\"b\\\\c\\n\\x01é\\u200b"'

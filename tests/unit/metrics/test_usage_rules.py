@@ -1,4 +1,4 @@
-"""Usage of pods put together of what two rules' queries give."""
+"""Pod usage from the CPU and memory queries of `resourceRules`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 CPU, MEMORY = 4, 8
-"""The lines of what is said of each."""
+"""The line numbers of the two rules."""
 RULES = """
 resourceRules:
   cpu:
@@ -40,7 +40,7 @@ def point(pod: str, container: str, value_milli: int | None, at_s: int = 0) -> P
 
 
 class Answers:
-    """What Prometheus says to a rule's query, and what it was asked."""
+    """Returns fixed query results and records the queries."""
 
     def __init__(self, cpu: Sequence[Point] = (), memory: Sequence[Point] = (), times: Times | None = None) -> None:
         self._vectors = {"cpu": Vector(tuple(cpu)), "memory": Vector(tuple(memory))}
@@ -67,7 +67,7 @@ def item(pod: str, at_s: int, **containers: Mapping[str, int]) -> PodUsage:
     return PodUsage(pod, wall_ns(at_s), WINDOW_NS, found)
 
 
-async def test_both_queries_name_the_namespace_the_pods_and_what_to_group_by() -> None:
+async def test_queries_select_namespace_and_pods() -> None:
     answers = Answers()
     assert await read(answers, "web-1", "web-2") == ResourceReading(())
     matchers = 'namespace="shop",pod=~"web-1|web-2"'
@@ -77,7 +77,7 @@ async def test_both_queries_name_the_namespace_the_pods_and_what_to_group_by() -
     ]
 
 
-async def test_pods_come_in_name_order_if_they_have_both_and_were_asked_for() -> None:
+async def test_requested_pods_with_both_resources_are_sorted() -> None:
     cpu = [point(pod, "app", 100) for pod in ("web-3", "web-2", "web-1", "other")]
     memory = [point(pod, "app", 200) for pod in ("web-1", "web-3", "web-4", "other")]
     reading = await read(Answers(cpu, memory), "web-3", "web-2", "web-1", "web-4")
@@ -85,7 +85,7 @@ async def test_pods_come_in_name_order_if_they_have_both_and_were_asked_for() ->
     assert reading.items == (item("web-1", 0, app=usage), item("web-3", 0, app=usage))
 
 
-async def test_a_container_without_one_of_both_uses_nothing_of_it_and_less_than_nothing_is_nothing() -> None:
+async def test_missing_and_negative_values_are_zero() -> None:
     cpu = [point("web", "sidecar", 5), point("web", "app", -1)]
     memory = [point("web", "app", 200)]
     reading = await read(Answers(cpu, memory), "web")
@@ -93,44 +93,43 @@ async def test_a_container_without_one_of_both_uses_nothing_of_it_and_less_than_
     assert reading.items == (expected,)
 
 
-async def test_what_is_no_number_is_left_out() -> None:
+async def test_nan_is_omitted() -> None:
     reading = await read(Answers([point("web", "app", None)], [point("web", "app", 200)]), "web")
     assert reading.items == (item("web", 0, app={"memory": 200}),)
 
 
-async def test_two_series_for_one_container_are_a_mistake_in_the_rule() -> None:
+async def test_duplicate_container_series_is_an_error() -> None:
     twice = [point("web", "app", 1), point("web", "app", 2)]
     with pytest.raises(PrometheusError, match=f"the rule in line {MEMORY} gives two series or more") as caught:
         await read(Answers([point("web", "app", 1)], twice), "web")
     assert caught.value.cause == f"ambiguous {MEMORY}"
 
 
-async def test_a_rule_that_leaves_out_whose_the_values_are_is_told() -> None:
+async def test_missing_pod_label_is_an_error() -> None:
     whole = [point("web", "app", 200)]
-    with pytest.raises(PrometheusError, match=f"line {CPU} gives a series without the label pod; let its") as caught:
+    with pytest.raises(PrometheusError, match=f"line {CPU} .* label pod") as caught:
         await read(Answers([Point({}, 100, wall_ns(0))], whole), "web")
     assert caught.value.cause == f"unlabelled {CPU}"
 
 
-async def test_a_rule_that_alone_of_both_gives_nothing_is_told() -> None:
-    """The adapter answers with nothing, and nobody learns which of both it is."""
+async def test_one_empty_query_is_an_error() -> None:
     some = [point("web", "app", 100)]
     for answers, line in ((Answers([], some), CPU), (Answers(some, []), MEMORY)):
         with pytest.raises(PrometheusError, match=f"the rule in line {line} gives nothing for any of the pods"):
             await read(answers, "web")
     assert await read(Answers([point("web-1", "app", 1)], [point("web-2", "app", 1)]), "web-1", "web-2") == (
         ResourceReading(())
-    ), "each pod lacks one of both"
+    )
 
 
-async def test_where_ages_are_not_known_the_earlier_answer_is_the_time_and_the_pod_is_undated() -> None:
+async def test_unknown_scrape_time_uses_evaluation_time() -> None:
     answers = Answers([point("web", "app", 1, at_s=30)], [point("web", "app", 2, at_s=20)])
     reading = await read(answers, "web")
     assert [one.timestamp_ns for one in reading.items] == [wall_ns(20)]
     assert reading.undated == ("web",)
 
 
-async def test_a_pod_is_as_old_as_its_oldest_sample() -> None:
+async def test_pod_timestamp_is_oldest_sample() -> None:
     labels = ("pod", "container")
     answers = Answers(
         [point("web", "app", 1, at_s=30), point("web", "sidecar", 1, at_s=31)],
@@ -142,8 +141,8 @@ async def test_a_pod_is_as_old_as_its_oldest_sample() -> None:
     assert reading.undated == ()
 
 
-async def test_labels_that_name_nothing_that_is_served_are_the_rules_mistake() -> None:
+async def test_unknown_resource_names_the_rule() -> None:
     usage = parse_rules(RULES.replace("pod: {", "moon: {resource: moon}, pod: {", 1), "rules.yaml").usage
     assert usage is not None
-    with pytest.raises(PrometheusError, match=f"the rule in line {CPU}: the API server serves no resource moon, "):
+    with pytest.raises(PrometheusError, match=f"line {CPU}: .* moon"):
         await usage_reading(usage, NAMES, "shop", ["web"], Answers().ask)

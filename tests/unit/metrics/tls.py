@@ -1,4 +1,4 @@
-"""TLS of servers that a test plays."""
+"""TLS contexts for fake servers."""
 
 import ssl
 
