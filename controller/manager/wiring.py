@@ -26,7 +26,7 @@ from controller.kube.status import KubeStatusWriter
 from controller.manager.observers import SyncObservers
 from controller.manager.options import Options, check_lease
 from controller.manager.version import VersionTracker
-from controller.metrics.registry import Dependencies, combine
+from controller.metrics.registry import Dependencies, build_metrics_router
 from controller.metrics.router import MetricsRouter
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.reconciler.checkpoint.store import ConfigMapStore
@@ -189,11 +189,11 @@ class Components:
             clock=self._clock,
             pods=self.pods.matching,
             period_s=self.options.sync_period_s,
-            instruments=self.monitor,
-            census=self.pods,
+            monitor=self.monitor,
+            pod_counter=self.pods,
             whole_cluster=not self.options.namespaces,
         )
-        return combine(self.options.sources, dependencies)
+        return build_metrics_router(self.options.sources, dependencies)
 
     def _build_foreign_writer_detector(self) -> ForeignWriterDetector:
         options = self.options

@@ -23,10 +23,10 @@ def stale_window_s(period_s: float) -> float:
     return min(STALE_MAX_S, 0.13 * period_s)
 
 
-class _Answer(msgspec.Struct, Generic[V]):
+class _Entry(msgspec.Struct, Generic[V]):
     value: V
-    asked_s: float
-    fresh_s: float
+    start_s: float
+    ttl_s: float
 
 
 class SingleFlightCache(Generic[K, V]):
@@ -36,9 +36,9 @@ class SingleFlightCache(Generic[K, V]):
         self,
         read: Callable[[K], Awaitable[V]],
         time_s: Callable[[], float],
-        fresh_s: float | Callable[[K], float],
+        ttl_s: float | Callable[[K], float],
         *,
-        meanwhile_s: float = 0.0,
+        stale_s: float = 0.0,
     ) -> None:
         """Create an empty cache.
 
@@ -50,77 +50,77 @@ class SingleFlightCache(Generic[K, V]):
         """
         self._read = read
         self._time_s = time_s
-        self._fresh_s: Callable[[K], float] = fresh_s if callable(fresh_s) else lambda _: fresh_s
-        self._meanwhile_s = meanwhile_s
-        self._answers: dict[K, _Answer[V]] = {}
-        self._under_way: dict[K, asyncio.Task[V]] = {}
-        self._swept_s = time_s()
+        self._ttl_s: Callable[[K], float] = ttl_s if callable(ttl_s) else lambda _: ttl_s
+        self._stale_s = stale_s
+        self._entries: dict[K, _Entry[V]] = {}
+        self._in_flight: dict[K, asyncio.Task[V]] = {}
+        self._evicted_s = time_s()
 
-    async def get(self, question: K) -> V:
+    async def get(self, key: K) -> V:
         """Return the cached value, or wait for a read. Exceptions from `read` propagate."""
         now_s = self._time_s()
-        known = self._serving(question, now_s)
-        if known is not None:
-            if not self._is_fresh(known, now_s):
-                self._read_again(question, now_s)
-            return known.value
+        entry = self._get_usable(key, now_s)
+        if entry is not None:
+            if not self._is_fresh(entry, now_s):
+                self._ensure_read(key, now_s)
+            return entry.value
         # Cancelling one sync must not cancel the read for the other waiters.
-        return await asyncio.shield(self._read_again(question, now_s))
+        return await asyncio.shield(self._ensure_read(key, now_s))
 
-    def known(self, question: K) -> V | None:
+    def peek(self, key: K) -> V | None:
         """Return the stored value even if it has expired, or None."""
-        answer = self._answers.get(question)
-        return None if answer is None else answer.value
+        entry = self._entries.get(key)
+        return None if entry is None else entry.value
 
-    def shares(self, question: K) -> bool:
+    def is_available(self, key: K) -> bool:
         """Return whether `get` can complete without a new read."""
-        answer = self._answers.get(question)
-        return question in self._under_way or (answer is not None and self._is_fresh(answer, self._time_s()))
+        entry = self._entries.get(key)
+        return key in self._in_flight or (entry is not None and self._is_fresh(entry, self._time_s()))
 
-    def _serving(self, question: K, now_s: float) -> _Answer[V] | None:
+    def _get_usable(self, key: K, now_s: float) -> _Entry[V] | None:
         """Return the entry if it can be served. Otherwise free it now, because values can be large."""
-        known = self._answers.get(question)
-        if known is None or self._is_fresh(known, now_s - self._meanwhile_s):
-            return known
-        self._forget(question)
+        entry = self._entries.get(key)
+        if entry is None or self._is_fresh(entry, now_s - self._stale_s):
+            return entry
+        self._evict(key)
         return None
 
-    def _is_fresh(self, answer: _Answer[V], at_s: float) -> bool:
-        return at_s - answer.asked_s <= answer.fresh_s
+    def _is_fresh(self, entry: _Entry[V], at_s: float) -> bool:
+        return at_s - entry.start_s <= entry.ttl_s
 
-    def _read_again(self, question: K, now_s: float) -> asyncio.Task[V]:
-        flight = self._under_way.get(question)
-        if flight is None:
-            flight = asyncio.create_task(self._fly(question, now_s))
-            self._under_way[question] = flight
-            flight.add_done_callback(lambda done: self._landed(question, done))
-        return flight
+    def _ensure_read(self, key: K, now_s: float) -> asyncio.Task[V]:
+        task = self._in_flight.get(key)
+        if task is None:
+            task = asyncio.create_task(self._load(key, now_s))
+            self._in_flight[key] = task
+            task.add_done_callback(lambda done: self._on_read_done(key, done))
+        return task
 
-    async def _fly(self, question: K, asked_s: float) -> V:
-        value = await self._read(question)
-        fresh_s = self._fresh_s(question)
-        self._sweep(fresh_s)
-        self._forget(question)
-        self._answers[question] = _Answer(value, asked_s, fresh_s)
+    async def _load(self, key: K, start_s: float) -> V:
+        value = await self._read(key)
+        ttl_s = self._ttl_s(key)
+        self._evict_expired(ttl_s)
+        self._evict(key)
+        self._entries[key] = _Entry(value, start_s, ttl_s)
         return value
 
-    def _landed(self, question: K, flight: asyncio.Task[V]) -> None:
-        self._under_way.pop(question, None)
-        if not flight.cancelled() and flight.exception() is not None:
+    def _on_read_done(self, key: K, task: asyncio.Task[V]) -> None:
+        self._in_flight.pop(key, None)
+        if not task.cancelled() and task.exception() is not None:
             # Stop serving the stale value, or every caller would trigger another failing refresh.
-            self._forget(question)
+            self._evict(key)
 
-    def _sweep(self, every_s: float) -> None:
+    def _evict_expired(self, interval_s: float) -> None:
         """Evict expired entries that are not being refreshed, at most once per interval."""
         now_s = self._time_s()
-        if now_s - self._swept_s > every_s:
-            self._swept_s = now_s
-            stale = {question for question, answer in self._answers.items() if not self._is_fresh(answer, now_s)}
-            for question in stale - self._under_way.keys():
-                self._forget(question)
+        if now_s - self._evicted_s > interval_s:
+            self._evicted_s = now_s
+            stale = {key for key, entry in self._entries.items() if not self._is_fresh(entry, now_s)}
+            for key in stale - self._in_flight.keys():
+                self._evict(key)
 
-    def _forget(self, question: K) -> None:
-        self._answers.pop(question, None)
+    def _evict(self, key: K) -> None:
+        self._entries.pop(key, None)
 
 
 T = TypeVar("T")
@@ -135,60 +135,60 @@ class RefreshingValue(Generic[T]):
         *,
         time_s: Callable[[], float],
         retry_s: float,
-        failed: Callable[[Exception], None],
+        on_error: Callable[[Exception], None],
     ) -> None:
         """Wrap `read`, which returns the value and its TTL in seconds. Failed refreshes go to `on_error`."""
         self._read = read
         self._time_s = time_s
         self._retry_s = retry_s
-        self._failed = failed
-        self._known: tuple[T] | None = None
-        self._due_s = 0.0
-        self._first: asyncio.Task[None] | None = None
-        self._renewal: asyncio.Task[None] | None = None
+        self._on_error = on_error
+        self._cached: tuple[T] | None = None
+        self._expires_s = 0.0
+        self._initial_task: asyncio.Task[None] | None = None
+        self._refresh_task: asyncio.Task[None] | None = None
 
-    async def value(self) -> T:
+    async def get(self) -> T:
         """Return the last value. Until a read has succeeded, wait for `read` and propagate its exceptions."""
-        if self._known is None:
-            if self._first is None:
-                self._first = asyncio.create_task(self._begun())
+        if self._cached is None:
+            if self._initial_task is None:
+                self._initial_task = asyncio.create_task(self._load_initial())
             # Cancelling one caller must not cancel the read for the other waiters.
-            await asyncio.shield(self._first)
-            assert self._known is not None  # noqa: S101
-        elif self._time_s() >= self._due_s and self._renewal is None:
-            self._renewal = asyncio.create_task(self._renewed())
-        return self._known[0]
+            await asyncio.shield(self._initial_task)
+            assert self._cached is not None  # noqa: S101
+        elif self._time_s() >= self._expires_s and self._refresh_task is None:
+            self._refresh_task = asyncio.create_task(self._refresh())
+        return self._cached[0]
 
-    async def settled(self) -> T:
+    async def get_fresh(self) -> T:
         """Return the value after any due refresh has finished."""
-        value = await self.value()
-        if self._renewal is None:
+        value = await self.get()
+        if self._refresh_task is None:
             return value
-        await asyncio.wait((self._renewal,))
-        return value if self._known is None else self._known[0]
+        await asyncio.wait((self._refresh_task,))
+        return value if self._cached is None else self._cached[0]
 
     async def close(self) -> None:
         """Cancel the read in flight."""
-        for reading in filter(None, (self._first, self._renewal)):
-            reading.cancel()
-            await asyncio.gather(reading, return_exceptions=True)
+        for task in filter(None, (self._initial_task, self._refresh_task)):
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
 
-    async def _begun(self) -> None:
+    async def _load_initial(self) -> None:
         try:
-            await self._renew()
+            await self._load()
         finally:
-            self._first = None
+            self._initial_task = None
 
-    async def _renewed(self) -> None:
+    async def _refresh(self) -> None:
         try:
-            await self._renew()
+            await self._load()
         except Exception as error:  # noqa: BLE001  # Keep the old value and retry later.
-            self._due_s = self._time_s() + self._retry_s
-            self._failed(error)
+            self._expires_s = self._time_s() + self._retry_s
+            self._on_error(error)
         finally:
-            self._renewal = None
+            self._refresh_task = None
 
-    async def _renew(self) -> None:
-        value, good_s = await self._read()
+    async def _load(self) -> None:
+        value, ttl_s = await self._read()
         # Start the TTL now, so that a slow read does not expire immediately.
-        self._known, self._due_s = (value,), self._time_s() + good_s
+        self._cached, self._expires_s = (value,), self._time_s() + ttl_s

@@ -26,7 +26,7 @@ class PodsQuery(msgspec.Struct, frozen=True, gc=False):
     namespace: str
     metric: MetricIdentifier
     selector: Selector
-    query: str | None = None
+    promql: str | None = None
 
 
 class ObjectQuery(msgspec.Struct, frozen=True, gc=False):
@@ -35,7 +35,7 @@ class ObjectQuery(msgspec.Struct, frozen=True, gc=False):
     namespace: str
     metric: MetricIdentifier
     described: Reference
-    query: str | None = None
+    promql: str | None = None
 
 
 class ExternalQuery(msgspec.Struct, frozen=True, gc=False):
@@ -43,7 +43,7 @@ class ExternalQuery(msgspec.Struct, frozen=True, gc=False):
 
     namespace: str
     metric: MetricIdentifier
-    query: str | None = None
+    promql: str | None = None
 
 
 MetricQuery = ResourceQuery | PodsQuery | ObjectQuery | ExternalQuery
@@ -52,7 +52,7 @@ MetricQuery = ResourceQuery | PodsQuery | ObjectQuery | ExternalQuery
 class Metrics(Protocol):
     """The reconciler's view of all metrics clients, implemented by `MetricsRouter`."""
 
-    async def read(self, question: MetricQuery, /) -> Reading:
+    async def read(self, query: MetricQuery, /) -> Reading:
         """Return the samples, or a `ReadFailure`."""
 
 
@@ -71,7 +71,7 @@ MetricResult = Reading | MetricNotFound
 class MetricsClient(Protocol):
     """A source of resource, custom or external metrics, like upstream's `MetricsClient`."""
 
-    async def read(self, question: MetricQuery, /) -> MetricResult:
+    async def read(self, query: MetricQuery, /) -> MetricResult:
         """Return the reading for the query's type, `MetricNotFound` or `ReadFailure`. Values are in milli-units."""
 
     async def close(self) -> None:

@@ -31,56 +31,54 @@ class CustomMetricsClient:
         client: RestClient,
         discovery: Discovery,
         time_s: Callable[[], float],
-        fresh_s: float,
-        version_valid_s: float,
+        ttl_s: float,
+        version_ttl_s: float,
     ) -> None:
         """Cache responses for `ttl_s` and the discovered API version for `version_ttl_s`."""
         self._client = client
         self._discovery = discovery
         self._bulkhead = Bulkhead(PERMITS)
-        self._versions: SingleFlightCache[str, str] = SingleFlightCache(self._find_version, time_s, version_valid_s)
-        self._answers: SingleFlightCache[PodsQuery | ObjectQuery, Reading] = SingleFlightCache(
-            self._ask, time_s, fresh_s
-        )
+        self._versions: SingleFlightCache[str, str] = SingleFlightCache(self._find_version, time_s, version_ttl_s)
+        self._cache: SingleFlightCache[PodsQuery | ObjectQuery, Reading] = SingleFlightCache(self._fetch, time_s, ttl_s)
 
-    async def read(self, question: MetricQuery) -> MetricResult:
+    async def read(self, query: MetricQuery) -> MetricResult:
         """Read a Pods or Object metric."""
-        if not isinstance(question, PodsQuery | ObjectQuery):
+        if not isinstance(query, PodsQuery | ObjectQuery):
             return ReadFailure(f"{GROUP} serves only Pods and Object metrics")
         try:
-            return await self._answers.get(question)
+            return await self._cache.get(query)
         except DecodeError as error:
-            return ReadFailure(f"the answer cannot be understood: {error}")
+            return ReadFailure(f"invalid response: {error}")
         except NotFound as error:
-            return ReadFailure(str(error)) if _names_object(question, str(error)) else MetricNotFound(str(error))
+            return ReadFailure(str(error)) if _is_object_missing(query, str(error)) else MetricNotFound(str(error))
         except (ApiError, ValueError) as error:
             return ReadFailure(str(error))
 
     async def close(self) -> None:
         """Do nothing: the REST client is shared."""
 
-    async def _ask(self, question: PodsQuery | ObjectQuery) -> Reading:
+    async def _fetch(self, query: PodsQuery | ObjectQuery) -> Reading:
         version = await self._versions.get(GROUP)
-        prefix = path_of("apis", GROUP, version, "namespaces", question.namespace)
-        params = _metric_query(question.metric)
-        if isinstance(question, PodsQuery):
-            path = prefix + path_of("pods", "*", question.metric.name)
-            if question.selector.text:
-                params["labelSelector"] = question.selector.text
+        prefix = path_of("apis", GROUP, version, "namespaces", query.namespace)
+        params = _build_selector_params(query.metric)
+        if isinstance(query, PodsQuery):
+            path = prefix + path_of("pods", "*", query.metric.name)
+            if query.selector.text:
+                params["labelSelector"] = query.selector.text
         else:
-            path = prefix + await self._object_path(question)
-        async with self._bulkhead.permit(question):
+            path = prefix + await self._object_path(query)
+        async with self._bulkhead.permit(query):
             body = await self._client.get(path, RequestClass.CUSTOM_METRICS, query=params)
         items = decode_metric_values(body)
-        if isinstance(question, PodsQuery):
+        if isinstance(query, PodsQuery):
             return PodsReading(dict(items))
         if len(items) != 1:
             raise ValueError(f"the custom metrics API returned {len(items)} items, expected 1")
         _, sample = items[0]
         return ObjectReading(sample.value_milli, sample.timestamp_ns)
 
-    async def _object_path(self, question: ObjectQuery) -> str:
-        described, metric = question.described, question.metric.name
+    async def _object_path(self, query: ObjectQuery) -> str:
+        described, metric = query.described, query.metric.name
         group = group_of(described.api_version)
         if described.kind == "Namespace" and not group:
             # Like upstream, ignore the described name: an HPA may only read metrics of its own namespace.
@@ -100,18 +98,18 @@ class CustomMetricsClient:
         raise ApiError(f"no supported version of {group}: the server offers {', '.join(versions) or 'none'}")
 
 
-def _names_object(question: PodsQuery | ObjectQuery, message: str) -> bool:
+def _is_object_missing(query: PodsQuery | ObjectQuery, message: str) -> bool:
     """Return whether a 404 is about the object rather than the metric.
 
     Adapters then put the object's name at the end of the message, or just before the selector.
     """
-    if not isinstance(question, ObjectQuery):
+    if not isinstance(query, ObjectQuery):
         return False
-    name = question.described.name
+    name = query.described.name
     return message.endswith(f" {name}") or f" {name} with selector " in message
 
 
-def _metric_query(metric: MetricIdentifier) -> dict[str, str]:
+def _build_selector_params(metric: MetricIdentifier) -> dict[str, str]:
     """Return the `metricLabelSelector` parameter, omitted for an empty selector."""
     text = "" if metric.selector is None else selectors.from_object(metric.selector).text
     return {"metricLabelSelector": text} if text else {}

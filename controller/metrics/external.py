@@ -22,20 +22,20 @@ PERMITS: Final = 32
 class ExternalMetricsClient:
     """Reads External metrics from the external metrics API."""
 
-    def __init__(self, client: RestClient, time_s: Callable[[], float], fresh_s: float) -> None:
+    def __init__(self, client: RestClient, time_s: Callable[[], float], ttl_s: float) -> None:
         """Cache responses for `ttl_s`."""
         self._client = client
         self._bulkhead = Bulkhead(PERMITS)
-        self._answers: SingleFlightCache[ExternalQuery, ExternalReading] = SingleFlightCache(self._ask, time_s, fresh_s)
+        self._cache: SingleFlightCache[ExternalQuery, ExternalReading] = SingleFlightCache(self._fetch, time_s, ttl_s)
 
-    async def read(self, question: MetricQuery) -> MetricResult:
+    async def read(self, query: MetricQuery) -> MetricResult:
         """Read an External metric."""
-        if not isinstance(question, ExternalQuery):
+        if not isinstance(query, ExternalQuery):
             return ReadFailure("external.metrics.k8s.io serves only External metrics")
         try:
-            return await self._answers.get(question)
+            return await self._cache.get(query)
         except DecodeError as error:
-            return ReadFailure(f"the answer cannot be understood: {error}")
+            return ReadFailure(f"invalid response: {error}")
         except NotFound as error:
             return MetricNotFound(str(error))
         except ApiError as error:
@@ -44,12 +44,12 @@ class ExternalMetricsClient:
     async def close(self) -> None:
         """Do nothing: the REST client is shared."""
 
-    async def _ask(self, question: ExternalQuery) -> ExternalReading:
-        metric = question.metric
+    async def _fetch(self, query: ExternalQuery) -> ExternalReading:
+        metric = query.metric
         text = "" if metric.selector is None else selectors.from_object(metric.selector).text
         params = {"labelSelector": text} if text else {}
         # Upstream passes the metric name as a resource name, which client-go converts to lowercase.
-        path = _PREFIX + path_of(question.namespace, metric.name.lower())
-        async with self._bulkhead.permit(question):
+        path = _PREFIX + path_of(query.namespace, metric.name.lower())
+        async with self._bulkhead.permit(query):
             body = await self._client.get(path, RequestClass.EXTERNAL_METRICS, query=params)
         return decode_external_values(body)

@@ -10,33 +10,33 @@ from controller.kube.rest.sessions import Certificate, CertificatesError, Sessio
 from controller.util.files import describe_error, reject_passphrase
 
 
-def sessions_to(
-    place: str, *, tls: bool, ca_file: str = "", certificate_file: str = "", key_file: str = ""
+def build_sessions(
+    name: str, *, tls: bool, ca_file: str = "", certificate_file: str = "", key_file: str = ""
 ) -> Sessions[aiohttp.ClientSession]:
     """Build a session pool that reloads the certificate files when they change. Without `tls` they are ignored."""
     files = (ca_file, certificate_file, key_file)
-    given = [path for path in files if path]
-    named = f"the certificates in {', '.join(given)}" if given else "the system's certificates"
+    paths = [path for path in files if path]
+    description = f"the certificates in {', '.join(paths)}" if paths else "the system's certificates"
 
     def context(_: Certificate | None) -> ssl.SSLContext:
         try:
-            made = create_tls_context(ca_file or None)
+            tls_context = create_tls_context(ca_file or None)
             if certificate_file:
-                made.load_cert_chain(certificate_file, key_file, reject_passphrase(key_file))
+                tls_context.load_cert_chain(certificate_file, key_file, reject_passphrase(key_file))
         except (OSError, ValueError) as error:
-            raise CertificatesError(f"{named} cannot be used: {describe_error(error)}") from error
-        return made
+            raise CertificatesError(f"{description} cannot be used: {describe_error(error)}") from error
+        return tls_context
 
     return Sessions(
-        place,
+        name,
         files=files if tls else (),
         context=context if tls else None,
-        http=_http,
+        http=_build_session,
         time_s=asyncio.get_running_loop().time,
     )
 
 
-def _http(context: Tls) -> aiohttp.ClientSession:
+def _build_session(context: Tls) -> aiohttp.ClientSession:
     """Build a session without connection limits or timeouts, which the caller's bulkhead applies."""
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=0, ssl=context),
@@ -50,7 +50,7 @@ class SecretError(Exception):
     """A credential file is unreadable or invalid."""
 
 
-def read_secret(path: str, place: str) -> str:
+def read_secret(path: str, name: str) -> str:
     """Read a one-line secret for the source `name`. Call it for each request to pick up rotation.
 
     Raises:
@@ -59,7 +59,7 @@ def read_secret(path: str, place: str) -> str:
     try:
         text = Path(path).read_text().strip()
     except (OSError, UnicodeDecodeError) as error:
-        raise SecretError(f"{place}: cannot read {path}: {describe_error(error)}") from error
+        raise SecretError(f"{name}: cannot read {path}: {describe_error(error)}") from error
     if not text or not text.isprintable():
-        raise SecretError(f"{place}: {path} must contain exactly one line of printable characters")
+        raise SecretError(f"{name}: {path} must contain exactly one line of printable characters")
     return text

@@ -20,20 +20,20 @@ from controller.kube.rest.sessions import CertificatesError
 from controller.metrics.bulkhead import Bulkhead, BulkheadError
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricResult, ObjectQuery
-from controller.metrics.http import SecretError, read_secret, sessions_to
+from controller.metrics.http import SecretError, build_sessions, read_secret
 from controller.util.flags import is_host
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
 TIMEOUT_S: Final = 10.0
 BODY_BYTES_MAX: Final = 1024 * 1024
-CONCURRENT_MAX: Final = 20
+PERMITS: Final = 20
 VALUES_MAX: Final = 10_000
 _ON_LOOP_BYTES_MAX: Final = 32 * 1024
 """Larger responses are parsed in a thread. This size takes about 3 ms."""
 
 _OPTIONS: Final = {"url", "value", "timestamp", "token-file", "ca-file"}
 _TIME_MAX_S: Final = 10**10
-_NEEDED: Final = ("url", "value")
+_REQUIRED: Final = ("url", "value")
 _PLACEHOLDERS: Final = {"namespace", "metric", "selector", "kind", "name"}
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 _DIGITS_MAX: Final = 40
@@ -44,18 +44,18 @@ _OPTION_FLAG: Final = "--metrics-source-option: http-json"
 _JSON_TYPES: Final = {dict: "an object", list: "an array", bool: "a boolean", type(None): "null", str: "a string"}
 
 
-class _Failed(Exception):
+class _ReadError(Exception):
     """The request failed or the response is invalid."""
 
 
-class _Nothing(Exception):
+class _NotFoundError(Exception):
     """The endpoint returned 404."""
 
 
 class HttpJsonMetricsClient:
     """Reads External and Object metrics from a JSON endpoint."""
 
-    def __init__(self, options: Mapping[str, str], time_s: Callable[[], float], fresh_s: float) -> None:
+    def __init__(self, options: Mapping[str, str], time_s: Callable[[], float], ttl_s: float) -> None:
         """Create a client that caches responses for `ttl_s`.
 
         Raises:
@@ -63,97 +63,103 @@ class HttpJsonMetricsClient:
         """
         if unknown := set(options) - _OPTIONS:
             known = ", ".join(sorted(_OPTIONS))
-            raise ConfigurationError(f"{_OPTION_FLAG}.{min(unknown)} is not known; known are {known}")
-        for name in _NEEDED:
+            raise ConfigurationError(f"{_OPTION_FLAG}.{min(unknown)} is unknown; expected one of {known}")
+        for name in _REQUIRED:
             if not options.get(name):
-                raise ConfigurationError(f"{_OPTION_FLAG}.{name}=… is needed")
-        self._url = _checked_url(options["url"])
-        self._path = _compiled("value", options["value"])
-        self._times = _compiled("timestamp", options["timestamp"]) if options.get("timestamp") else None
+                raise ConfigurationError(f"{_OPTION_FLAG}.{name} is required")
+        self._url = _validate_url(options["url"])
+        self._path = _compile_path("value", options["value"])
+        self._timestamp_path = _compile_path("timestamp", options["timestamp"]) if options.get("timestamp") else None
         self._token_file = options.get("token-file", "")
-        self._bulkhead = Bulkhead(CONCURRENT_MAX, TIMEOUT_S)
-        self._sessions = sessions_to(self._host, tls=self._url.startswith("https:"), ca_file=options.get("ca-file", ""))
-        self._answers: SingleFlightCache[str, ExternalReading | ReadFailure] = SingleFlightCache(
-            self._answer, time_s, fresh_s
+        self._bulkhead = Bulkhead(PERMITS, TIMEOUT_S)
+        self._sessions = build_sessions(
+            self._host, tls=self._url.startswith("https:"), ca_file=options.get("ca-file", "")
+        )
+        self._cache: SingleFlightCache[str, ExternalReading | ReadFailure] = SingleFlightCache(
+            self._fetch, time_s, ttl_s
         )
 
-    async def read(self, question: MetricQuery) -> MetricResult:
+    async def read(self, query: MetricQuery) -> MetricResult:
         """Read all matching values for an External metric, or exactly one for an Object metric."""
-        if not isinstance(question, ExternalQuery | ObjectQuery):
+        if not isinstance(query, ExternalQuery | ObjectQuery):
             return MetricNotFound("http-json serves only External and Object metrics")
         try:
-            found = await self._answers.get(self._url_of(question))
-        except _Nothing as error:
+            found = await self._cache.get(self._build_url(query))
+        except _NotFoundError as error:
             return MetricNotFound(str(error))
-        except (_Failed, selectors.SelectorError) as error:
+        except (_ReadError, selectors.SelectorError) as error:
             return ReadFailure(str(error))
-        if isinstance(found, ReadFailure) or isinstance(question, ExternalQuery):
+        if isinstance(found, ReadFailure) or isinstance(query, ExternalQuery):
             return found
         if len(found.values_milli) != 1:
-            return ReadFailure(f"the JSONPath finds {len(found.values_milli)} values where one is needed")
+            return ReadFailure(f"the JSONPath matched {len(found.values_milli)} values, expected one")
         return ObjectReading(found.values_milli[0], found.timestamp_ns)
 
     async def close(self) -> None:
         """Close the connections."""
         await self._sessions.close()
 
-    def _url_of(self, question: ExternalQuery | ObjectQuery) -> str:
-        metric = question.metric
+    def _build_url(self, query: ExternalQuery | ObjectQuery) -> str:
+        metric = query.metric
         selector = "" if metric.selector is None else selectors.from_object(metric.selector).text
         if selector and "{selector}" not in self._url:
             # Ignoring the selector would return the value of the wrong series.
-            raise _Failed("the metric has a selector, but http-json.url has no {selector} placeholder")
-        values = {"namespace": question.namespace, "metric": metric.name, "selector": selector, "kind": "", "name": ""}
-        if isinstance(question, ObjectQuery):
-            values |= {"kind": question.described.kind, "name": question.described.name}
+            raise _ReadError("the metric has a selector, but http-json.url has no {selector} placeholder")
+        values = {"namespace": query.namespace, "metric": metric.name, "selector": selector, "kind": "", "name": ""}
+        if isinstance(query, ObjectQuery):
+            values |= {"kind": query.described.kind, "name": query.described.name}
         return _PLACEHOLDER.sub(lambda matched: quote(values[matched[1]], safe=""), self._url)
 
-    async def _answer(self, url: str) -> ExternalReading | ReadFailure:
+    async def _fetch(self, url: str) -> ExternalReading | ReadFailure:
         """Fetch and parse a document. Parse failures are returned, so that they are cached too."""
-        body = await self._body(url)
+        body = await self._get_body(url)
         if len(body) > _ON_LOOP_BYTES_MAX:
-            return await asyncio.to_thread(self._extracted, body)
-        return self._extracted(body)
+            return await asyncio.to_thread(self._parse, body)
+        return self._parse(body)
 
-    def _extracted(self, body: bytes) -> ExternalReading | ReadFailure:
+    def _parse(self, body: bytes) -> ExternalReading | ReadFailure:
         try:
             document = _JSON.decode(body)
         except (msgspec.MsgspecError, ValueError, ArithmeticError, RecursionError) as error:
-            return ReadFailure(f"the answer of {self._host} is no JSON: {error}")
+            return ReadFailure(f"the response from {self._host} is not valid JSON: {error}")
         try:
-            values_milli = tuple(_milli(found) for found in _found(self._path, document))
-            times_ns = () if self._times is None else tuple(_time_ns(found) for found in _found(self._times, document))
-        except _Failed as error:
+            values_milli = tuple(_parse_milli(found) for found in _find_all(self._path, document))
+            times_ns = (
+                ()
+                if self._timestamp_path is None
+                else tuple(_parse_time_ns(found) for found in _find_all(self._timestamp_path, document))
+            )
+        except _ReadError as error:
             return ReadFailure(str(error))
         # One timestamp covers the whole document. If only some values have a timestamp, the age is unknown.
-        dated = len(times_ns) == 1 or len(times_ns) >= len(values_milli)
-        return ExternalReading(values_milli, min(times_ns, default=None) if dated else None)
+        has_timestamp = len(times_ns) == 1 or len(times_ns) >= len(values_milli)
+        return ExternalReading(values_milli, min(times_ns, default=None) if has_timestamp else None)
 
-    async def _body(self, url: str) -> bytes:
-        asked, headers = URL(url, encoded=True), {"Accept": "application/json"}
+    async def _get_body(self, url: str) -> bytes:
+        target, headers = URL(url, encoded=True), {"Accept": "application/json"}
         try:
             if self._token_file:
                 headers["Authorization"] = f"Bearer {read_secret(self._token_file, 'http-json')}"
             async with (
                 self._bulkhead.permit(url),
                 await self._sessions.current() as http,
-                http.get(asked, headers=headers, allow_redirects=False) as answer,
+                http.get(target, headers=headers, allow_redirects=False) as response,
             ):
-                if answer.status == _NOT_FOUND:
-                    raise _Nothing(f"{self._host} answered with HTTP status 404")
-                if answer.status != _OK:
-                    raise _Failed(f"{self._host} answered with HTTP status {answer.status}")
-                body = await answer.content.read(BODY_BYTES_MAX + 1)
-                while len(body) <= BODY_BYTES_MAX and (more := await answer.content.read(BODY_BYTES_MAX)):
+                if response.status == _NOT_FOUND:
+                    raise _NotFoundError(f"{self._host} returned HTTP status 404")
+                if response.status != _OK:
+                    raise _ReadError(f"{self._host} returned HTTP status {response.status}")
+                body = await response.content.read(BODY_BYTES_MAX + 1)
+                while len(body) <= BODY_BYTES_MAX and (more := await response.content.read(BODY_BYTES_MAX)):
                     body += more
         except SecretError as error:
-            raise _Failed(str(error)) from error
+            raise _ReadError(str(error)) from error
         except (BulkheadError, CertificatesError) as error:
-            raise _Failed(f"{self._host}: {error}") from error
+            raise _ReadError(f"{self._host}: {error}") from error
         except TRANSPORT_ERRORS as error:
-            raise _Failed(f"{self._host}: {to_transport_error(error)}") from clear_tracebacks(error)
+            raise _ReadError(f"{self._host}: {to_transport_error(error)}") from clear_tracebacks(error)
         if len(body) > BODY_BYTES_MAX:
-            raise _Failed(f"the answer of {self._host} is larger than {BODY_BYTES_MAX} bytes")
+            raise _ReadError(f"the response from {self._host} is larger than {BODY_BYTES_MAX} bytes")
         return body
 
     @property
@@ -161,14 +167,16 @@ class HttpJsonMetricsClient:
         return f"http-json at {urlsplit(self._url).netloc}"
 
 
-def _compiled(option: str, text: str) -> jsonpath.JSONPath | jsonpath.CompoundJSONPath:
+def _compile_path(option: str, text: str) -> jsonpath.JSONPath | jsonpath.CompoundJSONPath:
     try:
         return jsonpath.compile(text)
     except jsonpath.JSONPathError as error:
-        raise ConfigurationError(f"{_OPTION_FLAG}.{option}: {text!r} is no JSONPath: {_reason(error)}") from error
+        raise ConfigurationError(
+            f"{_OPTION_FLAG}.{option}: {text!r} is not a valid JSONPath: {_describe_path_error(error)}"
+        ) from error
 
 
-def _reason(error: jsonpath.JSONPathError) -> str:
+def _describe_path_error(error: jsonpath.JSONPathError) -> str:
     """Describe the error in one line, without the library's multi-line position marker."""
     reason = str(error).partition("\n")[0]
     if error.token is None or error.token.index < 0:  # The error is at the end of the path.
@@ -176,17 +184,17 @@ def _reason(error: jsonpath.JSONPathError) -> str:
     return f"{reason} (at character {error.token.index + 1})"
 
 
-def _found(path: jsonpath.JSONPath | jsonpath.CompoundJSONPath, document: Any) -> list[Any]:
+def _find_all(path: jsonpath.JSONPath | jsonpath.CompoundJSONPath, document: Any) -> list[Any]:
     try:
         found = path.findall(document)
     except jsonpath.JSONPathError as error:
-        raise _Failed(f"the JSONPath cannot be applied: {_reason(error)}") from error
+        raise _ReadError(f"the JSONPath cannot be applied: {_describe_path_error(error)}") from error
     if len(found) > VALUES_MAX:
-        raise _Failed(f"the JSONPath finds {len(found)} values, more than {VALUES_MAX}")
+        raise _ReadError(f"the JSONPath matched {len(found)} values, more than {VALUES_MAX}")
     return list(found)
 
 
-def _time_ns(value: Any) -> int:
+def _parse_time_ns(value: Any) -> int:
     """Convert Unix seconds or an RFC 3339 string to nanoseconds."""
     if isinstance(value, int | Decimal) and not isinstance(value, bool) and -_TIME_MAX_S < value < _TIME_MAX_S:
         return int(value * NANOSECONDS)
@@ -194,19 +202,19 @@ def _time_ns(value: Any) -> int:
         try:
             return parse_rfc3339(value)
         except ValueError as error:
-            raise _Failed(f"invalid timestamp: {error}") from error
-    raise _Failed(f"invalid timestamp: got {_kind_of(value)}, expected Unix seconds or RFC 3339")
+            raise _ReadError(f"invalid timestamp: {error}") from error
+    raise _ReadError(f"invalid timestamp: got {_describe_type(value)}, expected Unix seconds or RFC 3339")
 
 
-def _kind_of(value: Any) -> str:
+def _describe_type(value: Any) -> str:
     return _JSON_TYPES.get(type(value), "a number")
 
 
-def _checked_url(url: str) -> str:
+def _validate_url(url: str) -> str:
     for matched in _PLACEHOLDER.finditer(url):
         if matched[1] not in _PLACEHOLDERS:
             known = ", ".join(f"{{{name}}}" for name in sorted(_PLACEHOLDERS))
-            raise ConfigurationError(f"{_OPTION_FLAG}.url: {matched[0]} is not known; known are {known}")
+            raise ConfigurationError(f"{_OPTION_FLAG}.url: {matched[0]} is unknown; expected one of {known}")
     try:
         parts = urlsplit(url)
         _ = parts.port
@@ -216,22 +224,22 @@ def _checked_url(url: str) -> str:
         # A placeholder in the host would let HPA authors send requests to any server.
         raise ConfigurationError(f"{_OPTION_FLAG}.url: expected an http or https URL with a fixed host")
     if not is_host(parts.hostname):
-        raise ConfigurationError(f"{_OPTION_FLAG}.url: {parts.hostname!r} cannot be the name of a host")
+        raise ConfigurationError(f"{_OPTION_FLAG}.url: {parts.hostname!r} is not a valid hostname")
     if parts.username or parts.password:
-        raise ConfigurationError(f"{_OPTION_FLAG}.url: no user or password may stand there; use http-json.token-file")
+        raise ConfigurationError(f"{_OPTION_FLAG}.url: the URL must not contain credentials; use http-json.token-file")
     return url
 
 
-def _milli(value: Any) -> int:
+def _parse_milli(value: Any) -> int:
     """Convert a number or quantity string to milli-units, rounding away from zero."""
     if isinstance(value, bool) or not isinstance(value, int | Decimal | str):
-        raise _Failed(f"the JSONPath finds {_kind_of(value)} where a number is needed")
+        raise _ReadError(f"the JSONPath matched {_describe_type(value)}, expected a number")
     if isinstance(value, Decimal):
         if not value.is_finite() or value.adjusted() > _DIGITS_MAX:
-            raise _Failed(f"a number of {value.adjusted() + 1} digits is out of bounds")
+            raise _ReadError(f"a number of {value.adjusted() + 1} digits is out of bounds")
         # A decaying rate can be as small as 3E-314, which is too long to write out.
         value = f"{value:f}" if value.adjusted() >= -_DIGITS_MAX else str(value)
     try:
         return milli(str(value))
     except (QuantityError, ValueError) as error:
-        raise _Failed(f"the JSONPath matched an invalid number: {str(error)[:200]}") from error
+        raise _ReadError(f"the JSONPath matched an invalid number: {str(error)[:200]}") from error

@@ -70,7 +70,7 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("metrics sources")
     group.add_argument(
         "--metrics-source",
-        type=_choice,
+        type=_parse_source,
         action="append",
         default=[],
         metavar="FAMILY=NAME",
@@ -79,7 +79,7 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
     )
     group.add_argument(
         "--metrics-source-option",
-        type=_option,
+        type=_parse_option,
         action="append",
         default=[],
         metavar="NAME.KEY=VALUE",
@@ -132,7 +132,7 @@ def _add_server_flags(group: argparse._ArgumentGroup) -> None:
         ),
         ("--prometheus-header-file", "NAME=FILE", "header for Prometheus requests, read from a file (repeatable)"),
     ):
-        group.add_argument(name, type=_header, action="append", default=[], metavar=metavar, help=text)
+        group.add_argument(name, type=_parse_header, action="append", default=[], metavar=metavar, help=text)
     add_flag(
         group,
         "--prometheus-timeout",
@@ -143,42 +143,42 @@ def _add_server_flags(group: argparse._ArgumentGroup) -> None:
     add_flag(
         group,
         "--prometheus-concurrency",
-        _count,
+        _parse_concurrency,
         "20",
         "maximum concurrent Prometheus queries, not counting up to 4 retries of queries that timed out",
         "NUMBER",
     )
 
 
-def source_settings(given: Mapping[str, Any]) -> SourceSettings:
+def source_settings(flags: Mapping[str, Any]) -> SourceSettings:
     """Build the settings from parsed flags. Raise ValueError for an invalid combination."""
     chains: dict[str, tuple[str, ...]] = {}
-    for family, name in given["metrics_source"]:
+    for family, name in flags["metrics_source"]:
         if name in chains.get(family, ()):
-            raise ValueError(f"--metrics-source: {family}={name} is there twice")
+            raise ValueError(f"--metrics-source: {family}={name} is specified more than once")
         chains[family] = (*chains.get(family, ()), name)
-    asked = {name for names in chains.values() for name in names} - {API, PROMETHEUS}
+    configurable = {name for names in chains.values() for name in names} - {API, PROMETHEUS}
     options: dict[str, dict[str, str]] = {}
-    for name, key, value in given["metrics_source_option"]:
-        if name not in asked:
+    for name, key, value in flags["metrics_source_option"]:
+        if name not in configurable:
             raise ValueError(f"--metrics-source-option: {name!r} takes no options or is not set in --metrics-source")
         if key in options.setdefault(name, {}):
-            raise ValueError(f"--metrics-source-option: {name}.{key} is there twice")
+            raise ValueError(f"--metrics-source-option: {name}.{key} is specified more than once")
         options[name][key] = value
     settings = SourceSettings(
         chains,
-        _prometheus(given),
-        given["prometheus_rules"],
-        given["metrics_relist_interval"],
-        given["metrics_max_age"],
+        _build_server_settings(flags),
+        flags["prometheus_rules"],
+        flags["metrics_relist_interval"],
+        flags["metrics_max_age"],
         options,
-        given["allow_query_annotations"],
-        given["prometheus_sample_times"],
-        given["max_sample_age"] / NANOSECONDS,
+        flags["allow_query_annotations"],
+        flags["prometheus_sample_times"],
+        flags["max_sample_age"] / NANOSECONDS,
     )
     _check_prometheus(settings)
     if settings.prometheus is None:
-        _check_not_given(given)
+        _reject_unused_flags(flags)
     if settings.series_age_max_s < settings.relist_s:
         raise ValueError("--metrics-max-age must not be shorter than --metrics-relist-interval")
     return settings
@@ -205,35 +205,35 @@ def _check_prometheus(settings: SourceSettings) -> None:
         )
 
 
-def _check_not_given(given: Mapping[str, Any]) -> None:
+def _reject_unused_flags(flags: Mapping[str, Any]) -> None:
     """Reject --prometheus-* flags that are set without --prometheus-url."""
-    for name, value in given.items():
-        is_given = value != _DEFAULTS[name] if name in _DEFAULTS else bool(value)
-        if name.startswith("prometheus_") and is_given:
+    for name, value in flags.items():
+        is_set = value != _DEFAULTS[name] if name in _DEFAULTS else bool(value)
+        if name.startswith("prometheus_") and is_set:
             raise ValueError(f"--{name.replace('_', '-')} needs --prometheus-url")
 
 
-def _prometheus(given: Mapping[str, Any]) -> ServerSettings | None:
-    if not given["prometheus_url"]:
+def _build_server_settings(flags: Mapping[str, Any]) -> ServerSettings | None:
+    if not flags["prometheus_url"]:
         return None
     server = ServerSettings(
-        url=given["prometheus_url"],
-        token_file=given["prometheus_token_file"],
-        username=given["prometheus_username"],
-        password_file=given["prometheus_password_file"],
-        ca_file=given["prometheus_ca_file"],
-        certificate_file=given["prometheus_client_tls_cert_file"],
-        key_file=given["prometheus_client_tls_key_file"],
-        headers=tuple(given["prometheus_header"]),
-        header_files=tuple(given["prometheus_header_file"]),
-        timeout_s=given["prometheus_timeout"],
-        concurrent_max=given["prometheus_concurrency"],
+        url=flags["prometheus_url"],
+        token_file=flags["prometheus_token_file"],
+        username=flags["prometheus_username"],
+        password_file=flags["prometheus_password_file"],
+        ca_file=flags["prometheus_ca_file"],
+        certificate_file=flags["prometheus_client_tls_cert_file"],
+        key_file=flags["prometheus_client_tls_key_file"],
+        headers=tuple(flags["prometheus_header"]),
+        header_files=tuple(flags["prometheus_header_file"]),
+        timeout_s=flags["prometheus_timeout"],
+        concurrent_max=flags["prometheus_concurrency"],
     )
     check_settings(server)
     return server
 
 
-def _choice(text: str) -> tuple[str, str]:
+def _parse_source(text: str) -> tuple[str, str]:
     family, separator, name = text.partition("=")
     if not separator or family not in FAMILIES:
         raise argparse.ArgumentTypeError(f"expected FAMILY=NAME with a family of {', '.join(FAMILIES)}, got {text!r}")
@@ -242,21 +242,21 @@ def _choice(text: str) -> tuple[str, str]:
     return family, name
 
 
-def _option(text: str) -> tuple[str, str, str]:
+def _parse_option(text: str) -> tuple[str, str, str]:
     matched = _OPTION.fullmatch(text)
     if matched is None:
         raise argparse.ArgumentTypeError("expected NAME.KEY=VALUE")
     return matched[1], matched[2], matched[3]
 
 
-def _header(text: str) -> tuple[str, str]:
+def _parse_header(text: str) -> tuple[str, str]:
     matched = _HEADER.fullmatch(text)
     if matched is None or not matched[2].isprintable():
         raise argparse.ArgumentTypeError("expected NAME=VALUE, or NAME=FILE for --prometheus-header-file")
     return matched[1], matched[2]
 
 
-def _count(text: str) -> int:
+def _parse_concurrency(text: str) -> int:
     if not text.isascii() or not text.isdigit() or not 1 <= int(text[:9]) <= 10_000:  # noqa: PLR2004
         raise argparse.ArgumentTypeError(f"expected an integer from 1 to 10000, got {text!r}")
     return int(text)

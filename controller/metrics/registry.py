@@ -7,7 +7,6 @@ import msgspec
 
 from controller.kube.discovery import Discovery
 from controller.kube.rest.client import RestClient
-from controller.metrics.ages import AgeInstruments, Ages
 from controller.metrics.cache import SingleFlightCache, cache_ttl_s, stale_window_s
 from controller.metrics.client import MetricsClient
 from controller.metrics.custom import CustomMetricsClient
@@ -15,20 +14,21 @@ from controller.metrics.external import ExternalMetricsClient
 from controller.metrics.http_json import HttpJsonMetricsClient
 from controller.metrics.options import API, FAMILIES, HTTP_JSON, PROMETHEUS, Family, SourceSettings
 from controller.metrics.plugins import load_plugin
-from controller.metrics.prometheus.annotated import AnnotatedMetrics, Pods
-from controller.metrics.prometheus.answers import Vector
-from controller.metrics.prometheus.catalogue import Catalogue
+from controller.metrics.prometheus.annotated import AnnotationMetricsClient, PodLister
+from controller.metrics.prometheus.catalog import Catalog
+from controller.metrics.prometheus.client import PrometheusMetricsClient
 from controller.metrics.prometheus.mapper import ResourceMapper
+from controller.metrics.prometheus.responses import Vector
 from controller.metrics.prometheus.rules import read_rules
 from controller.metrics.prometheus.sample_times import SampleTimes
-from controller.metrics.prometheus.server import Asked, PrometheusServer
+from controller.metrics.prometheus.server import PrometheusServer, QueryRequest
 from controller.metrics.prometheus.server_settings import ServerSettings
-from controller.metrics.prometheus.source import PrometheusMetricsClient
 from controller.metrics.resource.client import ResourceMetricsClient
 from controller.metrics.resource.cluster_usage import ClusterUsage, PodCounter
 from controller.metrics.resource.demand import DemandTracker
 from controller.metrics.router import Chain, MetricsRouter
-from controller.metrics.throttled_log import Complaining, ThrottledLogger
+from controller.metrics.sample_age import AgeMonitor, SampleAgeFilter
+from controller.metrics.throttled_log import LoggingClient, ThrottledLogger
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 
@@ -45,10 +45,10 @@ class Dependencies(msgspec.Struct, frozen=True, kw_only=True):
     client: RestClient
     discovery: Discovery
     clock: Clock
-    pods: Pods
+    pods: PodLister
     period_s: float
-    instruments: AgeInstruments
-    census: PodCounter | None = None
+    monitor: AgeMonitor
+    pod_counter: PodCounter | None = None
     whole_cluster: bool = False
 
     @property
@@ -57,111 +57,107 @@ class Dependencies(msgspec.Struct, frozen=True, kw_only=True):
         return asyncio.get_running_loop().time
 
 
-def combine(settings: SourceSettings, around: Dependencies) -> MetricsRouter:
+def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> MetricsRouter:
     """Build the configured clients and their router.
 
     Raises:
         ConfigurationError: The Prometheus rules, the http-json options or a plug-in are invalid.
     """
-    fresh = cache_ttl_s(around.period_s)
+    ttl_s = cache_ttl_s(deps.period_s)
     api: dict[str, MetricsClient] = {
-        "resource": _resource_metrics(around, fresh),
-        "custom": CustomMetricsClient(
-            around.client, around.discovery, around.time_s, fresh, version_valid_s=around.period_s
-        ),
-        "external": ExternalMetricsClient(around.client, around.time_s, fresh),
+        "resource": _build_resource_client(deps, ttl_s),
+        "custom": CustomMetricsClient(deps.client, deps.discovery, deps.time_s, ttl_s, version_ttl_s=deps.period_s),
+        "external": ExternalMetricsClient(deps.client, deps.time_s, ttl_s),
     }
-    prometheus = None if settings.prometheus is None else OnePrometheus(settings.prometheus, settings, around)
+    prometheus = None if settings.prometheus is None else PrometheusFactory(settings.prometheus, settings, deps)
     shared: dict[str, MetricsClient] = {}
     for name in {name for family in FAMILIES for name in settings.chain(family)} - {API}:
         if name == PROMETHEUS:
             # The Prometheus client logs its own failures, grouped by cause.
-            shared[name] = _needed(prometheus).by_rules()
+            shared[name] = _require(prometheus).build_rules_client()
             continue
         options = settings.options.get(name, {})
-        source = (
-            HttpJsonMetricsClient(options, around.time_s, fresh) if name == HTTP_JSON else load_plugin(name, options)
-        )
-        shared[name] = Complaining(source, ThrottledLogger(name, around.time_s))
-    api_logger = ThrottledLogger(API, around.time_s)
+        source = HttpJsonMetricsClient(options, deps.time_s, ttl_s) if name == HTTP_JSON else load_plugin(name, options)
+        shared[name] = LoggingClient(source, ThrottledLogger(name, deps.time_s))
+    api_logger = ThrottledLogger(API, deps.time_s)
     chains: dict[Family, Chain] = {
         family: [
-            (name, Complaining(api[family], api_logger) if name == API else shared[name])
+            (name, LoggingClient(api[family], api_logger) if name == API else shared[name])
             for name in settings.chain(family)
         ]
         for family in FAMILIES
     }
     return MetricsRouter(
         chains,
-        complaints=ThrottledLogger("all", around.time_s),
-        ages=Ages(lambda: around.clock.now().wall_ns, around.instruments, settings.sample_age_max_s),
-        annotated=_needed(prometheus).by_annotations() if settings.query_annotations else None,
+        logger=ThrottledLogger("all", deps.time_s),
+        ages=SampleAgeFilter(lambda: deps.clock.now().wall_ns, deps.monitor, settings.sample_age_max_s),
+        annotated=_require(prometheus).build_annotation_client() if settings.query_annotations else None,
     )
 
 
-def _resource_metrics(around: Dependencies, fresh: float) -> ResourceMetricsClient:
-    expected, census, cluster = DemandTracker(around.period_s), around.census, None
-    if census is not None and around.whole_cluster:
-        cluster = ClusterUsage(around.client, around.time_s, around.period_s, census, expected, fresh)
+def _build_resource_client(deps: Dependencies, ttl_s: float) -> ResourceMetricsClient:
+    demand, pod_counter, cluster = DemandTracker(deps.period_s), deps.pod_counter, None
+    if pod_counter is not None and deps.whole_cluster:
+        cluster = ClusterUsage(deps.client, deps.time_s, deps.period_s, pod_counter, demand, ttl_s)
     return ResourceMetricsClient(
-        around.client,
-        around.time_s,
-        fresh,
-        expected,
-        census,
+        deps.client,
+        deps.time_s,
+        ttl_s,
+        demand,
+        pod_counter,
         cluster,
-        period_s=around.period_s,
-        meanwhile_s=stale_window_s(around.period_s),
+        period_s=deps.period_s,
+        stale_s=stale_window_s(deps.period_s),
     )
 
 
-class OnePrometheus:
+class PrometheusFactory:
     """Builds the rule and annotation clients, which share one connection pool, bulkhead and cache."""
 
-    def __init__(self, reached: ServerSettings, settings: SourceSettings, around: Dependencies) -> None:
+    def __init__(self, server: ServerSettings, settings: SourceSettings, deps: Dependencies) -> None:
         self._settings = settings
-        self._around = around
-        self._server = PrometheusServer(reached)
-        self._complaints = ThrottledLogger(self._server.place, around.time_s)
-        self._queries: SingleFlightCache[Asked, Vector] = SingleFlightCache(
-            lambda asked: self._server.query(*asked), around.time_s, cache_ttl_s(around.period_s)
+        self._deps = deps
+        self._server = PrometheusServer(server)
+        self._logger = ThrottledLogger(self._server.name, deps.time_s)
+        self._queries: SingleFlightCache[QueryRequest, Vector] = SingleFlightCache(
+            lambda request: self._server.query(*request), deps.time_s, cache_ttl_s(deps.period_s)
         )
-        self._times = SampleTimes(self._queries.get, self._complaints, enabled=settings.sample_times)
+        self._times = SampleTimes(self._queries.get, self._logger, enabled=settings.sample_times)
 
-    def by_rules(self) -> PrometheusMetricsClient:
+    def build_rules_client(self) -> PrometheusMetricsClient:
         """Build the client for the rules file. Raise RulesError if the file is invalid."""
-        around, settings = self._around, self._settings
+        deps, settings = self._deps, self._settings
         rules = read_rules(settings.rules_file)
-        mapper = ResourceMapper(around.client, around.time_s)
-        catalogue = Catalogue(
+        mapper = ResourceMapper(deps.client, deps.time_s)
+        catalog = Catalog(
             self._server,
             mapper,
             rules.custom,
             rules.external,
-            time_s=around.time_s,
-            wall_s=lambda: around.clock.now().wall_ns / NANOSECONDS,
+            time_s=deps.time_s,
+            wall_s=lambda: deps.clock.now().wall_ns / NANOSECONDS,
             relist_s=settings.relist_s,
             age_max_s=settings.series_age_max_s,
-            complaints=self._complaints,
+            logger=self._logger,
         )
         return PrometheusMetricsClient(
             self._server,
             rules,
             mapper,
-            catalogue,
-            around.discovery,
-            around.pods,
+            catalog,
+            deps.discovery,
+            deps.pods,
             self._queries,
             self._times,
-            self._complaints,
+            self._logger,
         )
 
-    def by_annotations(self) -> AnnotatedMetrics:
+    def build_annotation_client(self) -> AnnotationMetricsClient:
         """Build the client for PromQL in HPA annotations."""
-        return AnnotatedMetrics(self._server, self._around.pods, self._queries, self._times, self._complaints)
+        return AnnotationMetricsClient(self._server, self._deps.pods, self._queries, self._times, self._logger)
 
 
-def _needed(prometheus: OnePrometheus | None) -> OnePrometheus:
+def _require(prometheus: PrometheusFactory | None) -> PrometheusFactory:
     if prometheus is None:
         raise ValueError("--prometheus-url is required")
     return prometheus

@@ -6,11 +6,11 @@ from typing import Final
 import msgspec
 
 from controller.api.observed import ReadFailure, Reading
-from controller.metrics.ages import Ages
 from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricsClient, ResourceQuery
 from controller.metrics.options import API, Family
-from controller.metrics.prometheus.annotated import AnnotatedMetrics
-from controller.metrics.throttled_log import UNREADABLE, ThrottledLogger
+from controller.metrics.prometheus.annotated import AnnotationMetricsClient
+from controller.metrics.sample_age import SampleAgeFilter
+from controller.metrics.throttled_log import READ_FAILED, ThrottledLogger
 
 ANNOTATED: Final = "annotation"
 """The source name reported for PromQL from HPA annotations."""
@@ -26,35 +26,35 @@ class MetricsRouter:
         self,
         chains: Mapping[Family, Chain],
         *,
-        complaints: ThrottledLogger,
-        ages: Ages,
-        annotated: AnnotatedMetrics | None = None,
+        logger: ThrottledLogger,
+        ages: SampleAgeFilter,
+        annotated: AnnotationMetricsClient | None = None,
     ) -> None:
         """Create a router. Queries with PromQL go to `annotated`, and fail if it is None."""
         self._ages = ages
         self._annotated = annotated
         self._chains = chains
-        self._complaints = complaints
+        self._logger = logger
 
-    async def read(self, question: MetricQuery) -> Reading:
+    async def read(self, query: MetricQuery) -> Reading:
         """Read a metric. Only `MetricNotFound` falls back to the next client; a failure does not."""
-        family = _FAMILIES.get(type(question), "custom")
+        family = _FAMILIES.get(type(query), "custom")
         chain = self._chains[family]
-        if not isinstance(question, ResourceQuery) and question.query is not None:
+        if not isinstance(query, ResourceQuery) and query.promql is not None:
             if self._annotated is None:
                 return ReadFailure("query annotations are disabled; set --allow-query-annotations")
-            return self._told(family, ANNOTATED, question.namespace, await self._annotated.read(question))
+            return self._postprocess(family, ANNOTATED, query.namespace, await self._annotated.read(query))
         unknown: list[str] = []
         for name, source in chain:
-            answer = await source.read(question)
-            if not isinstance(answer, MetricNotFound):
-                return self._told(family, name, question.namespace, answer)
-            unknown.append(answer.message if len(chain) == 1 else f"{name}: {answer.message}")
+            result = await source.read(query)
+            if not isinstance(result, MetricNotFound):
+                return self._postprocess(family, name, query.namespace, result)
+            unknown.append(result.message if len(chain) == 1 else f"{name}: {result.message}")
         text = "; ".join(unknown)
         names = [name for name, _ in chain]
-        asked = ", ".join(names)
-        self._complaints.say(UNREADABLE, text, text, place=asked, namespace=question.namespace)
-        return ReadFailure(text, "" if API in names else asked)
+        sources = ", ".join(names)
+        self._logger.report(READ_FAILED, text, text, name=sources, namespace=query.namespace)
+        return ReadFailure(text, "" if API in names else sources)
 
     async def close(self) -> None:
         """Close each client once, even if it serves several families."""
@@ -63,12 +63,12 @@ class MetricsRouter:
         if self._annotated is not None:
             await self._annotated.close()
 
-    def _told(self, family: Family, source: str, namespace: str, reading: Reading) -> Reading:
+    def _postprocess(self, family: Family, source: str, namespace: str, reading: Reading) -> Reading:
         """Set the reading's origin and drop old samples."""
         if source != API:
             reading = msgspec.structs.replace(reading, origin=source)
-        checked = self._ages.checked(family, source, reading)
-        if isinstance(checked, ReadFailure) and checked is not reading:
+        filtered = self._ages.apply(family, source, reading)
+        if isinstance(filtered, ReadFailure) and filtered is not reading:
             cause = f"age {family} {source}"
-            self._complaints.say(UNREADABLE, checked.message, cause, place=source, namespace=namespace)
-        return checked
+            self._logger.report(READ_FAILED, filtered.message, cause, name=source, namespace=namespace)
+        return filtered

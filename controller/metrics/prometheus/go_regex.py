@@ -22,20 +22,22 @@ class GoRegex:
         import re2  # noqa: PLC0415  # Saves 3 MB when no rules are configured.
 
         if _ANY_BYTE.search(text) is not None:
-            raise RegexError(f"{text!r} is no regular expression: \\C is not supported")
+            raise RegexError(f"{text!r} is not a valid regular expression: \\C is not supported")
         names = _NAMED_GROUP.findall(text)
         if len(names) > len(set(names)):
             # Go uses whichever group matched, but RE2 exposes only the first.
-            twice = next(name for index, name in enumerate(names) if name in names[:index])
-            raise RegexError(f"{text!r}: a group named {twice!r} is there twice, which is not supported")
+            duplicate = next(name for index, name in enumerate(names) if name in names[:index])
+            raise RegexError(
+                f"{text!r}: a group named {duplicate!r} is specified more than once, which is not supported"
+            )
         options = re2.Options()
         options.log_errors = False
         try:
             # Use bytes: with str, the library spends most of its time converting offsets.
             self._compiled = re2.compile(text.encode(), options)
         except (re2.error, UnicodeEncodeError) as error:
-            said = error.args[0].decode() if isinstance(error, re2.error) else str(error)
-            raise RegexError(f"{text!r} is no regular expression: {said}") from error
+            message = error.args[0].decode() if isinstance(error, re2.error) else str(error)
+            raise RegexError(f"{text!r} is not a valid regular expression: {message}") from error
         self.groups: int = self._compiled.groups
         self._numbers: dict[str, int] = {name.decode(): number for name, number in self._compiled.groupindex.items()}
 
@@ -48,14 +50,14 @@ class GoRegex:
         """Return whether `text` contains a match."""
         return self._compiled.search(text.encode()) is not None
 
-    def named(self, text: str) -> dict[str, str] | None:
+    def find_groups(self, text: str) -> dict[str, str] | None:
         """Return the named groups of the first match, or None. Unmatched groups are empty."""
         found = self._compiled.search(text.encode())
         return (
             None if found is None else {name: (found[number] or b"").decode() for name, number in self._numbers.items()}
         )
 
-    def expanded(self, template: str, text: str) -> str | None:
+    def expand(self, template: str, text: str) -> str | None:
         """Substitute `$1`, `${1}` and `${name}` like Go's `Expand`, or return None if `text` does not match.
 
         Unknown and unmatched groups expand to the empty string.
@@ -64,11 +66,11 @@ class GoRegex:
         if found is None:
             return None
 
-        def one(reference: re.Match[str]) -> str:
+        def substitute(reference: re.Match[str]) -> str:
             if reference[1]:
                 return "$"
             name = reference[2] or reference[3]
             number = int(name) if _NUMBER.fullmatch(name) else self._numbers.get(name)
             return "" if number is None or number > self.groups else (found[number] or b"").decode()
 
-        return _REFERENCE.sub(one, template)
+        return _REFERENCE.sub(substitute, template)

@@ -5,8 +5,8 @@ from typing import Final
 
 from controller.metrics.prometheus.go_regex import GoRegex, RegexError
 from controller.metrics.prometheus.mapper import ResourceNames
-from controller.metrics.prometheus.rules import GroupResource, Mapping
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.rules import GroupResource, ResourceMapping
+from controller.metrics.prometheus.template_lexer import TemplateError
 
 NAMESPACES: Final = GroupResource("", "namespaces")
 PODS: Final = GroupResource("", "pods")
@@ -24,7 +24,7 @@ class LabelMapping:
     groups, it produces a pattern that matches labels.
     """
 
-    def __init__(self, mapping: Mapping, names: ResourceNames) -> None:
+    def __init__(self, mapping: ResourceMapping, names: ResourceNames) -> None:
         """Resolve the mapping. Raise MappingError for an unknown resource or an invalid template."""
         self._mapping = mapping
         self._names = names
@@ -33,10 +33,10 @@ class LabelMapping:
         for label, wanted in mapping.overrides:
             found = names.find(wanted)
             if found is None:
-                raise MappingError(f"the API server serves no resource {wanted}, which the label {label!r} is to name")
+                raise MappingError(f"unknown API resource {wanted} in the override for label {label!r}")
             self._resources[label] = found
             self._labels[found] = label
-        self._pattern = self._recogniser()
+        self._pattern = self._build_pattern()
 
     def resources_of(self, labels: Iterable[str]) -> set[GroupResource]:
         """Return the resources that these labels refer to."""
@@ -46,39 +46,39 @@ class LabelMapping:
         """Return the label for a resource. Raise MappingError if the rule defines none."""
         label = self._labels.get(resource)
         if label is None:
-            label = self._labels[resource] = self._templated(resource)
+            label = self._labels[resource] = self._render_label(resource)
         return label
 
-    def _templated(self, resource: GroupResource) -> str:
+    def _render_label(self, resource: GroupResource) -> str:
         template = self._mapping.template
         if template is None:
-            raise MappingError(f"no override of the rule is for {resource}, and it has no template")
+            raise MappingError(f"no override for {resource}, and resources.template is unset")
         group = resource.group.translate(_SANITIZED)
         try:
-            label = template.fill({"Group": group, "Resource": self._names.singular(resource.resource)})
+            label = template.render({"Group": group, "Resource": self._names.singular(resource.resource)})
         except TemplateError as error:
-            raise MappingError(f"the template {template.text!r} cannot be filled in: {error}") from error
+            raise MappingError(f"the template {template.text!r} cannot be rendered: {error}") from error
         if not label:
-            raise MappingError(f"the template {template.text!r} gives no label for {resource}")
+            raise MappingError(f"the template {template.text!r} produces no label for {resource}")
         return label
 
     def _resource(self, label: str) -> GroupResource | None:
         if label not in self._resources:
-            said = None if self._pattern is None else self._pattern.named(label)
+            groups = None if self._pattern is None else self._pattern.find_groups(label)
             self._resources[label] = (
-                None if said is None else self._names.find(GroupResource(said.get("group", ""), said["resource"]))
+                None if groups is None else self._names.find(GroupResource(groups.get("group", ""), groups["resource"]))
             )
         return self._resources[label]
 
-    def _recogniser(self) -> GoRegex | None:
+    def _build_pattern(self) -> GoRegex | None:
         template = self._mapping.template
         if template is None:
             return None
         try:
-            text = template.fill({"Group": "(?P<group>.+?)", "Resource": "(?P<resource>.+?)"})
+            text = template.render({"Group": "(?P<group>.+?)", "Resource": "(?P<resource>.+?)"})
             pattern = GoRegex(f"^{text}$")
         except (TemplateError, RegexError) as error:
-            raise MappingError(f"the template {template.text!r} recognises no labels: {error}") from error
+            raise MappingError(f"the template {template.text!r} is not a valid label pattern: {error}") from error
         if "resource" not in pattern.names:
             raise MappingError(f"the template {template.text!r} has no <<.Resource>>")
         return pattern

@@ -6,17 +6,17 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from controller.api.selectors import Selector
-from controller.metrics.prometheus.answers import PrometheusError
 from controller.metrics.prometheus.labels import MappingError
-from controller.metrics.prometheus.template_functions import quoted
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.template_functions import quote
+from controller.metrics.prometheus.template_lexer import TemplateError
 from controller.metrics.prometheus.templates import Template
 
 _LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:@-]*")
 """Object names that are safe in a query. An HPA can contain any name, and templates may insert it unquoted."""
 _ORDERED: Final = (">", "<")
-_SIGNS: Final[dict[str, str]] = {"=": "=", "!=": "!=", "in": "=~", "notin": "!~", "exists": "!=", "!": "="}
+_OPERATORS: Final[dict[str, str]] = {"=": "=", "!=": "!=", "in": "=~", "notin": "!~", "exists": "!=", "!": "="}
 """PromQL operators by selector operator. Prometheus treats a missing label as empty."""
 
 
@@ -25,12 +25,12 @@ class QueryError(Exception):
 
 
 @contextmanager
-def of_rule(line: int) -> Iterator[None]:
+def attribute_to_rule(line: int) -> Iterator[None]:
     """Convert MappingError and QueryError to a PrometheusError that names the rule's line."""
     try:
         yield
     except (MappingError, QueryError) as error:
-        message = f"the rule in line {line}: {error}"
+        message = f"the rule at line {line}: {error}"
         raise PrometheusError(message, message) from error
 
 
@@ -43,10 +43,12 @@ class Matchers:
         self.values: dict[str, str] = {}
         for requirement in () if selector is None else selector.requirements:
             if requirement.operator in _ORDERED:
-                raise QueryError(f"the metric's selector compares {requirement.key!r}, which PromQL has no matcher for")
+                raise QueryError(
+                    f"the metric's selector compares {requirement.key!r} with < or >, which PromQL matchers do not support"
+                )
             if not _LABEL.fullmatch(requirement.key):
                 raise QueryError(
-                    f"the metric's selector names {requirement.key!r}, which no Prometheus label can be called"
+                    f"the metric's selector names {requirement.key!r}, which is not a valid Prometheus label name"
                 )
             self._add(requirement.key, requirement.operator, requirement.values)
 
@@ -58,10 +60,10 @@ class Matchers:
         """Match any of the object names. Raise QueryError for an invalid name."""
         for name in names:
             if not _NAME.fullmatch(name):
-                raise QueryError(f"{name!r} cannot be the name of an object")
+                raise QueryError(f"{name!r} is not a valid object name")
         self._add(label, "=" if len(names) == 1 else "in", names)
 
-    def fill(self, template: Template, series: str, group_by: Sequence[str]) -> str:
+    def render(self, template: Template, series: str, group_by: Sequence[str]) -> str:
         """Render the query. Raise QueryError if the template fails or the result is empty."""
         values: dict[str, Any] = {
             "Series": series,
@@ -71,14 +73,14 @@ class Matchers:
             "GroupBySlice": list(group_by),
         }
         try:
-            query = template.fill(values)
+            query = template.render(values)
         except TemplateError as error:
-            raise QueryError(f"the rule's query cannot be filled in: {error}") from error
+            raise QueryError(f"the rule's query cannot be rendered: {error}") from error
         if not query.strip():
-            raise QueryError("the rule's query is empty once filled in")
+            raise QueryError("the rule's query is empty after rendering")
         return query
 
     def _add(self, label: str, operator: str, values: Sequence[str]) -> None:
         joined = "|".join(values)
-        self._texts.append(f"{label}{_SIGNS[operator]}{quoted(joined)}")
+        self._texts.append(f"{label}{_OPERATORS[operator]}{quote(joined)}")
         self.values[label] = joined

@@ -10,7 +10,7 @@ import yaml
 
 from controller.kube.errors import ConfigurationError
 from controller.metrics.prometheus.go_regex import GoRegex, RegexError
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.template_lexer import TemplateError
 from controller.metrics.prometheus.templates import Template
 from controller.util.files import describe_error
 
@@ -40,7 +40,7 @@ class GroupResource(msgspec.Struct, frozen=True, order=True):
         return f"{self.resource}.{self.group}" if self.group else self.resource
 
 
-class Mapping(msgspec.Struct, frozen=True):
+class ResourceMapping(msgspec.Struct, frozen=True):
     """A rule's `resources` section and its line number."""
 
     overrides: tuple[tuple[str, GroupResource], ...] = ()
@@ -65,24 +65,24 @@ class Rule(msgspec.Struct, frozen=True):
 
     series_query: str
     filters: tuple[SeriesFilter, ...]
-    mapping: Mapping
+    mapping: ResourceMapping
     name_pattern: GoRegex
     name_as: str
-    query: Template
+    template: Template
     line: int
 
     def metric_name(self, series: str) -> str | None:
         """Return the metric name for a series, or None if the rule does not apply to it."""
         if not all(condition.passes(series) for condition in self.filters):
             return None
-        return self.name_pattern.expanded(self.name_as, series)
+        return self.name_pattern.expand(self.name_as, series)
 
 
 class UsageRule(msgspec.Struct, frozen=True):
     """The `cpu` or `memory` entry of `resourceRules`."""
 
-    query: Template
-    mapping: Mapping
+    template: Template
+    mapping: ResourceMapping
     container_label: str
     line: int
 
@@ -110,7 +110,7 @@ def read_rules(path: str) -> Rules:
             content = file.read(FILE_BYTES_MAX + 1)
         text = content.decode()
     except (OSError, UnicodeDecodeError) as error:
-        raise RulesError(f"{path}: the rules cannot be read: {describe_error(error)}") from error
+        raise RulesError(f"{path}: cannot read rules: {describe_error(error)}") from error
     if len(content) > FILE_BYTES_MAX:
         raise RulesError(f"{path}: the file is larger than {FILE_BYTES_MAX} bytes")
     return parse_rules(text, path)
@@ -122,9 +122,9 @@ def parse_rules(text: str, source: str) -> Rules:
         root = yaml.compose(text, Loader=yaml.SafeLoader)
     except yaml.MarkedYAMLError as error:
         line = 1 + (error.problem_mark.line if error.problem_mark else 0)
-        raise RulesError(f"{source}:{line}: not YAML: {error.problem}") from error
+        raise RulesError(f"{source}:{line}: invalid YAML: {error.problem}") from error
     except (yaml.YAMLError, RecursionError) as error:
-        raise RulesError(f"{source}:1: not YAML: {' '.join(str(error).split())}") from error
+        raise RulesError(f"{source}:1: invalid YAML: {' '.join(str(error).split())}") from error
     reader = _Reader(source)
     if root is None:
         raise RulesError(f"{source}:1: the file is empty")
@@ -156,9 +156,9 @@ class _Reader:
         found: dict[str, yaml.Node] = {}
         for key, value in self._pairs(node):
             if key.value not in known:
-                raise self.error(key, f"unknown field {key.value!r}; known are {', '.join(sorted(known))}")
+                raise self.error(key, f"unknown field {key.value!r}; expected one of {', '.join(sorted(known))}")
             if key.value in found:
-                raise self.error(key, f"the field {key.value!r} is there twice")
+                raise self.error(key, f"the field {key.value!r} is specified more than once")
             found[key.value] = value
         return found
 
@@ -166,14 +166,14 @@ class _Reader:
         if node is None or self.is_null(node):
             return
         if not isinstance(node, yaml.SequenceNode):
-            raise self.error(node, "a list is needed here")
+            raise self.error(node, "expected a list")
         yield from node.value
 
     def text(self, node: yaml.Node | None) -> str:
         if node is None or self.is_null(node):
             return ""
         if not isinstance(node, yaml.ScalarNode):
-            raise self.error(node, "a text is needed here")
+            raise self.error(node, "expected a string")
         text = str(node.value)
         if not text.isascii() and any("\ud800" <= character <= "\udfff" for character in text):
             raise self.error(node, f"unpaired surrogate in {text!r}")
@@ -183,7 +183,7 @@ class _Reader:
         fields = self.fields(node, {"seriesQuery", "seriesFilters", "resources", "name", "metricsQuery"})
         name = self.fields(fields.get("name"), {"matches", "as"})
         matches = self.text(name.get("matches"))
-        pattern = self._made(name.get("matches", node), GoRegex, matches or ".*")
+        pattern = self._convert(name.get("matches", node), GoRegex, matches or ".*")
         filters = tuple(self._filter(item) for item in self.items(fields.get("seriesFilters")))
         name_as = self.text(name.get("as"))
         if not name_as:
@@ -219,7 +219,7 @@ class _Reader:
         return UsageRules(
             self._usage_rule(fields["cpu"]),
             self._usage_rule(fields["memory"]),
-            0 if window is None else self._made(window, _duration_ns, self.text(window)),
+            0 if window is None else self._convert(window, _parse_duration_ns, self.text(window)),
         )
 
     def _usage_rule(self, node: yaml.Node) -> UsageRule:
@@ -233,7 +233,7 @@ class _Reader:
             node.start_mark.line + 1,
         )
 
-    def _mapping(self, node: yaml.Node | None) -> Mapping:
+    def _mapping(self, node: yaml.Node | None) -> ResourceMapping:
         fields = self.fields(node, {"template", "overrides", "namespaced"})
         overrides: dict[str, GroupResource] = {}
         for key, value in self._pairs(fields.get("overrides")):
@@ -242,23 +242,25 @@ class _Reader:
             if not resource:
                 raise self.error(key, f"the override of the label {key.value!r} names no resource")
             if key.value in overrides:
-                raise self.error(key, f"the label {key.value!r} is there twice")
+                raise self.error(key, f"the label {key.value!r} is specified more than once")
             overrides[str(key.value)] = GroupResource(self.text(named.get("group")), resource)
         template = fields.get("template")
         namespaced = fields.get("namespaced")
-        return Mapping(
+        return ResourceMapping(
             tuple(overrides.items()),
             self._template(template, template, LABEL_FIELDS, "template") if template and self.text(template) else None,
-            namespaced=namespaced is None or self.is_null(namespaced) or self._truth(namespaced),
+            namespaced=namespaced is None or self.is_null(namespaced) or self._parse_bool(namespaced),
             line=node.start_mark.line + 1 if node is not None else 0,
         )
 
-    def _check_labels(self, node: yaml.Node, mapping: Mapping, *needed: str) -> None:
+    def _check_labels(self, node: yaml.Node, mapping: ResourceMapping, *required: str) -> None:
         """Reject a rule that maps no label to a required resource."""
         overridden = {wanted.resource.lower().removesuffix("s") for _, wanted in mapping.overrides if not wanted.group}
-        for singular in needed:
+        for singular in required:
             if mapping.template is None and singular not in overridden:
-                raise self.error(node, f"no label is mapped to {singular}: set resources.overrides or resources.template")
+                raise self.error(
+                    node, f"no label is mapped to {singular}: set resources.overrides or resources.template"
+                )
 
     def _filter(self, node: yaml.Node) -> SeriesFilter:
         fields = self.fields(node, {"is", "isNot"})
@@ -266,7 +268,7 @@ class _Reader:
         if len(texts) != 1:
             raise self.error(node, "a filter must have either `is` or `isNot`")
         ((name, text),) = texts.items()
-        return SeriesFilter(self._made(fields[name], GoRegex, text), positive=name == "is")
+        return SeriesFilter(self._convert(fields[name], GoRegex, text), positive=name == "is")
 
     def _template(self, parent: yaml.Node, node: yaml.Node | None, known: tuple[str, ...], name: str) -> Template:
         text = self.text(node)
@@ -279,31 +281,31 @@ class _Reader:
             below = 1 if isinstance(node, yaml.ScalarNode) and node.style in ("|", ">") else 0
             raise self.error(node, f"{name}: {error}", error.line + below) from error
 
-    def _truth(self, node: yaml.Node) -> bool:
+    def _parse_bool(self, node: yaml.Node) -> bool:
         if node.tag != "tag:yaml.org,2002:bool":
-            raise self.error(node, "true or false is needed here")
+            raise self.error(node, "expected true or false")
         return str(node.value).lower() in ("true", "yes", "on")
 
     def _pairs(self, node: yaml.Node | None) -> Iterator[tuple[Any, yaml.Node]]:
         if node is None or self.is_null(node):
             return
         if not isinstance(node, yaml.MappingNode):
-            raise self.error(node, "a mapping is needed here")
+            raise self.error(node, "expected a mapping")
         for key, value in node.value:
             if not isinstance(key, yaml.ScalarNode):
-                raise self.error(key, "a text is needed as key")
+                raise self.error(key, "expected a string key")
             if key.tag == "tag:yaml.org,2002:merge":
                 raise self.error(key, "the merge key << is not supported; write its fields out")
             yield key, value
 
-    def _made(self, node: yaml.Node, make: Callable[[str], T], text: str) -> T:
+    def _convert(self, node: yaml.Node, convert: Callable[[str], T], text: str) -> T:
         try:
-            return make(text)
+            return convert(text)
         except (RegexError, ValueError) as error:
             raise self.error(node, str(error)) from error
 
 
-def _duration_ns(text: str) -> int:
+def _parse_duration_ns(text: str) -> int:
     """Parse a Prometheus duration, such as `5m`, `1h30m` or `0`, to nanoseconds."""
     matched = _DURATION.fullmatch(text)
     if text == "0":

@@ -9,8 +9,8 @@ import msgspec
 from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import Query, parse_query
 from controller.api.promql.rendering import Selector
-from controller.metrics.prometheus.answers import PrometheusError, Vector
-from controller.metrics.prometheus.server import Asked
+from controller.metrics.prometheus.responses import PrometheusError, Vector
+from controller.metrics.prometheus.server import QueryRequest
 from controller.metrics.throttled_log import ThrottledLogger
 from controller.util.timestamps import NANOSECONDS
 
@@ -26,7 +26,7 @@ class Times(msgspec.Struct, frozen=True):
     labels: tuple[str, ...] = ()
     oldest_ns: tuple[tuple[Selector, Mapping[tuple[str, ...], int]], ...] | None = None
 
-    def of(self, labels: Mapping[str, str], evaluated_ns: int) -> int | None:
+    def lookup(self, labels: Mapping[str, str], evaluated_ns: int) -> int | None:
         """Return the oldest scrape time behind the result with these labels, or None if unknown.
 
         A query without selectors has its evaluation time. An instant selector without series is ignored. A range
@@ -40,7 +40,7 @@ class Times(msgspec.Struct, frozen=True):
         found: list[int] = []
         for selector, oldest_ns in self.oldest_ns:
             # Series without the grouping labels may contribute to every result.
-            at_ns = [oldest_ns[one] for one in {key, ("",) * len(key)} if one in oldest_ns]
+            at_ns = [oldest_ns[item] for item in {key, ("",) * len(key)} if item in oldest_ns]
             if not at_ns and selector.ranged:
                 return None
             found += at_ns
@@ -57,13 +57,13 @@ class SampleTimes:
     """Looks up scrape times with one `timestamp()` query per series selector."""
 
     def __init__(
-        self, ask: Callable[[Asked], Awaitable[Vector]], complaints: ThrottledLogger, *, enabled: bool
+        self, run_query: Callable[[QueryRequest], Awaitable[Vector]], logger: ThrottledLogger, *, enabled: bool
     ) -> None:
-        self._ask = ask
-        self._complaints = complaints
+        self._run_query = run_query
+        self._logger = logger
         self._enabled = enabled
 
-    async def of(self, query: Query | str, labels: Sequence[str], kind: Hashable) -> Times:
+    async def lookup(self, query: Query | str, labels: Sequence[str], group: Hashable) -> Times:
         """Return the scrape times of a query, grouped by `labels`. Failures are logged and give unknown times.
 
         `group` is the query's bulkhead group.
@@ -73,20 +73,20 @@ class SampleTimes:
         try:
             selectors = (parse_query(query) if isinstance(query, str) else query).selectors
         except PromqlError as error:
-            self._complaints.say("the age of samples is not known", str(error), "age parser")
+            self._logger.report("cannot determine sample age", str(error), "age parser")
             return Times()
         if selectors is None or len(selectors) > SELECTORS_MAX:
             return Times()
         grouping = f" by ({', '.join(labels)}) " if labels else ""
         try:
             vectors = await asyncio.gather(
-                *(self._ask((f"min{grouping}(timestamp({selector.text}))", kind)) for selector in selectors)
+                *(self._run_query((f"min{grouping}(timestamp({selector.text}))", group)) for selector in selectors)
             )
         except PrometheusError as error:
-            self._complaints.say("the age of samples is not known", str(error), f"age {error.cause}")
+            self._logger.report("cannot determine sample age", str(error), f"age {error.cause}")
             return Times()
         names = tuple(labels)
-        return Times(names, tuple(zip(selectors, (_by_labels(one, names) for one in vectors), strict=True)))
+        return Times(names, tuple(zip(selectors, (_by_labels(item, names) for item in vectors), strict=True)))
 
 
 def _by_labels(vector: Vector, labels: tuple[str, ...]) -> dict[tuple[str, ...], int]:

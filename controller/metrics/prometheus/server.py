@@ -13,15 +13,15 @@ from yarl import URL
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
 from controller.metrics.bulkhead import Bulkhead, BulkheadError
-from controller.metrics.http import SecretError, read_secret, sessions_to
-from controller.metrics.prometheus.answers import (
-    Family,
+from controller.metrics.http import SecretError, build_sessions, read_secret
+from controller.metrics.prometheus.responses import (
     PrometheusError,
+    SeriesFamily,
     Vector,
     decode_families,
     decode_vector,
     is_error,
-    shown,
+    sanitize,
 )
 from controller.metrics.prometheus.server_settings import ServerSettings
 from controller.util.version import USER_AGENT
@@ -29,12 +29,12 @@ from controller.util.version import USER_AGENT
 QUERY_BYTES_MAX: Final = 16 * 1024 * 1024
 LISTING_BYTES_MAX: Final = 256 * 1024 * 1024
 _GET_QUERY_MAX: Final = 3_000
-_DECODED_IN_ANY_CASE: Final = (200, 400)
+_ALWAYS_DECODED: Final = (200, 400)
 """With these statuses, a body that is not from Prometheus suggests a wrong --prometheus-url."""
 
 _DECODED_ON_LOOP_MAX: Final = 256 * 1024
 
-Asked = tuple[str, Hashable]
+QueryRequest = tuple[str, Hashable]
 """A PromQL query and its bulkhead group."""
 
 
@@ -47,8 +47,8 @@ class PrometheusServer:
         self._queries = Bulkhead(settings.concurrent_max, settings.timeout_s)
         # Listing series is slower than a query on a large server, and normally runs in the background.
         self._listings = Bulkhead(max(1, settings.concurrent_max // 2), 3 * settings.timeout_s)
-        self._sessions = sessions_to(
-            self.place,
+        self._sessions = build_sessions(
+            self.name,
             tls=self._base.scheme == "https",
             ca_file=settings.ca_file,
             certificate_file=settings.certificate_file,
@@ -56,7 +56,7 @@ class PrometheusServer:
         )
 
     @property
-    def place(self) -> str:
+    def name(self) -> str:
         """The server's name in messages and logs."""
         return f"Prometheus at {self._base}"
 
@@ -69,82 +69,80 @@ class PrometheusServer:
             PrometheusError: The request failed or the response is unusable.
         """
         permit = self._queries.permit(text, group)
-        status, body = await self._ask("api/v1/query", {"query": text}, QUERY_BYTES_MAX, permit)
+        status, body = await self._request("api/v1/query", {"query": text}, QUERY_BYTES_MAX, permit)
         if len(body) > _DECODED_ON_LOOP_MAX:
             return await asyncio.to_thread(decode_vector, status, body)
         return decode_vector(status, body)
 
-    async def families(self, selector: str, start_s: float) -> tuple[Family, ...]:
+    async def list_families(self, selector: str, start_s: float) -> tuple[SeriesFamily, ...]:
         """List the series that matched `selector` since `start_s` (Unix time). Raise PrometheusError on failure."""
-        asked = {"match[]": selector, "start": f"{start_s:.3f}"}
-        status, body = await self._ask("api/v1/series", asked, LISTING_BYTES_MAX, self._listings.permit(selector))
+        params = {"match[]": selector, "start": f"{start_s:.3f}"}
+        status, body = await self._request("api/v1/series", params, LISTING_BYTES_MAX, self._listings.permit(selector))
         return await asyncio.to_thread(decode_families, status, body)
 
     async def close(self) -> None:
         """Close the connections."""
         await self._sessions.close()
 
-    async def _ask(
-        self, path: str, asked: dict[str, str], bytes_max: int, permit: AbstractAsyncContextManager[None]
+    async def _request(
+        self, path: str, params: dict[str, str], bytes_max: int, permit: AbstractAsyncContextManager[None]
     ) -> tuple[int, bytes]:
         """Return the response's status and body, which may be a Prometheus error document."""
         try:
             async with permit, await self._sessions.current() as http:
-                headers = self._headers()
+                headers = self._build_headers()
                 # Prefer GET, because some proxies reject POST.
-                short = sum(map(len, asked.values())) <= _GET_QUERY_MAX
+                use_get = sum(map(len, params.values())) <= _GET_QUERY_MAX
                 async with http.request(
-                    "GET" if short else "POST",
+                    "GET" if use_get else "POST",
                     self._base / path,
-                    params=asked if short else None,
-                    data=None if short else asked,
+                    params=params if use_get else None,
+                    data=None if use_get else params,
                     headers=headers,
                     allow_redirects=False,
                 ) as response:
-                    return response.status, await self._body(response, bytes_max)
+                    return response.status, await self._read_body(response, bytes_max)
         except BulkheadError as error:
-            raise PrometheusError(f"{self.place}: {error}", "timeout") from error
+            raise PrometheusError(f"{self.name}: {error}", "timeout") from error
         except CertificatesError as error:
-            raise PrometheusError(f"{self.place}: {error}", "tls") from error
+            raise PrometheusError(f"{self.name}: {error}", "tls") from error
         except TRANSPORT_ERRORS as error:
-            raise PrometheusError(f"{self.place}: {to_transport_error(error)}", "transport") from clear_tracebacks(
-                error
-            )
+            raise PrometheusError(f"{self.name}: {to_transport_error(error)}", "transport") from clear_tracebacks(error)
 
-    async def _body(self, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
+    async def _read_body(self, response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
         status = response.status
         if 300 <= status < 400:  # noqa: PLR2004
             # Drop the query string. It often differs per request, which would create a new event each time.
-            goal = shown(response.headers.get("Location", "nowhere").partition("?")[0])
+            location = sanitize(response.headers.get("Location", "nowhere").partition("?")[0])
             raise PrometheusError(
-                f"{self.place} returned a redirect to {goal}, which is not followed; check --prometheus-url",
+                f"{self.name} returned a redirect to {location}, which is not followed; check --prometheus-url",
                 "redirection",
             )
         read = bytearray()
         async for part in response.content.iter_any():
             read += part
             if len(read) > bytes_max:
-                raise PrometheusError(f"the answer of {self.place} is larger than {bytes_max} bytes", "size")
+                raise PrometheusError(f"the response from {self.name} is larger than {bytes_max} bytes", "size")
         body = bytes(read)
-        if status not in _DECODED_IN_ANY_CASE and not (len(body) <= _DECODED_ON_LOOP_MAX and is_error(body)):
-            start = shown(body[:80].decode(errors="replace"))
-            raise PrometheusError(f"{self.place} answered with HTTP status {status}: {start}", f"status {status}")
+        if status not in _ALWAYS_DECODED and not (len(body) <= _DECODED_ON_LOOP_MAX and is_error(body)):
+            start = sanitize(body[:80].decode(errors="replace"))
+            raise PrometheusError(f"{self.name} returned HTTP status {status}: {start}", f"status {status}")
         return body
 
-    def _headers(self) -> CIMultiDict[str]:
+    def _build_headers(self) -> CIMultiDict[str]:
         settings = self._settings
         headers = CIMultiDict([("User-Agent", USER_AGENT), ("Accept", "application/json"), *settings.headers])
         for name, path in settings.header_files:
-            headers[name] = self._secret(path)
+            headers[name] = self._read_secret(path)
         if settings.token_file:
-            headers["Authorization"] = f"Bearer {self._secret(settings.token_file)}"
+            headers["Authorization"] = f"Bearer {self._read_secret(settings.token_file)}"
         elif settings.username:
-            pair = f"{settings.username}:{self._secret(settings.password_file)}".encode()
+            pair = f"{settings.username}:{self._read_secret(settings.password_file)}".encode()
             headers["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
         return headers
 
-    def _secret(self, path: str) -> str:
+    def _read_secret(self, path: str) -> str:
         try:
-            return read_secret(path, self.place)
+            return read_secret(path, self.name)
         except SecretError as error:
             raise PrometheusError(str(error), f"file {path}") from error

@@ -37,19 +37,19 @@ def check_settings(settings: ServerSettings) -> None:
     if not usable:
         raise ValueError(f"invalid --prometheus-url {settings.url!r}: expected a URL such as http://prometheus:9090")
     if parts.username or parts.password:
-        raise ValueError("--prometheus-url: no user or password may stand there; use --prometheus-password-file")
+        raise ValueError("--prometheus-url: the URL must not contain credentials; use --prometheus-password-file")
     if parts.query or parts.fragment:
         raise ValueError("--prometheus-url must not have a query string or fragment")
     if bool(settings.username) is not bool(settings.password_file):
-        raise ValueError("--prometheus-username and --prometheus-password-file belong together")
+        raise ValueError("--prometheus-username and --prometheus-password-file must be set together")
     if settings.username and settings.token_file:
-        raise ValueError("--prometheus-token-file and --prometheus-username exclude each other")
+        raise ValueError("--prometheus-token-file and --prometheus-username are mutually exclusive")
     if bool(settings.certificate_file) is not bool(settings.key_file):
-        raise ValueError("--prometheus-client-tls-cert-file and --prometheus-client-tls-key-file belong together")
+        raise ValueError("--prometheus-client-tls-cert-file and --prometheus-client-tls-key-file must be set together")
     for flag, headers in (
         ("--prometheus-header", settings.headers),
         ("--prometheus-header-file", settings.header_files),
     ):
         for name, _ in headers:
             if not _HEADER_NAME.fullmatch(name):
-                raise ValueError(f"{flag}: {name!r} is no name of a header")
+                raise ValueError(f"{flag}: {name!r} is not a valid header name")

@@ -7,7 +7,7 @@ from typing import Any, Final
 from controller.api.promql.literals import needs_no_escape
 
 _VERB: Final = re.compile(r"%([svqd%])")
-_TAKES: Final[Mapping[str, tuple[type, ...]]] = {"s": (str, list, Mapping), "q": (str,), "d": (int,)}
+_VERB_TYPES: Final[Mapping[str, tuple[type, ...]]] = {"s": (str, list, Mapping), "q": (str,), "d": (int,)}
 NO_VALUE: Final = "<no value>"
 """Go's output for a missing map key."""
 
@@ -15,7 +15,7 @@ Value = Any
 """A string, integer, boolean, list or map of strings, or None for a missing map key."""
 
 
-def printed(value: Value) -> str:
+def format_value(value: Value) -> str:
     """Format a value like Go: lists as `[a b]` and maps as `map[k:v]`, sorted by key."""
     match value:
         case None:
@@ -25,9 +25,9 @@ def printed(value: Value) -> str:
         case str() | int():
             return str(value)
         case Mapping():
-            return f"map[{' '.join(f'{key}:{printed(item)}' for key, item in sorted(value.items()))}]"
+            return f"map[{' '.join(f'{key}:{format_value(item)}' for key, item in sorted(value.items()))}]"
         case _:
-            return f"[{' '.join(map(printed, value))}]"
+            return f"[{' '.join(map(format_value, value))}]"
 
 
 def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
@@ -37,10 +37,10 @@ def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
         TypeError: The number of arguments is wrong.
         ValueError: A printf format does not match its arguments.
     """
-    least, most = _ARITIES[function]
+    minimum, maximum = _ARITIES[function]
     count = len(arguments) + piped
-    if count < least or (most is not None and count > most):
-        wanted = f"{least}" if most == least else f"{least} or more"
+    if count < minimum or (maximum is not None and count > maximum):
+        wanted = f"{minimum}" if maximum == minimum else f"{minimum} or more"
         raise TypeError(f"it takes {wanted} value{'' if wanted == '1' else 's'}, not {count}")
     if function == "printf" and arguments and isinstance(arguments[0], str):
         _check_format(arguments[0], count - 1)
@@ -53,19 +53,19 @@ def _index(container: Value, *keys: Value) -> Value:
         if isinstance(container, Mapping):
             # A missing key returns the zero value, as for Go's map[string]string.
             if not isinstance(key, str):
-                raise TypeError(f"a key is a string, not {printed(key)}")
+                raise TypeError(f"a map key must be a string, not {format_value(key)}")
             container = container.get(key, "")
         elif type(key) is int and 0 <= key < _length(container):
             container = container.encode()[key] if isinstance(container, str) else container[key]
         else:
-            raise IndexError(f"{printed(container)!r} has no element {printed(key)}")
+            raise IndexError(f"{format_value(container)!r} has no element {format_value(key)}")
     return container
 
 
 def _length(value: Value) -> int:
     """Return the length. Like Go, count a string's bytes."""
     if value is None or isinstance(value, int):
-        raise TypeError(f"{printed(value)} has no length")
+        raise TypeError(f"{format_value(value)} has no length")
     return len(value.encode() if isinstance(value, str) else value)
 
 
@@ -79,47 +79,49 @@ def _print(*values: Value) -> str:
 
 
 def _as_argument(value: Value) -> str:
-    return "<nil>" if value is None else printed(value)
+    return "<nil>" if value is None else format_value(value)
 
 
-def _check_format(form: str, count: int) -> None:
-    if re.search(r"%(?![svqd%])", form.replace("%%", "")):
-        raise ValueError(f"only %s, %v, %q, %d and %% are supported, found {form!r}")
-    verbs = sum(verb != "%" for verb in _VERB.findall(form))
+def _check_format(format_string: str, count: int) -> None:
+    if re.search(r"%(?![svqd%])", format_string.replace("%%", "")):
+        raise ValueError(f"only %s, %v, %q, %d and %% are supported, found {format_string!r}")
+    verbs = sum(verb != "%" for verb in _VERB.findall(format_string))
     if verbs != count:
-        raise ValueError(f"{form!r} has {'more' if verbs > count else 'fewer'} verbs than values")
+        raise ValueError(f"{format_string!r} has {'more' if verbs > count else 'fewer'} verbs than values")
 
 
-def _printf(form: Value, *values: Value) -> str:
-    if not isinstance(form, str):
-        raise TypeError(f"the format has to be a string, not {printed(form)}")
-    _check_format(form, len(values))
+def _printf(format_string: Value, *values: Value) -> str:
+    if not isinstance(format_string, str):
+        raise TypeError(f"the format must be a string, not {format_value(format_string)}")
+    _check_format(format_string, len(values))
     rest = iter(values)
 
-    def one(matched: re.Match[str]) -> str:
+    def substitute(matched: re.Match[str]) -> str:
         if matched[1] == "%":
             return "%"
         value = next(rest)
-        if not isinstance(value, _TAKES.get(matched[1], object)) or (matched[1] == "d" and isinstance(value, bool)):
-            raise TypeError(f"{matched[0]} cannot show {printed(value)}")
-        return quoted(str(value)) if matched[1] == "q" else _as_argument(value)
+        if not isinstance(value, _VERB_TYPES.get(matched[1], object)) or (
+            matched[1] == "d" and isinstance(value, bool)
+        ):
+            raise TypeError(f"{matched[0]} cannot format {format_value(value)}")
+        return quote(str(value)) if matched[1] == "q" else _as_argument(value)
 
-    return _VERB.sub(one, form)
+    return _VERB.sub(substitute, format_string)
 
 
-def quoted(text: str) -> str:
+def quote(text: str) -> str:
     """Quote a string like `strconv.Quote`. PromQL uses the same escapes."""
     if needs_no_escape(text):
         return f'"{text}"'
     escapes = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\t": "\\t", "\r": "\\r", "\a": "\\a", "\b": "\\b"}
     escapes |= {"\f": "\\f", "\v": "\\v"}
-    shown = (
-        escapes.get(character) or (character if character.isprintable() else _escaped(character)) for character in text
+    escaped = (
+        escapes.get(character) or (character if character.isprintable() else _escape(character)) for character in text
     )
-    return f'"{"".join(shown)}"'
+    return f'"{"".join(escaped)}"'
 
 
-def _escaped(character: str) -> str:
+def _escape(character: str) -> str:
     code = ord(character)
     if code <= 0x7F:  # noqa: PLR2004 - the last ASCII character
         return f"\\x{code:02x}"
@@ -130,7 +132,9 @@ def _equal(first: Value, *others: Value) -> bool:
     """Return whether `first` equals any other value. Lists, maps and mixed types are not comparable."""
     for other in others:
         if None not in (first, other) and (type(first) is not type(other) or isinstance(first, list | Mapping)):
-            raise TypeError(f"{_kind(first)} {printed(first)} and {_kind(other)} {printed(other)} cannot be compared")
+            raise TypeError(
+                f"{_kind(first)} {format_value(first)} and {_kind(other)} {format_value(other)} cannot be compared"
+            )
         if first == other:
             return True
     return False
@@ -139,7 +143,7 @@ def _equal(first: Value, *others: Value) -> bool:
 def _kind(value: Value) -> str:
     match value:
         case bool():
-            return "the truth value"
+            return "the boolean"
         case str():
             return "the string"
         case int():
@@ -163,10 +167,10 @@ FUNCTIONS: Final[Mapping[str, Callable[..., Value]]] = {
 }
 """Functions by name. `and` and `or` are called only if they did not short-circuit."""
 
-SETTLED_BY: Final[Mapping[str, bool]] = {"and": False, "or": True}
+SHORT_CIRCUITS_ON: Final[Mapping[str, bool]] = {"and": False, "or": True}
 """The truth value at which each function stops evaluating its arguments."""
 
-NAMES_OF_FUNCTIONS: Final = ", ".join(sorted(FUNCTIONS))
+FUNCTION_NAMES: Final = ", ".join(sorted(FUNCTIONS))
 
 _ARITIES: Final[Mapping[str, tuple[int, int | None]]] = {
     "and": (1, None),

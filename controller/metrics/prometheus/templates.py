@@ -3,9 +3,9 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from controller.metrics.prometheus.template_functions import FUNCTIONS, SETTLED_BY, Value, printed
-from controller.metrics.prometheus.template_syntax import Block, Call, Literal, Path, Pipeline, parsed
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.template_functions import FUNCTIONS, SHORT_CIRCUITS_ON, Value, format_value
+from controller.metrics.prometheus.template_lexer import TemplateError
+from controller.metrics.prometheus.template_parser import Block, Call, Literal, Path, Pipeline, parse_template
 
 _TOO_DEEP: Final = "blocks or parentheses are nested too deeply"
 
@@ -17,11 +17,11 @@ class Template:
         """Parse `text`. Raise TemplateError if it is invalid or uses a root field that is not in `fields`."""
         self.text = text
         try:
-            self._nodes = parsed(text, fields)
+            self._nodes = parse_template(text, fields)
         except RecursionError as error:
             raise TemplateError(_TOO_DEEP) from error
 
-    def fill(self, values: Mapping[str, Value]) -> str:
+    def render(self, values: Mapping[str, Value]) -> str:
         """Render the template with these root fields. Raise TemplateError if evaluation fails."""
         parts: list[str] = []
         try:
@@ -41,7 +41,7 @@ def _run(nodes: list[Any], dot: Value, variables: dict[str, Value], parts: list[
                 if node.declared:
                     variables[node.declared[0]] = value
                 else:
-                    parts.append(printed(value))
+                    parts.append(format_value(value))
             case Block():
                 _run_block(node, dot, dict(variables), parts)
             case _:
@@ -54,17 +54,17 @@ def _run_block(block: Block, dot: Value, variables: dict[str, Value], parts: lis
         if declared:
             variables[declared[0]] = value
         inside = value if block.keyword == "with" else dot
-        _run(block.body if value else block.otherwise, inside if value else dot, variables, parts)
+        _run(block.body if value else block.else_body, inside if value else dot, variables, parts)
         return
     if not isinstance(value, Mapping | list | tuple | None):
-        raise TemplateError(f"range cannot go over {printed(value)!r}")
+        raise TemplateError(f"range cannot iterate over {format_value(value)!r}")
     entries = sorted(value.items()) if isinstance(value, Mapping) else list(enumerate(value or ()))
     for key, item in entries:
         # One variable gets the item, two get key and item.
         variables.update(zip(declared, (item,) if len(declared) == 1 else (key, item), strict=False))
         _run(block.body, item, dict(variables), parts)
     if not entries:
-        _run(block.otherwise, dot, variables, parts)
+        _run(block.else_body, dot, variables, parts)
 
 
 def _evaluate(node: Any, dot: Value, variables: Mapping[str, Value]) -> Value:
@@ -75,7 +75,7 @@ def _evaluate(node: Any, dot: Value, variables: Mapping[str, Value]) -> Value:
             value = variables[node.variable] if node.variable else dot
             for name in node.fields:
                 if value is not None and not isinstance(value, Mapping):
-                    raise TemplateError(f"{printed(value)!r} has no field .{name}; those at the top are behind $")
+                    raise TemplateError(f"{format_value(value)!r} has no field .{name}; use $ to access root fields")
                 value = None if value is None else value.get(name)
             return value
         case Call():
@@ -93,7 +93,7 @@ def _call(call: Call, dot: Value, variables: Mapping[str, Value], piped: tuple[V
     arguments: list[Value] = []
     for argument in call.arguments:
         arguments.append(_evaluate(argument, dot, variables))
-        if call.function in SETTLED_BY and bool(arguments[-1]) is SETTLED_BY[call.function]:
+        if call.function in SHORT_CIRCUITS_ON and bool(arguments[-1]) is SHORT_CIRCUITS_ON[call.function]:
             return arguments[-1]
     try:
         return FUNCTIONS[call.function](*arguments, *piped)

@@ -14,16 +14,16 @@ from controller.metrics.cache import SingleFlightCache
 from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, ResourceQuery
 from controller.metrics.resource.cluster_usage import REQUEST_ITEMS, ClusterUsage, PodCounter
 from controller.metrics.resource.demand import DemandTracker
-from controller.metrics.resource.pod_usage import UsageGroup, Usages, list_in, usages_in
+from controller.metrics.resource.pod_usage import UsageGroup, UsageIndex, decode_groups, list_namespace_usage
 
 PERMITS: Final = 64
-REQUEST_GAIN: Final = 2
+SELECTOR_COST_FACTOR: Final = 2
 """Cost factor of a request with a label selector, for which the server still scans the whole namespace."""
 
 LISTED_PER_S: Final = 10_000
 """The most pods to list per second in one namespace. Larger namespaces get a longer TTL."""
 
-SERVES_SHARE_MAX: Final = 1 / 3
+TTL_FRACTION_MAX: Final = 1 / 3
 """The longest TTL, as a fraction of the sync period."""
 
 _GROUP_PATH: Final = path_of("apis", "metrics.k8s.io", "v1beta1")
@@ -36,13 +36,13 @@ class ResourceMetricsClient:
         self,
         client: RestClient,
         time_s: Callable[[], float],
-        fresh_s: float,
-        expected: DemandTracker,
-        census: PodCounter | None = None,
+        ttl_s: float,
+        demand: DemandTracker,
+        pod_counter: PodCounter | None = None,
         cluster: ClusterUsage | None = None,
         *,
         period_s: float,
-        meanwhile_s: float = 0.0,
+        stale_s: float = 0.0,
     ) -> None:
         """Create a client. See `SingleFlightCache` for `ttl_s` and `stale_s`.
 
@@ -51,32 +51,32 @@ class ResourceMetricsClient:
         self._client = client
         self._bulkhead = Bulkhead(PERMITS)
         self._time_s = time_s
-        self._fresh_s = fresh_s
-        self._expected = expected
-        self._census = census
+        self._ttl_s = ttl_s
+        self._demand = demand
+        self._pod_counter = pod_counter
         self._cluster = cluster
         self._period_s = period_s
-        self._listings: SingleFlightCache[str, Usages] = SingleFlightCache(
-            self._list_namespace, time_s, self._serves_s, meanwhile_s=meanwhile_s
+        self._namespace_lists: SingleFlightCache[str, UsageIndex] = SingleFlightCache(
+            self._list_namespace, time_s, self._namespace_ttl_s, stale_s=stale_s
         )
-        self._selections: SingleFlightCache[tuple[str, str], Usages] = SingleFlightCache(
-            self._list_selected, time_s, fresh_s
+        self._selector_lists: SingleFlightCache[tuple[str, str], UsageIndex] = SingleFlightCache(
+            self._list_selected, time_s, ttl_s
         )
 
-    async def read(self, question: MetricQuery) -> MetricResult:
+    async def read(self, query: MetricQuery) -> MetricResult:
         """Read pod usage. As upstream, the selector applies to the labels of the PodMetrics, not to cached pods."""
-        if not isinstance(question, ResourceQuery):
+        if not isinstance(query, ResourceQuery):
             return ReadFailure("metrics.k8s.io serves only resource metrics")
         try:
-            groups = list(await self._groups(question))
+            groups = list(await self._groups(query))
         except DecodeError as error:
-            return ReadFailure(f"the answer cannot be understood: {error}")
+            return ReadFailure(f"invalid response: {error}")
         except NotFound as error:
             return MetricNotFound(str(error))
         except ApiError as error:
             return ReadFailure(str(error))
         try:
-            usages = await usages_in(groups)
+            usages = await decode_groups(groups)
         except DecodeError as error:
             return ReadFailure(str(error))
         return ResourceReading(tuple(sorted(usages, key=lambda usage: usage.pod)))
@@ -84,53 +84,59 @@ class ResourceMetricsClient:
     async def close(self) -> None:
         """Do nothing: the REST client is shared."""
 
-    async def _groups(self, question: ResourceQuery) -> Iterable[UsageGroup]:
-        namespace, selector = question.namespace, question.selector
-        asked_s = self._time_s()
+    async def _groups(self, query: ResourceQuery) -> Iterable[UsageGroup]:
+        namespace, selector = query.namespace, query.selector
+        start_s = self._time_s()
         try:
             usages = None if self._cluster is None else await self._cluster.usages(namespace)
             if usages is None:
-                if not self._is_worth_a_list(namespace, selector.text, asked_s):
-                    return await self._selected(namespace, selector)
-                usages = await self._listings.get(namespace)
+                if not self._should_list_namespace(namespace, selector.text, start_s):
+                    return await self._get_by_selector(namespace, selector)
+                usages = await self._namespace_lists.get(namespace)
         finally:
-            self._expected.answered(namespace, selector.text, asked_s)
-        if usages and not usages.labelled:
+            self._demand.record(namespace, selector.text, start_s)
+        if usages and not usages.has_labels:
             # This server omits labels from its responses, so it must apply the selector itself.
-            return await self._selected(namespace, selector)
-        return usages.selected(selector)
+            return await self._get_by_selector(namespace, selector)
+        return usages.select(selector)
 
-    def _is_worth_a_list(self, namespace: str, selector: str, now_s: float) -> bool:
+    def _should_list_namespace(self, namespace: str, selector: str, now_s: float) -> bool:
         """Return whether one namespace list is cheaper than separate requests for the queries expected within its TTL.
 
         An unknown selector always uses the list, because thousands of them arrive together at startup.
         """
-        if self._census is None or not self._expected.expects(namespace, selector) or self._listings.shares(namespace):
+        if (
+            self._pod_counter is None
+            or not self._demand.has_selector(namespace, selector)
+            or self._namespace_lists.is_available(namespace)
+        ):
             return True
-        few = self._census.count(namespace) // (REQUEST_GAIN * REQUEST_ITEMS)
-        return few == 0 or not self._expected.at_most(few, namespace, now_s + self._serves_s(namespace))
+        break_even = self._pod_counter.count(namespace) // (SELECTOR_COST_FACTOR * REQUEST_ITEMS)
+        return break_even == 0 or not self._demand.expects_at_most(
+            break_even, namespace, now_s + self._namespace_ttl_s(namespace)
+        )
 
-    async def _selected(self, namespace: str, selector: Selector) -> Iterable[UsageGroup]:
-        return (await self._selections.get((namespace, selector.text))).all()
+    async def _get_by_selector(self, namespace: str, selector: Selector) -> Iterable[UsageGroup]:
+        return (await self._selector_lists.get((namespace, selector.text))).all()
 
-    async def _list_namespace(self, namespace: str) -> Usages:
-        before = self._listings.known(namespace)
-        usages = Usages() if before is None else before.successor()
+    async def _list_namespace(self, namespace: str) -> UsageIndex:
+        previous = self._namespace_lists.peek(namespace)
+        usages = UsageIndex() if previous is None else previous.successor()
         async with self._bulkhead.permit(namespace):
-            await list_in(self._client, _path_of(namespace), usages)
+            await list_namespace_usage(self._client, _path_of(namespace), usages)
         return usages
 
-    def _serves_s(self, namespace: str) -> float:
-        if self._census is None:
-            return self._fresh_s
-        enough_s = self._census.count(namespace) / LISTED_PER_S
-        return max(self._fresh_s, min(enough_s, self._period_s * SERVES_SHARE_MAX))
+    def _namespace_ttl_s(self, namespace: str) -> float:
+        if self._pod_counter is None:
+            return self._ttl_s
+        paced_s = self._pod_counter.count(namespace) / LISTED_PER_S
+        return max(self._ttl_s, min(paced_s, self._period_s * TTL_FRACTION_MAX))
 
-    async def _list_selected(self, key: tuple[str, str]) -> Usages:
+    async def _list_selected(self, key: tuple[str, str]) -> UsageIndex:
         namespace, selector = key
-        usages = Usages()
+        usages = UsageIndex()
         async with self._bulkhead.permit(key):
-            await list_in(self._client, _path_of(namespace), usages, {"labelSelector": selector})
+            await list_namespace_usage(self._client, _path_of(namespace), usages, {"labelSelector": selector})
         return usages
 
 

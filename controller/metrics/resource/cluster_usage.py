@@ -12,7 +12,7 @@ from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.metrics.cache import SingleFlightCache
 from controller.metrics.resource.demand import DemandTracker
-from controller.metrics.resource.pod_usage import Usages, list_across
+from controller.metrics.resource.pod_usage import UsageIndex, list_cluster_usage
 
 REQUEST_ITEMS: Final = 200
 """The server's fixed cost per request (proxying, authentication, authorization), measured in list items."""
@@ -39,11 +39,11 @@ class PodCounter(Protocol):
         """Return the number of pods in a namespace."""
 
 
-class _Cluster(msgspec.Struct, frozen=True):
+class _ClusterList(msgspec.Struct, frozen=True):
     """One cluster-wide list, reduced to the `wanted` namespaces."""
 
     wanted: frozenset[str]
-    usages: Mapping[str, Usages]
+    usages: Mapping[str, UsageIndex]
 
 
 class ClusterUsage:
@@ -54,65 +54,65 @@ class ClusterUsage:
         client: RestClient,
         time_s: Callable[[], float],
         period_s: float,
-        census: PodCounter,
-        expected: DemandTracker,
-        fresh_s: float,
+        pod_counter: PodCounter,
+        demand: DemandTracker,
+        ttl_s: float,
     ) -> None:
         self._client = client
         self._time_s = time_s
         self._period_s = period_s
-        self._census = census
-        self._fresh_max_s = fresh_s
-        self._lists: SingleFlightCache[None, _Cluster] = SingleFlightCache(self._list, time_s, fresh_s)
-        self._expected = expected
-        self._judged_s = float("-inf")
-        self._cheaper = False
-        self._never = False
+        self._pod_counter = pod_counter
+        self._ttl_s = ttl_s
+        self._lists: SingleFlightCache[None, _ClusterList] = SingleFlightCache(self._list, time_s, ttl_s)
+        self._demand = demand
+        self._evaluated_s = float("-inf")
+        self._is_cheaper = False
+        self._is_disabled = False
         self._paused_until_s = float("-inf")
 
-    async def usages(self, namespace: str) -> Usages | None:
+    async def usages(self, namespace: str) -> UsageIndex | None:
         """Return the pod metrics of a namespace, or None if the caller must list the namespace itself."""
-        if not self._expected.knows(namespace) or not self._serves(self._time_s()):
+        if not self._demand.has_namespace(namespace) or not self._should_list(self._time_s()):
             return None
         try:
             cluster = await self._lists.get(None)
         except AuthError as error:
-            self._give_up(error, for_good=error.status == _FORBIDDEN)
+            self._fall_back(error, permanently=error.status == _FORBIDDEN)
             return None
         except (ApiError, DecodeError) as error:
-            self._give_up(error, for_good=False)
+            self._fall_back(error, permanently=False)
             return None
-        if cluster.usages and not any(usages.labelled for usages in cluster.usages.values()):
-            self._give_up(ApiError("its items have no labels"), for_good=True)
+        if cluster.usages and not any(usages.has_labels for usages in cluster.usages.values()):
+            self._fall_back(ApiError("its items have no labels"), permanently=True)
             return None
         if namespace not in cluster.wanted:
             return None  # The query came earlier than predicted.
-        return cluster.usages.get(namespace) or Usages()
+        return cluster.usages.get(namespace) or UsageIndex()
 
-    def _serves(self, now_s: float) -> bool:
-        if self._never or now_s < self._paused_until_s:
+    def _should_list(self, now_s: float) -> bool:
+        if self._is_disabled or now_s < self._paused_until_s:
             return False
-        if now_s - self._judged_s >= self._fresh_max_s:
-            self._judged_s = now_s
-            namespaces = self._expected.namespaces()
-            namespace_cost = sum(REQUEST_ITEMS + self._census.count(namespace) for namespace in namespaces)
-            cluster_cost = REQUEST_ITEMS + len(self._census)
+        if now_s - self._evaluated_s >= self._ttl_s:
+            self._evaluated_s = now_s
+            namespaces = self._demand.namespaces()
+            namespace_cost = sum(REQUEST_ITEMS + self._pod_counter.count(namespace) for namespace in namespaces)
+            cluster_cost = REQUEST_ITEMS + len(self._pod_counter)
             # Each namespace is listed once per period, but the cluster once per TTL.
-            self._cheaper = cluster_cost * self._period_s < namespace_cost * self._fresh_max_s
-        return self._cheaper
+            self._is_cheaper = cluster_cost * self._period_s < namespace_cost * self._ttl_s
+        return self._is_cheaper
 
-    async def _list(self, _: None) -> _Cluster:
-        wanted = self._expected.until(self._time_s() + self._fresh_max_s + EARLY_FRACTION * self._period_s)
-        return _Cluster(wanted, await list_across(self._client, _PATH, wanted))
+    async def _list(self, _: None) -> _ClusterList:
+        wanted = self._demand.namespaces_expected_by(self._time_s() + self._ttl_s + EARLY_FRACTION * self._period_s)
+        return _ClusterList(wanted, await list_cluster_usage(self._client, _PATH, wanted))
 
-    def _give_up(self, error: Exception, *, for_good: bool) -> None:
+    def _fall_back(self, error: Exception, *, permanently: bool) -> None:
         """Fall back to namespace lists. Only the first waiter of a failed list logs it."""
-        if self._never or self._time_s() < self._paused_until_s:
+        if self._is_disabled or self._time_s() < self._paused_until_s:
             return
-        self._never = for_good
+        self._is_disabled = permanently
         self._paused_until_s = self._time_s() + PAUSE_PERIODS * self._period_s
         _log.warning(
             "failed to list pod metrics cluster-wide, falling back to one list per namespace",
-            retry="never" if for_good else f"in {PAUSE_PERIODS * self._period_s:g} s",
+            retry="never" if permanently else f"in {PAUSE_PERIODS * self._period_s:g} s",
             error=str(error),
         )

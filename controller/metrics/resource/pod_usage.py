@@ -25,7 +25,7 @@ STALE_MAX: Final = 2
 """Rebuild the label index when it has this many times more label sets than the last list."""
 
 
-TEXT_BYTES_MAX: Final = 32 * 1024
+CHUNK_BYTES_MAX: Final = 32 * 1024
 """The size of one JSON chunk, about 100 pods."""
 
 
@@ -43,24 +43,24 @@ class UsageGroup(msgspec.Struct, eq=False, gc=False):
     def add(self, item: msgspec.Raw) -> None:
         """Append a copy of an encoded item."""
         last = self.last
-        if len(last) > TEXT_BYTES_MAX:
+        if len(last) > CHUNK_BYTES_MAX:
             self.full += (last,)
             self.last = last = bytearray(b"[")
         last += item
         last += b","
 
-    def texts(self) -> Iterator[bytearray]:
+    def chunks(self) -> Iterator[bytearray]:
         """Yield the items as JSON arrays."""
-        for text in (*self.full, self.last):
-            text[-1] = CLOSED
-            yield text
+        for chunk in (*self.full, self.last):
+            chunk[-1] = CLOSED
+            yield chunk
 
-    def keep(self, decoded: tuple[PodUsage, ...]) -> None:
+    def set_decoded(self, decoded: tuple[PodUsage, ...]) -> None:
         """Replace the JSON chunks with the decoded items."""
         self.full, self.last, self.decoded = (), bytearray(), decoded
 
 
-async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
+async def decode_groups(groups: Iterable[UsageGroup]) -> list[PodUsage]:
     """Decode the groups in order, yielding to the event loop regularly.
 
     Raises:
@@ -69,40 +69,40 @@ async def usages_in(groups: Iterable[UsageGroup]) -> list[PodUsage]:
     """
     usages: list[PodUsage] = []
     problems: list[DecodeError] = []
-    left = DECODED_PER_ITERATION
+    budget = DECODED_PER_ITERATION
     for group in groups:
         decoded = group.decoded
         if decoded is None:
             found: list[PodUsage] = []
             try:
-                for text in group.texts():
-                    if left <= 0:
+                for chunk in group.chunks():
+                    if budget <= 0:
                         await asyncio.sleep(0)
-                        left = DECODED_PER_ITERATION
-                    usages_in_text = decode_pod_usages(text)
-                    left -= len(usages_in_text)
-                    found += usages_in_text
+                        budget = DECODED_PER_ITERATION
+                    batch = decode_pod_usages(chunk)
+                    budget -= len(batch)
+                    found += batch
             except DecodeError as error:
                 problems.append(error)
-                left = 0  # Locating the malformed item took a second pass, so yield now.
+                budget = 0  # Locating the malformed item took a second pass, so yield now.
                 continue
             # A concurrent caller may have stored the same result already.
             decoded = tuple(found)
-            group.keep(decoded)
+            group.set_decoded(decoded)
         usages += decoded
     if problems:
         raise min(problems, key=str)
     return usages
 
 
-class InParts(Protocol):
+class StreamingClient(Protocol):
     """The streaming method of `RestClient`."""
 
     async def get_in_parts(
         self,
         path: str,
         traffic: RequestClass,
-        take: Callable[[memoryview], None],
+        consume: Callable[[memoryview], None],
         *,
         query: Mapping[str, str] | None = None,
     ) -> None:
@@ -111,7 +111,7 @@ class InParts(Protocol):
 
 class _LabelSet(msgspec.Struct, eq=False, gc=False):
     labels: Mapping[str, str]
-    written: list[bytes] = msgspec.field(default_factory=list)
+    encoded: list[bytes] = msgspec.field(default_factory=list)
 
 
 class LabelSets:
@@ -119,27 +119,27 @@ class LabelSets:
 
     def __init__(self) -> None:
         self._groups: LabelGroups[_LabelSet] = LabelGroups(_LabelSet)
-        self._by_writing: dict[bytes, _LabelSet] = {}
+        self._by_encoding: dict[bytes, _LabelSet] = {}
 
     def __len__(self) -> int:
         """Return the number of distinct encodings."""
-        return len(self._by_writing)
+        return len(self._by_encoding)
 
-    def learn(self, written: bytes) -> Mapping[str, str]:
+    def add(self, encoded: bytes) -> Mapping[str, str]:
         """Index and return the labels. Raise DecodeError if they are malformed."""
-        known = self._by_writing.get(written)
+        known = self._by_encoding.get(encoded)
         if known is None:
-            known = self._groups.get_or_create(decode_labels(written))
-            known.written.append(written)
-            self._by_writing[written] = known
+            known = self._groups.get_or_create(decode_labels(encoded))
+            known.encoded.append(encoded)
+            self._by_encoding[encoded] = known
         return known.labels
 
     def matching(self, selector: Selector) -> Iterator[bytes]:
         """Return the encodings of the label sets that match `selector`."""
-        return chain.from_iterable(known.written for known in self._groups.matching(selector))
+        return chain.from_iterable(known.encoded for known in self._groups.matching(selector))
 
 
-class Usages:
+class UsageIndex:
     """The pod metrics of one namespace, from one list response.
 
     Attributes:
@@ -149,7 +149,7 @@ class Usages:
     def __init__(self, label_sets: LabelSets | None = None) -> None:
         self._label_sets = LabelSets() if label_sets is None else label_sets
         self._groups: dict[bytes, UsageGroup] = {}
-        self.labelled = False
+        self.has_labels = False
 
     def add(self, items: Iterable[tuple[bytes, msgspec.Raw]]) -> None:
         """Add (encoded labels, encoded item) pairs. Items are copied, so that the response buffer can be freed.
@@ -161,18 +161,18 @@ class Usages:
         for labels, item in items:
             group = groups.get(labels)
             if group is None:
-                self.labelled = bool(self._label_sets.learn(labels)) or self.labelled
+                self.has_labels = bool(self._label_sets.add(labels)) or self.has_labels
                 group = groups[labels] = UsageGroup()
             group.add(item)
 
-    def successor(self) -> "Usages":
+    def successor(self) -> "UsageIndex":
         """Return an empty index for the next list. It reuses the label sets unless most are obsolete."""
-        return Usages(self._label_sets if len(self._label_sets) <= STALE_MAX * len(self._groups) else None)
+        return UsageIndex(self._label_sets if len(self._label_sets) <= STALE_MAX * len(self._groups) else None)
 
     def __bool__(self) -> bool:
         return bool(self._groups)
 
-    def selected(self, selector: Selector) -> Iterator[UsageGroup]:
+    def select(self, selector: Selector) -> Iterator[UsageGroup]:
         """Return the groups that match `selector`."""
         return (self._groups[labels] for labels in self._label_sets.matching(selector) if labels in self._groups)
 
@@ -181,7 +181,9 @@ class Usages:
         return self._groups.values()
 
 
-async def list_in(client: InParts, path: str, usages: Usages, query: Mapping[str, str] | None = None) -> None:
+async def list_namespace_usage(
+    client: StreamingClient, path: str, usages: UsageIndex, query: Mapping[str, str] | None = None
+) -> None:
     """List the pod metrics of one namespace into `usages`.
 
     Raises:
@@ -189,36 +191,36 @@ async def list_in(client: InParts, path: str, usages: Usages, query: Mapping[str
         DecodeError: The response is malformed. `usages` may be partly filled.
     """
 
-    def take(items: Sequence[msgspec.Raw]) -> None:
+    def consume(items: Sequence[msgspec.Raw]) -> None:
         usages.add(zip(extract_raw_labels(items), items, strict=True))
 
-    await _list(client, path, take, query)
+    await _list(client, path, consume, query)
 
 
-async def list_across(client: InParts, path: str, wanted: Container[str]) -> Mapping[str, Usages]:
+async def list_cluster_usage(client: StreamingClient, path: str, wanted: Container[str]) -> Mapping[str, UsageIndex]:
     """List pod metrics cluster-wide, and return the non-empty `wanted` namespaces.
 
     Raises:
         ApiError: The request failed.
         DecodeError: The response is malformed or an item has no namespace.
     """
-    usages: defaultdict[str, Usages] = defaultdict(Usages)
+    usages: defaultdict[str, UsageIndex] = defaultdict(UsageIndex)
 
-    def take(items: Iterable[msgspec.Raw]) -> None:
-        for namespace, placed in groupby(filter_by_namespace(wanted, items), itemgetter(0)):
-            usages[namespace].add((labels, item) for _, labels, item in placed)
+    def consume(items: Iterable[msgspec.Raw]) -> None:
+        for namespace, entries in groupby(filter_by_namespace(wanted, items), itemgetter(0)):
+            usages[namespace].add((labels, item) for _, labels, item in entries)
 
-    await _list(client, path, take)
+    await _list(client, path, consume)
     return usages
 
 
 async def _list(
-    client: InParts,
+    client: StreamingClient,
     path: str,
-    take: Callable[[list[msgspec.Raw]], None],
+    consume: Callable[[list[msgspec.Raw]], None],
     query: Mapping[str, str] | None = None,
 ) -> None:
     """Pass batches of items to `consume` as the response arrives."""
     slices = ItemSlices()
-    await client.get_in_parts(path, RequestClass.RESOURCE_METRICS, lambda part: take(slices.feed(part)), query=query)
-    take(slices.end())
+    await client.get_in_parts(path, RequestClass.RESOURCE_METRICS, lambda part: consume(slices.feed(part)), query=query)
+    consume(slices.end())

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from controller.metrics.prometheus.go_regex import GoRegex, RegexError
 from controller.metrics.prometheus.rules import QUERY_FIELDS
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.template_lexer import TemplateError
 from controller.metrics.prometheus.templates import Template
 
 if TYPE_CHECKING:
@@ -55,9 +55,9 @@ _EXPANSIONS: Final = [
     *("$10", "$é", "$-1", "a"),
 ]
 _OTHERWISE: Final = [
-    *("is not supported", "are not supported", "cannot be understood", "cannot be read", "all fields together"),
-    *("is not known here", "is not set", "has to be a function", "verbs than values", "are supported, found"),
-    *("cannot show", "cannot go over", "it takes"),
+    *("is not supported", "are not supported", "is invalid syntax", "cannot be read", "the root data"),
+    *("is not known here", "is not set", "must be a function", "verbs than values", "are supported, found"),
+    *("cannot format", "cannot iterate over", "it takes"),
 ]
 """Why we refuse what Go may take: what it knows and we do not, what it prints as wrong, or never comes to."""
 
@@ -84,7 +84,7 @@ def rule_text(seed: int, number: int) -> Json:
 
 def filled(text: Json) -> str:
     """What we fill a template to. Raises TemplateError."""
-    return Template(text["template"], QUERY_FIELDS).fill(text["values"])
+    return Template(text["template"], QUERY_FIELDS).render(text["values"])
 
 
 def unlike_rule(text: Json, theirs: Json) -> str | None:
@@ -109,7 +109,7 @@ def _unlike_expression(text: Json, theirs: Json) -> str | None:
         expression = GoRegex(text["expression"])
     except RegexError as error:
         return None if "refused" in theirs or "is there twice" in str(error) else f"we refuse it, {error}"
-    ours = [expression.expanded(text["as"], name) for name in text["names"]]
+    ours = [expression.expand(text["as"], name) for name in text["names"]]
     if ours == theirs.get("named"):
         return None
     return f"we make {ours}, Go: {theirs}"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.template_lexer import TemplateError
 from tests.conformance.reference.program import read
 from tests.conformance.reference.rule_texts import VALUES, filled, rule_text, unlike_rule
 

@@ -14,7 +14,7 @@ from tests.support.cluster.api_client import ApiError
 
 if TYPE_CHECKING:
     from controller.metrics.client import MetricQuery
-    from controller.metrics.prometheus.source import PrometheusMetricsClient
+    from controller.metrics.prometheus.client import PrometheusMetricsClient
     from tests.support.cluster.api_client import ApiClient
 
 KINDS = {

@@ -17,7 +17,7 @@ from controller.kube.config import load
 from controller.kube.discovery import Discovery
 from controller.metrics.options import SourceSettings
 from controller.metrics.prometheus.server_settings import ServerSettings
-from controller.metrics.registry import Dependencies, OnePrometheus
+from controller.metrics.registry import Dependencies, PrometheusFactory
 from controller.util.clock import SystemClock
 from tests.e2e.prometheus.both_sides import (
     SELECTORS,
@@ -36,13 +36,13 @@ from tests.support.cluster.namespaces import create_namespace, delete_namespace
 from tests.support.cluster.pods import NODE, running_status
 from tests.support.cluster.waiting import wait_until
 from tests.support.kube_clients import connected
-from tests.unit.metrics.asking import CountedAges
+from tests.support.metrics_clients import FakeAgeMonitor
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from controller.api.selectors import Selector
-    from controller.metrics.prometheus.source import PrometheusMetricsClient
+    from controller.metrics.prometheus.client import PrometheusMetricsClient
     from tests.support.cluster.api_client import ApiClient
     from tests.support.cluster.control_plane import ControlPlane
 
@@ -109,9 +109,9 @@ async def our_source(env: Environment, rules: Path) -> AsyncIterator[PrometheusM
             clock=clock,
             pods=matching,
             period_s=0.0,
-            instruments=CountedAges(),
+            monitor=FakeAgeMonitor(),
         )
-        source = OnePrometheus(reached, settings, around).by_rules()
+        source = PrometheusFactory(reached, settings, around).build_rules_client()
         try:
             yield source
         finally:
@@ -153,7 +153,7 @@ async def _known(theirs: ApiClient, ours: PrometheusMetricsClient) -> tuple[froz
             if resource not in UNREACHABLE
         )
         external = frozenset(await _listed(theirs, "external.metrics.k8s.io"))
-        known = await ours.known()
+        known = await ours.list_metrics()
         if known != (custom, external):
             raise _DisagreementError(known[0] ^ custom, known[1] ^ external)
         return known

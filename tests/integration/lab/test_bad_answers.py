@@ -13,8 +13,8 @@ import structlog
 from controller.metrics.throttled_log import PERIOD_S
 from tests.integration.lab.runs import Run, in_fast_time, running
 from tests.integration.lab.scaled_by import BEGIN, cpu, external, of_deployment, scenario
+from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
 from tests.support.raw_server import Received, answer
-from tests.unit.metrics.fake_prometheus import FakePrometheus, fake_prometheus, sample
 
 LONG_S: Final = 36_000.0
 SYNCS: Final = 10
@@ -54,18 +54,18 @@ REFUSED = b'{"status":"error","errorType":"bad_data","error":"parse error"}'
 
 CASES: Final[dict[str, tuple[Any, str, str]]] = {
     # name: the answer; what is said of it, %s being the rule's line; the cause, where two cases have the same
-    "matrix": ({"resultType": "matrix", "result": []}, "line %s: the query gives a matrix where a vector is", ""),
-    "string": ({"resultType": "string", "result": [1, "a"]}, "line %s: the query gives a string where a vector is", ""),
-    "many": (MANY, "line %s: the query gives 50000 series, more than 20000: let it aggregate", ""),
-    "refused": (answer(REFUSED, status="400 Bad Request"), "line %s: Prometheus refused the query (bad_data): ", ""),
-    "nan": ([sample("NaN")], "line %s gives NaN or infinity", ""),
-    "infinite": ([sample("-Inf"), sample("3", n="2")], "line %s gives NaN or infinity", ""),
-    "incomplete": (answer(INCOMPLETE), "the answer may be incomplete: store-1 is away", ""),
-    "redirected": (_redirected, "a redirection to http://sso.example/login, which is not followed", ""),
-    "html": (answer(b"<html>Log in</html>"), "is no answer of Prometheus, beginning with '<html>Log in</html>'", ""),
-    "gateway": (answer(b"no", status="502 Bad Gateway"), "answered with HTTP status 502: no", ""),
-    "half-open": (_half_open, "did not answer within 40 s", "timeout"),
-    "slow": (_slow, "did not answer within 40 s", "timeout"),
+    "matrix": ({"resultType": "matrix", "result": []}, "line %s: the query returned a matrix, expected a vector", ""),
+    "string": ({"resultType": "string", "result": [1, "a"]}, "line %s: the query returned a string, expected a vector", ""),
+    "many": (MANY, "line %s: the query returned 50000 series, more than 20000: add an aggregation", ""),
+    "refused": (answer(REFUSED, status="400 Bad Request"), "line %s: Prometheus rejected the query (bad_data): ", ""),
+    "nan": ([sample("NaN")], "line %s returned NaN or infinity", ""),
+    "infinite": ([sample("-Inf"), sample("3", n="2")], "line %s returned NaN or infinity", ""),
+    "incomplete": (answer(INCOMPLETE), "the response may be incomplete: store-1 is away", ""),
+    "redirected": (_redirected, "a redirect to http://sso.example/login, which is not followed", ""),
+    "html": (answer(b"<html>Log in</html>"), "is not a Prometheus response, beginning with '<html>Log in</html>'", ""),
+    "gateway": (answer(b"no", status="502 Bad Gateway"), "returned HTTP status 502: no", ""),
+    "half-open": (_half_open, "no response within 40 s", "timeout"),
+    "slow": (_slow, "no response within 40 s", "timeout"),
 }  # fmt: skip
 TWICE = "twice"
 EMPTY = "empty"
@@ -111,11 +111,11 @@ class Told:
 
 def _played(fake: FakePrometheus) -> None:
     for name, (said, _, _) in CASES.items():
-        fake.answers[f"case_{name}".replace("-", "_")] = said
-    fake.answers["case_empty"] = []
-    fake.answers["case_twice"] = [sample("1", deployment=TWICE), sample("2", deployment=TWICE)]
-    fake.answers["case_healthy"] = [sample("30")]
-    fake.series = [{"__name__": name, "namespace": "default"} for name in fake.answers]
+        fake.responses[f"case_{name}".replace("-", "_")] = said
+    fake.responses["case_empty"] = []
+    fake.responses["case_twice"] = [sample("1", deployment=TWICE), sample("2", deployment=TWICE)]
+    fake.responses["case_healthy"] = [sample("30")]
+    fake.series = [{"__name__": name, "namespace": "default"} for name in fake.responses]
     fake.series.append({"__name__": "case_twice", "namespace": "default", "deployment": TWICE})
 
 
@@ -151,7 +151,7 @@ def told(tmp_path_factory: pytest.TempPathFactory) -> Told:
                 async with running(about, flags=flags, speed=SPEED) as run:
                     healthy: dict[str, list[int]] = {"healthy": [], "plain": []}
                     for height in (6, 2):
-                        fake.answers["case_healthy"] = [sample(str(height * 10))]
+                        fake.responses["case_healthy"] = [sample(str(height * 10))]
                         run.lab.hold("default", "load-0", height - 0.3)
                         await run.until(_at(run, height), f"{height} replicas of the healthy ones")
                         for name, counts in healthy.items():
@@ -216,7 +216,7 @@ def test_one_condition_says_what_is_wrong(told: Told, name: str) -> None:
 def test_two_series_where_one_is_needed(told: Told) -> None:
     status, reason, message = told.conditions[TWICE]
     assert (status, reason) == ("False", "FailedGetObjectMetric")
-    assert "two series or more for deployments.apps twice; let its query aggregate by deployment" in message
+    assert "multiple series for deployments.apps twice; aggregate by deployment" in message
 
 
 @pytest.mark.parametrize("name", [*CASES, TWICE])
@@ -224,15 +224,15 @@ def test_one_event_says_it_whatever_the_number_of_syncs(told: Told, name: str) -
     # A status that the lab was too busy to take is another story.
     events = [(reason, message) for reason, message in told.events[name] if reason != "FailedUpdateStatus"]
     assert sorted(reason for reason, _ in events) == ["FailedComputeMetricsReplicas", told.conditions[name][1]]
-    part = _message(name) if name in CASES else "two series or more"
+    part = _message(name) if name in CASES else "multiple series"
     assert all(part in message for _, message in events)
 
 
 @pytest.mark.parametrize("name", [*CASES, TWICE])
 def test_one_log_line_per_cause_and_period(told: Told, name: str) -> None:
-    part = _message(name) if name in CASES else "two series or more"
+    part = _message(name) if name in CASES else "multiple series"
     lines = [line for line in told.lines if part in str(line.get("error", "")) and line["log_level"] != "debug"]
-    assert {(line["event"], line["log_level"]) for line in lines} == {("a metric cannot be read", "warning")}
+    assert {(line["event"], line["log_level"]) for line in lines} == {("failed to read metric", "warning")}
     times = [line["at_s"] for line in lines]
     assert all(after - before >= PERIOD_S for before, after in itertools.pairwise(times)), times
     assert len(lines) < told.syncs[name] + (told.syncs["slow"] if CASES.get(name, ("", "", ""))[2] else 0)
@@ -240,6 +240,6 @@ def test_one_log_line_per_cause_and_period(told: Told, name: str) -> None:
 
 def test_nothing_is_logged_as_a_bug_and_only_the_bad_answers_are_complained_of(told: Told) -> None:
     assert not [line for line in told.lines if "exc_info" in line]
-    said = [line["error"] for line in told.lines if line["event"] == "a metric cannot be read"]
-    parts = [*map(_message, CASES), "two series or more"]
+    said = [line["error"] for line in told.lines if line["event"] == "failed to read metric"]
+    parts = [*map(_message, CASES), "multiple series"]
     assert [error for error in said if not any(part in error for part in parts)] == []

@@ -51,8 +51,8 @@ def test_a_deployment_is_scaled_by_cpu_from_prometheus_without_a_metrics_api(tmp
             assert views["web"].conditions["ScalingActive"].status == "True"
             refused = views["refused"].conditions["ScalingActive"]
             assert (refused.status, refused.reason) == ("False", "FailedGetExternalMetric")
-            assert "the rule in line 2: Prometheus refused the query (bad_data): 1:1: parse error: " in refused.message
-            assert "quantile() is not known here" in refused.message
+            assert "the rule at line 2: Prometheus rejected the query (bad_data): 1:1: parse error: " in refused.message
+            assert "quantile() is unknown" in refused.message
             assert run.desired()["refused"] == BEGIN
 
     in_fast_time(story, SPEED)

@@ -14,10 +14,10 @@ from cryptography import x509
 from controller.lab.apiserver.server import ServingCertificate
 from tests.integration.lab.runs import Run, in_fast_time, running
 from tests.integration.lab.scaled_by import external, scenario
+from tests.support.fake_prometheus import FakePrometheus, sample
 from tests.support.raw_server import Received, answer, serving
+from tests.support.tls_server import serving_tls
 from tests.unit.lab.certificates import make_certificate
-from tests.unit.metrics.fake_prometheus import FakePrometheus, sample
-from tests.unit.metrics.tls import serving_tls
 
 SPEED: Final = 12.0
 """So that limits of time in the lab are seconds of any machine."""
@@ -45,11 +45,11 @@ class Guarded:
     async def say(self, received: Received, writer: asyncio.StreamWriter) -> None:
         certificate: dict[str, Any] = writer.get_extra_info("peercert") or {}
         self.seen = received.header("authorization"), certificate.get("serialNumber")
-        self.fake.answers["depth"] = [sample(self.value)]
+        self.fake.responses["depth"] = [sample(self.value)]
         if received.target.startswith("/json"):
             writer.write(answer(f'{{"value": {self.value}}}'.encode(), "Connection: close"))
         else:
-            await self.fake.say(received, writer)
+            await self.fake.handle(received, writer)
         await writer.drain()
         writer.close()
 

@@ -8,86 +8,86 @@ import pytest
 from controller.metrics.cache import SingleFlightCache, cache_ttl_s, stale_window_s
 
 
-class Answers:
+class Harness:
     """A cache with a 3 s TTL over reads that take 1 s."""
 
-    def __init__(self, meanwhile_s: float = 0.0) -> None:
-        self.asked = list[str]()
+    def __init__(self, stale_s: float = 0.0) -> None:
+        self.requested = list[str]()
         self.failing = False
-        self.shared = SingleFlightCache(self._read, asyncio.get_running_loop().time, 3.0, meanwhile_s=meanwhile_s)
+        self.cache = SingleFlightCache(self._read, asyncio.get_running_loop().time, 3.0, stale_s=stale_s)
 
-    async def _read(self, question: str) -> str:
-        self.asked.append(question)
+    async def _read(self, key: str) -> str:
+        self.requested.append(key)
         await asyncio.sleep(1)
         if self.failing:
             raise ValueError("no")
-        return f"{question} {len(self.asked)}"
+        return f"{key} {len(self.requested)}"
 
 
 @pytest.mark.looptime
 async def test_callers_share_one_read_until_ttl_expires() -> None:
-    answers = Answers()
-    assert await asyncio.gather(*(answers.shared.get("a") for _ in range(50))) == ["a 1"] * 50
+    harness = Harness()
+    assert await asyncio.gather(*(harness.cache.get("a") for _ in range(50))) == ["a 1"] * 50
     await asyncio.sleep(1.9)
-    assert await answers.shared.get("a") == "a 1"
+    assert await harness.cache.get("a") == "a 1"
     await asyncio.sleep(0.2)
-    assert await answers.shared.get("a") == "a 2"
-    assert await answers.shared.get("b") == "b 3"
+    assert await harness.cache.get("a") == "a 2"
+    assert await harness.cache.get("b") == "b 3"
 
 
 @pytest.mark.looptime
 async def test_failure_is_shared_but_not_cached() -> None:
-    answers = Answers()
-    answers.failing = True
-    got = await asyncio.gather(*(answers.shared.get("a") for _ in range(3)), return_exceptions=True)
+    harness = Harness()
+    harness.failing = True
+    got = await asyncio.gather(*(harness.cache.get("a") for _ in range(3)), return_exceptions=True)
     assert [type(found) for found in got] == [ValueError] * 3
-    answers.failing = False
-    assert await answers.shared.get("a") == "a 2"
+    harness.failing = False
+    assert await harness.cache.get("a") == "a 2"
 
 
 @pytest.mark.looptime
 async def test_cancelled_caller_does_not_cancel_read() -> None:
-    answers = Answers()
-    first, second = asyncio.create_task(answers.shared.get("a")), asyncio.create_task(answers.shared.get("a"))
+    harness = Harness()
+    first, second = asyncio.create_task(harness.cache.get("a")), asyncio.create_task(harness.cache.get("a"))
     await asyncio.sleep(0.5)
     first.cancel()
     assert await second == "a 1"
-    assert len(answers.asked) == 1
+    assert len(harness.requested) == 1
 
 
 @pytest.mark.looptime
 async def test_expired_entries_are_evicted() -> None:
-    answers = Answers()
+    harness = Harness()
     for number in range(20):
-        await answers.shared.get(f"q{number}")
-    assert len(answers.shared._answers) < 10
+        await harness.cache.get(f"q{number}")
+    assert len(harness.cache._entries) < 10
 
 
 @pytest.mark.looptime
 async def test_stale_value_is_served_during_refresh() -> None:
-    answers = Answers(meanwhile_s=2.0)
-    assert await answers.shared.get("a") == "a 1"
+    harness = Harness(stale_s=2.0)
+    assert await harness.cache.get("a") == "a 1"
     await asyncio.sleep(2.5)
-    asked_s = asyncio.get_running_loop().time()
-    assert [await answers.shared.get("a") for _ in range(3)] == ["a 1"] * 3
-    assert asyncio.get_running_loop().time() == asked_s
+    start_s = asyncio.get_running_loop().time()
+    assert [await harness.cache.get("a") for _ in range(3)] == ["a 1"] * 3
+    assert asyncio.get_running_loop().time() == start_s
     await asyncio.sleep(1.1)
-    assert await answers.shared.get("a") == "a 2"
-    assert answers.asked == ["a", "a"]
+    assert await harness.cache.get("a") == "a 2"
+    assert harness.requested == ["a", "a"]
     await asyncio.sleep(4)
-    assert await answers.shared.get("a") == "a 3", "too old to serve"
+    assert await harness.cache.get("a") == "a 3", "too old to serve"
 
 
 @pytest.mark.looptime
 async def test_failed_refresh_drops_stale_value() -> None:
-    answers = Answers(meanwhile_s=2.0)
-    await answers.shared.get("a")
+    harness = Harness(stale_s=2.0)
+    await harness.cache.get("a")
     await asyncio.sleep(2.5)
-    answers.failing = True
-    assert await answers.shared.get("a") == "a 1"
+    harness.failing = True
+    assert await harness.cache.get("a") == "a 1"
     await asyncio.sleep(1.1)
     with pytest.raises(ValueError, match="no"):
-        await answers.shared.get("a")
+        await harness.cache.get("a")
 
 
 class Large:
@@ -96,20 +96,20 @@ class Large:
 
 @pytest.mark.looptime
 async def test_expired_value_is_freed_before_next_read_completes() -> None:
-    made = list[weakref.ref[Large]]()
+    refs = list[weakref.ref[Large]]()
 
     async def read(_: str) -> Large:
         await asyncio.sleep(1)
         large = Large()
-        made.append(weakref.ref(large))
+        refs.append(weakref.ref(large))
         return large
 
-    shared = SingleFlightCache(read, asyncio.get_running_loop().time, 3.0)
-    await shared.get("a")
+    cache = SingleFlightCache(read, asyncio.get_running_loop().time, 3.0)
+    await cache.get("a")
     await asyncio.sleep(5)
-    next_one = asyncio.create_task(shared.get("a"))
+    next_one = asyncio.create_task(cache.get("a"))
     await asyncio.sleep(0.5)
-    assert [one() for one in made] == [None]
+    assert [one() for one in refs] == [None]
     assert isinstance(await next_one, Large)
 
 
@@ -121,36 +121,36 @@ def test_cache_lifetime_is_a_fraction_of_the_period(period_s: float, expected_s:
 
 @pytest.mark.looptime
 async def test_fresh_value_is_not_refreshed() -> None:
-    answers = Answers(meanwhile_s=2.0)
+    harness = Harness(stale_s=2.0)
     for _ in range(2):
-        await answers.shared.get("a")
+        await harness.cache.get("a")
         await asyncio.sleep(1.5)
-    assert answers.asked == ["a"]
+    assert harness.requested == ["a"]
 
 
 @pytest.mark.looptime
 async def test_is_available_while_fresh_or_in_flight() -> None:
-    answers = Answers()
-    assert not answers.shared.shares("a")
-    asking = asyncio.create_task(answers.shared.get("a"))
+    harness = Harness()
+    assert not harness.cache.is_available("a")
+    task = asyncio.create_task(harness.cache.get("a"))
     await asyncio.sleep(0.5)
-    assert answers.shared.shares("a")
-    await asking
-    assert answers.shared.shares("a"), "fresh"
-    assert not answers.shared.shares("b")
+    assert harness.cache.is_available("a")
+    await task
+    assert harness.cache.is_available("a"), "fresh"
+    assert not harness.cache.is_available("b")
     await asyncio.sleep(2.5)
-    assert not answers.shared.shares("a")
+    assert not harness.cache.is_available("a")
 
 
 @pytest.mark.looptime
 async def test_eviction_keeps_entry_being_refreshed() -> None:
-    answers = Answers(meanwhile_s=2.0)
-    await answers.shared.get("a")
+    harness = Harness(stale_s=2.0)
+    await harness.cache.get("a")
     await asyncio.sleep(1.5)
-    other = asyncio.create_task(answers.shared.get("b"))
+    other = asyncio.create_task(harness.cache.get("b"))
     await asyncio.sleep(0.7)
-    assert await answers.shared.get("a") == "a 1"
+    assert await harness.cache.get("a") == "a 1"
     await other
-    asked_s = asyncio.get_running_loop().time()
-    assert await answers.shared.get("a") == "a 1"
-    assert asyncio.get_running_loop().time() == asked_s
+    start_s = asyncio.get_running_loop().time()
+    assert await harness.cache.get("a") == "a 1"
+    assert asyncio.get_running_loop().time() == start_s

@@ -8,7 +8,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 from controller.metrics import ExternalReading, MetricNotFound
 from controller.metrics.plugins import PluginError, load_plugin
-from tests.unit.metrics.asking import external
+from tests.support.metrics_clients import external_query
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "queue-length-source"
 
@@ -24,8 +24,8 @@ async def test_example_counts_lines(tmp_path: Path) -> None:
     (tmp_path / "default" / "orders.spool").write_text("a\nb\nc\n")
     plugin = load_plugin("queue-length", {"directory": str(tmp_path)})
     try:
-        assert await plugin.read(external("orders")) == ExternalReading((3000,))
-        assert isinstance(await plugin.read(external("mails")), MetricNotFound)
+        assert await plugin.read(external_query("orders")) == ExternalReading((3000,))
+        assert isinstance(await plugin.read(external_query("mails")), MetricNotFound)
     finally:
         await plugin.close()
 

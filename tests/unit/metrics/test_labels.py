@@ -3,17 +3,17 @@
 import pytest
 
 from controller.metrics.prometheus.labels import LabelMapping, MappingError
-from controller.metrics.prometheus.mapper import Named, ResourceNames
-from controller.metrics.prometheus.rules import LABEL_FIELDS, GroupResource, Mapping
+from controller.metrics.prometheus.mapper import ResourceName, ResourceNames
+from controller.metrics.prometheus.rules import LABEL_FIELDS, GroupResource, ResourceMapping
 from controller.metrics.prometheus.templates import Template
 
 PODS, DEPLOYMENTS = GroupResource("", "pods"), GroupResource("apps", "deployments")
-NAMES = ResourceNames([Named("", "pods", "pod"), Named("apps", "deployments", "deployment")])
+NAMES = ResourceNames([ResourceName("", "pods", "pod"), ResourceName("apps", "deployments", "deployment")])
 
 
 def mapping(template: str | None = None, **overrides: str) -> LabelMapping:
     named = tuple((label, GroupResource("", resource)) for label, resource in overrides.items())
-    return LabelMapping(Mapping(named, None if template is None else Template(template, LABEL_FIELDS)), NAMES)
+    return LabelMapping(ResourceMapping(named, None if template is None else Template(template, LABEL_FIELDS)), NAMES)
 
 
 def test_override_wins_over_template() -> None:
@@ -31,30 +31,30 @@ def test_overrides_work_without_template() -> None:
 @pytest.mark.parametrize(
     ("template", "overrides", "error"),
     [
-        (None, {"moon": "moons"}, "the API server serves no resource moons, which the label 'moon' is to name"),
+        (None, {"moon": "moons"}, "unknown API resource moons in the override for label 'moon'"),
         ("kube_<<.Group>>", {}, "the template 'kube_<<.Group>>' has no <<.Resource>>"),
-        ("(<<.Resource>>", {}, "the template '(<<.Resource>>' recognises no labels: "),
+        ("(<<.Resource>>", {}, "the template '(<<.Resource>>' is not a valid label pattern: "),
     ],
 )
 def test_invalid_mapping_is_rejected(template: str | None, overrides: dict[str, str], error: str) -> None:
-    with pytest.raises(MappingError) as refused:
+    with pytest.raises(MappingError) as rejected:
         mapping(template, **overrides)
-    assert str(refused.value).startswith(error)
+    assert str(rejected.value).startswith(error)
 
 
 @pytest.mark.parametrize(
     ("template", "error"),
     [
-        (None, "no override of the rule is for pods, and it has no template"),
-        ('<<if ne .Resource "pod">><<.Resource>><<end>>', " gives no label for pods"),
+        (None, "no override for pods, and resources.template is unset"),
+        ('<<if ne .Resource "pod">><<.Resource>><<end>>', " produces no label for pods"),
         (
             '<<.Resource>><<if eq .Resource "pod">><<range .Resource>><<end>><<end>>',
-            " cannot be filled in: range cannot go over ",
+            " cannot be rendered: range cannot iterate over ",
         ),
     ],
 )
 def test_unmapped_resource_raises(template: str | None, error: str) -> None:
     labels = mapping(template)
-    with pytest.raises(MappingError) as refused:
+    with pytest.raises(MappingError) as rejected:
         labels.label_of(PODS)
-    assert error in str(refused.value)
+    assert error in str(rejected.value)

@@ -39,52 +39,52 @@ def test_parse_complete_file() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "place", "part"),
+    ("text", "location", "part"),
     [
         ("", "1", "empty"),
-        ("rules: [", "1", "not YAML"),
+        ("rules: [", "1", "invalid YAML"),
         ("a: 1\n", "1", "unknown field 'a'"),
-        ("Rules: []\n", "1", "known are externalRules, resourceRules, rules"),
+        ("Rules: []\n", "1", "expected one of externalRules, resourceRules, rules"),
         ("kind: ConfigMap\ndata: {}\n", "1", "config.yaml"),
         ("rules:\n- seriesQuery: a\n  metricQuery: b\n", "3", "unknown field 'metricQuery'"),
         ("rules:\n- seriesQuery: a\n", "2", "metricsQuery is missing"),
         ("rules:\n- metricsQuery: a\n", "2", "seriesQuery is missing"),
         ("rules:\n- seriesQuery: a\n  seriesQuery: b\n", "3", "more than once"),
-        ("rules:\n- seriesQuery: a\n  metricsQuery: |\n    sum(\n    <<.Nothing>>)\n", "5", ".Nothing is not known"),
+        ("rules:\n- seriesQuery: a\n  metricsQuery: |\n    sum(\n    <<.Nothing>>)\n", "5", ".Nothing is unknown"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: <<foo>>\n", "3", "the function foo is not supported"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  name: {matches: '('}\n", "4", "regular expression"),
-        ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  name: {matches: '(a)(b)'}\n", "4", "`as` is needed"),
+        ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  name: {matches: '(a)(b)'}\n", "4", "`as` is required"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  seriesFilters: [{is: a, isNot: b}]\n", "4", "either"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources:\n    overrides: {pod: {}}\n", "5", "no resource"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources: {template: <<.Series>>}\n", "4", ".Series"),
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources: {namespaced: 'no'}\n", "4", "true or false"),
-        ("resourceRules: {cpu: {containerQuery: a}}\n", "1", "need memory"),
+        ("resourceRules: {cpu: {containerQuery: a}}\n", "1", "memory is required"),
         (WHOLE.replace("1m30s", "5 m"), "13", "duration"),
-        ("externalRules:\n- seriesQuery: a\n  metricsQuery: b\n", "2", "no label is said for namespace: res"),
+        ("externalRules:\n- seriesQuery: a\n  metricsQuery: b\n", "2", "no label is mapped to namespace"),
         (
             (
                 "externalRules:\n- seriesQuery: a\n  metricsQuery: b\n  resources:\n"
                 "    overrides: {namespace: {group: a, resource: namespace}, pod: {resource: pod}}\n"
             ),
             "2",
-            "no label is said for namespace",
+            "no label is mapped to namespace",
         ),
-        ("resourceRules:\n  cpu: {containerQuery: a}\n  memory: {}\n", "2", "no label is said for namespace"),
-        (WHOLE.replace(", pod: {resource: pod}}}}", "}}}"), "12", "no label is said for pod"),
-        ("rules: {}\n", "1", "a list is needed"),
-        ("- rules\n", "1", "a mapping is needed"),
-        ('rules:\n- seriesQuery: "\\ud800"\n  metricsQuery: b\n', "2", "half of a character"),
+        ("resourceRules:\n  cpu: {containerQuery: a}\n  memory: {}\n", "2", "no label is mapped to namespace"),
+        (WHOLE.replace(", pod: {resource: pod}}}}", "}}}"), "12", "no label is mapped to pod"),
+        ("rules: {}\n", "1", "expected a list"),
+        ("- rules\n", "1", "expected a mapping"),
+        ('rules:\n- seriesQuery: "\\ud800"\n  metricsQuery: b\n', "2", "unpaired surrogate"),
     ],
 )
-def test_errors_name_file_and_line(text: str, place: str, part: str) -> None:
+def test_errors_name_file_and_line(text: str, location: str, part: str) -> None:
     with pytest.raises(RulesError) as caught:
         parse_rules(text, "r.yaml")
-    assert str(caught.value).startswith(f"r.yaml:{place}: ")
+    assert str(caught.value).startswith(f"r.yaml:{location}: ")
     assert part in str(caught.value)
 
 
 def test_missing_file_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(RulesError, match=r"none\.yaml: the rules cannot be read"):
+    with pytest.raises(RulesError, match=r"none\.yaml: cannot read rules"):
         read_rules(str(tmp_path / "none.yaml"))
 
 
@@ -109,11 +109,11 @@ def test_missing_file_is_reported(tmp_path: Path) -> None:
     ],
 )
 def test_expand_matches_go(pattern: str, name: str, template: str, expected: str | None) -> None:
-    assert GoRegex(pattern).expanded(template, name) == expected
+    assert GoRegex(pattern).expand(template, name) == expected
 
 
 def test_duplicate_group_name_is_rejected() -> None:
-    with pytest.raises(RegexError, match="a group named 'x' is there twice"):
+    with pytest.raises(RegexError, match="a group named 'x' is specified more than once"):
         GoRegex("^(?P<x>.*)_total$|^(?P<x>.*)_count$")
 
 
@@ -132,5 +132,5 @@ def test_dollar_does_not_match_before_trailing_newline() -> None:
 
 @pytest.mark.parametrize("pattern", ["(?=a)", r"(a)\1", "a{1001}", r"\C", "[", "\ud800"])
 def test_syntax_outside_go_is_rejected(pattern: str) -> None:
-    with pytest.raises(RegexError, match="is no regular expression"):
+    with pytest.raises(RegexError, match="is not a valid regular expression"):
         GoRegex(pattern)

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from controller.metrics.prometheus.rules import QUERY_FIELDS
-from controller.metrics.prometheus.template_functions import quoted
-from controller.metrics.prometheus.template_tokens import TemplateError
+from controller.metrics.prometheus.template_functions import quote
+from controller.metrics.prometheus.template_lexer import TemplateError
 from controller.metrics.prometheus.templates import Template
 
 VALUES: dict[str, Any] = {
@@ -64,52 +64,52 @@ VALUES: dict[str, Any] = {
     ],
 )
 def test_output_matches_go(text: str, expected: str) -> None:
-    assert Template(text, QUERY_FIELDS).fill(VALUES) == expected
+    assert Template(text, QUERY_FIELDS).render(VALUES) == expected
 
 
 @pytest.mark.parametrize(
     ("text", "line", "part"),
     [
-        ("<<.LabelMatchersByName>>", 0, "known are .GroupBy"),
-        ("a\nb <<.Series", 1, "has no end >>"),
+        ("<<.LabelMatchersByName>>", 0, "expected one of .GroupBy"),
+        ("a\nb <<.Series", 1, "unclosed action"),
         ("\n\n<<regexReplaceAll .Series>>", 2, "the function regexReplaceAll is not supported"),
         ("<<if .Series>>", 0, "if has no end"),
         ("<<end>>", 0, "end without"),
         ("<<else>>", 0, "else without"),
         ('<<template "x">>', 0, "not supported"),
-        ("<<.Series | .GroupBy>>", 0, "has to be a function"),
+        ("<<.Series | .GroupBy>>", 0, "must be a function"),
         ("<<(.Series>>", 0, "not closed"),
         ("<<>>", 0, "a value is missing"),
-        ("<<1.5>>", 0, "cannot be understood"),
+        ("<<1.5>>", 0, "is invalid syntax"),
         ("<<range .GroupBySlice>><<break>><<end>>", 0, "break is not supported"),
         ("<<$x>>", 0, "the variable $x is not set"),
         ("<<$x := $x>>", 0, "the variable $x is not set"),
         ("<<if $x := .Series>><<else if $y := $x>><<$y>><<end>>\n<<$y>>", 1, "the variable $y is not set"),
         ("<<range $i, $l := .GroupBySlice>><<$l>><<end>><<$l>>", 0, "the variable $l is not set"),
         ("<<if .Series>>\n<<$x := 1>><<else>><<$x>><<end>>", 1, "the variable $x is not set"),
-        ("<<if .Series>><<if .Serie>><<end>><<end>>", 0, ".Serie is not known here"),
-        ("<<range .Serie>><<end>>", 0, ".Serie is not known here"),
-        ("<<with .Serie>><<end>>", 0, ".Serie is not known here"),
-        ("<<with .Series>><<else>><<.Serie>><<end>>", 0, ".Serie is not known here"),
-        ("<<range .GroupBySlice>><<if .>><<else>><<end>><<end>><<.Serie>>", 0, ".Serie is not known here"),
-        ("<<len .>>", 0, "all fields together are no value"),
-        ("<<len (.)>>", 0, "all fields together are no value"),
-        ("<<. | len>>", 0, "all fields together are no value"),
-        ("<<range $i, $v := .>><<end>>", 0, "all fields together are no value"),
-        ("<<range $>><<end>>", 0, "all fields together are no value"),
-        ("<<$root := .>><<$root>>", 0, "all fields together are no value"),
-        ("<<$root := .>><<range .GroupBySlice>><<$root.Serie>><<end>>", 0, ".Serie is not known here"),
-        ("<<with $>><<.Serie>><<end>>", 0, ".Serie is not known here"),
-        ("<<range .GroupBySlice>><<$>><<end>>", 0, "all fields together are no value"),
+        ("<<if .Series>><<if .Serie>><<end>><<end>>", 0, ".Serie is unknown"),
+        ("<<range .Serie>><<end>>", 0, ".Serie is unknown"),
+        ("<<with .Serie>><<end>>", 0, ".Serie is unknown"),
+        ("<<with .Series>><<else>><<.Serie>><<end>>", 0, ".Serie is unknown"),
+        ("<<range .GroupBySlice>><<if .>><<else>><<end>><<end>><<.Serie>>", 0, ".Serie is unknown"),
+        ("<<len .>>", 0, "the root data"),
+        ("<<len (.)>>", 0, "the root data"),
+        ("<<. | len>>", 0, "the root data"),
+        ("<<range $i, $v := .>><<end>>", 0, "the root data"),
+        ("<<range $>><<end>>", 0, "the root data"),
+        ("<<$root := .>><<$root>>", 0, "the root data"),
+        ("<<$root := .>><<range .GroupBySlice>><<$root.Serie>><<end>>", 0, ".Serie is unknown"),
+        ("<<with $>><<.Serie>><<end>>", 0, ".Serie is unknown"),
+        ("<<range .GroupBySlice>><<$>><<end>>", 0, "the root data"),
         ("<<$a, $b := .Series>><<$b>>", 0, "only range sets two variables"),
         ("<<with $a, $b := .Series>><<end>>", 0, "only range sets two variables"),
         ("<<range $a, 1 := .GroupBySlice>><<end>>", 0, "the variable $a is not set"),
-        ("<<$s := .Series>><<$s = .GroupBy>>", 0, ":= sets a variable anew"),
+        ("<<$s := .Series>><<$s = .GroupBy>>", 0, "use := instead"),
         ("<<print 9223372036854775808>>", 0, "9223372036854775808 is too large"),
         (f"<<print {'9' * 5000}>>", 0, "is too large"),
         ("<<print(1)>>", 0, "a space is missing before ("),
-        ("<<len .Series\u00a0>>", 0, "cannot be understood"),
-        ('<<print "\\x41">>', 0, "known escapes are those of JSON"),
+        ("<<len .Series\u00a0>>", 0, "is invalid syntax"),
+        ('<<print "\\x41">>', 0, "JSON escapes"),
         ("<<len>>", 0, "len: it takes 1 value, not 0"),
         ("<<.Series | len .GroupBy>>", 0, "len: it takes 1 value, not 2"),
         ("<<eq .Series>>", 0, "eq: it takes 2 or more values, not 1"),
@@ -123,11 +123,11 @@ def test_output_matches_go(text: str, expected: str) -> None:
         (
             '<<.Series}{a="b",c="d",e="f",g="h",i="j",k="l",m="n",o="p",q="r",s="t",u="v",w="x",y="z",A="B"}',
             0,
-            "no end",
+            "unclosed action",
         ),
-        ("<<len (print 1).x>>", 0, "fields behind a parenthesis are not supported"),
-        ("<<print 08>>", 0, "cannot be understood"),
-        ("<<$x.y := 1>>", 0, "cannot be understood"),
+        ("<<len (print 1).x>>", 0, "fields after a parenthesis are not supported"),
+        ("<<print 08>>", 0, "is invalid syntax"),
+        ("<<$x.y := 1>>", 0, "is invalid syntax"),
     ],
     ids=lambda value: str(value)[:40],
 )
@@ -143,16 +143,16 @@ def test_parse_errors(text: str, line: int, part: str) -> None:
     [
         ("<<index .GroupBySlice 7>>", "has no element 7"),
         ("<<index .GroupBySlice true>>", "has no element true"),
-        ("<<index .LabelValuesByName 1>>", "a key is a string, not 1"),
+        ("<<index .LabelValuesByName 1>>", "a map key must be a string, not 1"),
         ("<<index .Series -1>>", "has no element -1"),
         ("<<printf .Series 1>>", "fewer verbs than values"),
-        ("<<printf 1 .Series>>", "the format has to be a string, not 1"),
-        ('<<printf "%d" .Series>>', "%d cannot show http_requests_total"),
-        ('<<printf "%d" true>>', "%d cannot show true"),
-        ('<<printf "%s" 1>>', "%s cannot show 1"),
-        ('<<printf "%q" .GroupBySlice>>', "%q cannot show [pod container]"),
-        ("<<range .Series>><<end>>", "range cannot go over"),
-        ("<<range .GroupBySlice>><<.Series>><<end>>", "'pod' has no field .Series; those at the top are behind $"),
+        ("<<printf 1 .Series>>", "the format must be a string, not 1"),
+        ('<<printf "%d" .Series>>', "%d cannot format http_requests_total"),
+        ('<<printf "%d" true>>', "%d cannot format true"),
+        ('<<printf "%s" 1>>', "%s cannot format 1"),
+        ('<<printf "%q" .GroupBySlice>>', "%q cannot format [pod container]"),
+        ("<<range .Series>><<end>>", "range cannot iterate over"),
+        ("<<range .GroupBySlice>><<.Series>><<end>>", "'pod' has no field .Series; use $ to access root fields"),
         ('<<eq 1 "1">>', "the number 1 and the string 1 cannot be compared"),
         ("<<ne .GroupBySlice .GroupBySlice>>", "cannot be compared"),
         (f"{'<<if .Series>>' * 600}{'<<end>>' * 600}", "too deep"),
@@ -163,9 +163,9 @@ def test_parse_errors(text: str, line: int, part: str) -> None:
 )
 def test_render_errors(text: str, part: str) -> None:
     with pytest.raises(TemplateError) as caught:
-        Template(text, QUERY_FIELDS).fill(VALUES)
+        Template(text, QUERY_FIELDS).render(VALUES)
     assert part in str(caught.value)
 
 
 def test_quoting_matches_go() -> None:
-    assert quoted('a"b\\c\n\x01é\u200b') == '"a\\"b\\\\c\\n\\x01é\\u200b"'
+    assert quote('a"b\\c\n\x01é\u200b') == '"a\\"b\\\\c\\n\\x01é\\u200b"'

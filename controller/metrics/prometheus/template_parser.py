@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
-from controller.metrics.prometheus.template_functions import FUNCTIONS, NAMES_OF_FUNCTIONS, Value, check_call
-from controller.metrics.prometheus.template_tokens import Action, TemplateError, Token, actions, tokens_of
+from controller.metrics.prometheus.template_functions import FUNCTION_NAMES, FUNCTIONS, Value, check_call
+from controller.metrics.prometheus.template_lexer import Action, TemplateError, Token, split_actions, tokenize
 
 
 class Call(msgspec.Struct, frozen=True):
@@ -46,32 +46,32 @@ class Block(msgspec.Struct):
     keyword: str
     pipeline: Pipeline
     body: list[Any]
-    otherwise: list[Any]
+    else_body: list[Any]
 
 
 class _Scope(msgspec.Struct, frozen=True):
     """The variables in scope. `root` lists the variables that refer to the root data, with "" for dot."""
 
     variables: frozenset[str] = frozenset({"$"})
-    top: frozenset[str] = frozenset({"$", ""})
+    root: frozenset[str] = frozenset({"$", ""})
 
-    def having(self, names: tuple[str, ...], *, top: bool) -> "_Scope":
+    def bind(self, names: tuple[str, ...], *, root: bool) -> "_Scope":
         """Return a scope in which `names` are newly bound."""
-        others = self.top - {*names}
-        return _Scope(self.variables | {*names} - {""}, others | {*names} if top else others)
+        others = self.root - {*names}
+        return _Scope(self.variables | {*names} - {""}, others | {*names} if root else others)
 
 
-class _Open(msgspec.Struct, frozen=True):
+class _OpenBlock(msgspec.Struct, frozen=True):
     """A block whose `end` has not been parsed yet, with its parent node list and scopes."""
 
     block: Block
-    around: list[Any]
+    parent: list[Any]
     line: int
-    scope_around: _Scope
-    scope_inside: _Scope
+    outer_scope: _Scope
+    inner_scope: _Scope
 
 
-def parsed(text: str, fields: Sequence[str]) -> list[Any]:
+def parse_template(text: str, fields: Sequence[str]) -> list[Any]:
     """Parse a template into strings, pipelines and blocks. `fields` are the field names of the root data.
 
     Raises:
@@ -84,13 +84,13 @@ class _Parser:
     def __init__(self, fields: frozenset[str]) -> None:
         self._fields = fields
         self._line = 0
-        self._open: list[_Open] = []
+        self._open: list[_OpenBlock] = []
         self._scope = _Scope()
 
     def parse(self, text: str) -> list[Any]:
-        top: list[Any] = []
-        current = top
-        for part in actions(text):
+        root: list[Any] = []
+        current = root
+        for part in split_actions(text):
             if isinstance(part, str):
                 current.append(part)
                 continue
@@ -98,7 +98,7 @@ class _Parser:
             current = self._action(part, current)
         if self._open:
             raise TemplateError(f"{self._open[-1].block.keyword} has no end", self._open[-1].line)
-        return top
+        return root
 
     def _error(self, message: str) -> TemplateError:
         return TemplateError(message, self._line)
@@ -116,68 +116,68 @@ class _Parser:
                 if not self._open or action.text:
                     raise self._error("end without if, range or with")
                 ended = self._open.pop()
-                self._scope = ended.scope_around
-                return ended.around
+                self._scope = ended.outer_scope
+                return ended.parent
             case "":
                 current.append(self._pipeline(action))
                 return current
             case keyword:
                 raise self._error(f"{keyword} is not supported")
 
-    def _begin(self, action: Action, around: list[Any], scope_around: _Scope) -> Block:
+    def _begin(self, action: Action, parent: list[Any], outer_scope: _Scope) -> Block:
         block = Block(action.keyword, self._pipeline(action), [], [])
         if action.keyword != "if":
-            is_top = action.keyword == "with" and self._is_top(block.pipeline)
-            self._scope = self._scope.having(("",), top=is_top)
-        self._open.append(_Open(block, around, action.line, scope_around, self._scope))
+            is_root = action.keyword == "with" and self._is_root(block.pipeline)
+            self._scope = self._scope.bind(("",), root=is_root)
+        self._open.append(_OpenBlock(block, parent, action.line, outer_scope, self._scope))
         return block
 
     def _else(self, action: Action, current: list[Any]) -> list[Any]:
-        if not self._open or current is self._open[-1].block.otherwise:
+        if not self._open or current is self._open[-1].block.else_body:
             raise self._error("else without if, range or with")
         opened = self._open[-1]
-        self._scope = opened.scope_inside.having(("",), top="" in opened.scope_around.top)
+        self._scope = opened.inner_scope.bind(("",), root="" in opened.outer_scope.root)
         if not action.text:
-            return opened.block.otherwise
+            return opened.block.else_body
         inner = action.inner()
         if inner.keyword != "if" or opened.block.keyword != "if":
             raise self._error(f"'else {action.text}' is not supported")
         # One `end` closes the whole chain, so the inner block replaces the outer block on the stack.
         self._open.pop()
-        block = self._begin(inner, opened.around, opened.scope_around)
-        opened.block.otherwise.append(block)
+        block = self._begin(inner, opened.parent, opened.outer_scope)
+        opened.block.else_body.append(block)
         return block.body
 
     def _pipeline(self, action: Action) -> Pipeline:
-        tokens = tokens_of(action)
-        declared = self._declared(tokens, action)
+        tokens = tokenize(action)
+        declared = self._parse_declaration(tokens, action)
         pipeline = self._commands(tokens)
         if tokens:
             raise self._error(f"{tokens[0].text!r} is not expected in {action.text!r}")
-        is_top = self._is_top(pipeline)
-        if is_top and (action.keyword == "range" or not (declared or action.keyword)):
-            raise self._no_value()
-        self._scope = self._scope.having(declared, top=is_top)
+        is_root = self._is_root(pipeline)
+        if is_root and (action.keyword == "range" or not (declared or action.keyword)):
+            raise self._root_value_error()
+        self._scope = self._scope.bind(declared, root=is_root)
         return Pipeline(pipeline.commands, declared)
 
-    def _is_top(self, node: Any) -> bool:
+    def _is_root(self, node: Any) -> bool:
         """Return whether the node is the root data, which can be assigned but not printed or passed to a function."""
         match node:
             case Path(variable=variable, fields=()):
-                return variable in self._scope.top
+                return variable in self._scope.root
             case Pipeline(commands=(only,)):
-                return self._is_top(only)
+                return self._is_root(only)
             case _:
                 return False
 
-    def _no_value(self) -> TemplateError:
-        return self._error(f"all fields together are no value, name one; {self._known()}")
+    def _root_value_error(self) -> TemplateError:
+        return self._error(f"the root data cannot be used as a value without a field; {self._describe_fields()}")
 
-    def _declared(self, tokens: list[Token], action: Action) -> tuple[str, ...]:
+    def _parse_declaration(self, tokens: list[Token], action: Action) -> tuple[str, ...]:
         """Consume a leading `$x :=` or `$k, $v :=`, and return the variable names."""
         kinds = [token.text if token.kind == "mark" else token.kind for token in tokens[:4]]
         if kinds[:2] == ["variable", "="] or kinds == ["variable", ",", "variable", "="]:
-            raise self._error(f"{action.text!r}: = is not supported, := sets a variable anew")
+            raise self._error(f"{action.text!r}: = is not supported, use := instead")
         if kinds[:2] == ["variable", ":="]:
             count = 1
         elif kinds == ["variable", ",", "variable", ":="]:
@@ -188,7 +188,7 @@ class _Parser:
             raise self._error(f"{action.text!r}: only range sets two variables")
         declared = tuple(token.text for token in tokens[:count:2])
         if any("." in name for name in declared):
-            raise self._error(f"{action.text!r} cannot be understood")
+            raise self._error(f"{action.text!r} is invalid syntax")
         del tokens[: count + 1]
         return declared
 
@@ -196,12 +196,12 @@ class _Parser:
         """Consume commands up to the end of the action or a closing parenthesis."""
         commands = [self._command(tokens, piped=0)]
         while tokens and tokens[0].is_mark("|"):
-            if self._is_top(commands[0]):
-                raise self._no_value()
+            if self._is_root(commands[0]):
+                raise self._root_value_error()
             tokens.pop(0)
             commands.append(self._command(tokens, piped=1))
         if any(not isinstance(command, Call) for command in commands[1:]):
-            raise self._error("after | there has to be a function")
+            raise self._error("the command after | must be a function")
         return Pipeline(tuple(commands))
 
     def _command(self, tokens: list[Token], piped: int) -> Any:
@@ -211,14 +211,16 @@ class _Parser:
             return self._operand(tokens)
         function = tokens.pop(0).text
         if function not in FUNCTIONS:
-            raise self._error(f"the function {function} is not supported; known are {NAMES_OF_FUNCTIONS}")
+            raise self._error(f"the function {function} is not supported; expected one of {FUNCTION_NAMES}")
         arguments = []
         while tokens and not tokens[0].is_mark("|") and not tokens[0].is_mark(")"):
             arguments.append(self._operand(tokens))
-            if self._is_top(arguments[-1]):
-                raise self._no_value()
+            if self._is_root(arguments[-1]):
+                raise self._root_value_error()
         try:
-            check_call(function, [one.value if isinstance(one, Literal) else None for one in arguments], piped)
+            check_call(
+                function, [argument.value if isinstance(argument, Literal) else None for argument in arguments], piped
+            )
         except (TypeError, ValueError) as error:
             raise self._error(f"{function}: {error}") from error
         return Call(function, tuple(arguments))
@@ -249,9 +251,9 @@ class _Parser:
 
     def _path(self, variable: str, chain: str) -> Path:
         names = tuple(chain.split(".")[1:])
-        if names and variable in self._scope.top and names[0] not in self._fields:
-            raise self._error(f".{names[0]} is not known here; {self._known()}")
+        if names and variable in self._scope.root and names[0] not in self._fields:
+            raise self._error(f".{names[0]} is unknown; {self._describe_fields()}")
         return Path(variable, names)
 
-    def _known(self) -> str:
-        return f"known are {', '.join(f'.{name}' for name in sorted(self._fields))}"
+    def _describe_fields(self) -> str:
+        return f"expected one of {', '.join(f'.{name}' for name in sorted(self._fields))}"

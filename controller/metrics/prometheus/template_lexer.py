@@ -71,7 +71,7 @@ class Token(msgspec.Struct, frozen=True):
             ) from error
 
 
-def actions(text: str) -> Iterator[str | Action]:
+def split_actions(text: str) -> Iterator[str | Action]:
     """Yield text and actions. Skip comments, and trim whitespace next to `<<-` and `->>`.
 
     Raises:
@@ -87,27 +87,27 @@ def actions(text: str) -> Iterator[str | Action]:
     yield _text(text, position, len(text), trim_left=trim, trim_right=False)
 
 
-def tokens_of(action: Action) -> list[Token]:
+def tokenize(action: Action) -> list[Token]:
     """Split an action into tokens. Raise TemplateError for invalid syntax."""
     tokens: list[Token] = []
     position = 0
     while position < len(action.text):
         matched = _TOKEN.match(action.text, position)
         if matched is None:
-            raise TemplateError(f"{action.text[position:].strip(_SPACE)!r} cannot be understood", action.line)
+            raise TemplateError(f"{action.text[position:].strip(_SPACE)!r} is invalid syntax", action.line)
         token = Token(str(matched.lastgroup), matched[str(matched.lastgroup)])
         if tokens and not matched["space"]:
-            _check_glued(tokens[-1], token, action)
+            _check_separator(tokens[-1], token, action)
         tokens.append(token)
         position = matched.end()
     return tokens
 
 
-def _check_glued(before: Token, token: Token, action: Action) -> None:
+def _check_separator(before: Token, token: Token, action: Action) -> None:
     if token.kind not in _OPERANDS and not token.is_mark("("):
         return
     if before.is_mark(")") and token.kind in ("chain", "dot"):
-        raise TemplateError(f"{action.text!r}: fields behind a parenthesis are not supported", action.line)
+        raise TemplateError(f"{action.text!r}: fields after a parenthesis are not supported", action.line)
     if before.kind in _OPERANDS or before.is_mark(")"):
         raise TemplateError(f"{action.text!r}: a space is missing before {token.text}", action.line)
 
@@ -121,6 +121,6 @@ def _text(text: str, start: int, end: int, *, trim_left: bool, trim_right: bool)
     part = text[start:end]
     if "<<" in part:
         line = text.count("\n", 0, text.index("<<", start))
-        raise TemplateError("an action that begins with << has no end >>", line)
+        raise TemplateError("unclosed action: missing >>", line)
     part = part.lstrip(_SPACE) if trim_left else part
     return part.rstrip(_SPACE) if trim_right else part

@@ -12,51 +12,51 @@ from structlog.testing import capture_logs
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Sample
 from controller.metrics.client import MetricNotFound, MetricQuery
 from controller.metrics.plugins import PENDING_MAX, PluginError, ThreadedPlugin, load_plugin
-from tests.unit.metrics.asking import external, of_pods
+from tests.support.metrics_clients import external_query, pods_query
 
 WAIT_S = 30.0
 
 
-class Acts:
+class StubPlugin:
     """A plug-in that calls a function for every query."""
 
-    def __init__(self, act: Callable[[], Awaitable[Any]]) -> None:
-        self._act = act
+    def __init__(self, action: Callable[[], Awaitable[Any]]) -> None:
+        self._action = action
 
-    async def read(self, question: MetricQuery) -> Any:  # noqa: ARG002
-        return await self._act()
+    async def read(self, query: MetricQuery) -> Any:  # noqa: ARG002
+        return await self._action()
 
     async def close(self) -> None:
         pass
 
 
-async def read_from(act: Callable[[], Awaitable[Any]], question: MetricQuery, timeout_s: float = WAIT_S) -> Any:
-    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s)
+async def read_from(action: Callable[[], Awaitable[Any]], query: MetricQuery, timeout_s: float = WAIT_S) -> Any:
+    source = ThreadedPlugin("odd", lambda: StubPlugin(action), timeout_s)
     try:
-        return await source.read(question)
+        return await source.read(query)
     finally:
         await source.close()
 
 
-def gives(value: Any) -> Callable[[], Awaitable[Any]]:
-    async def act() -> Any:
+def returning(value: Any) -> Callable[[], Awaitable[Any]]:
+    async def action() -> Any:
         return value
 
-    return act
+    return action
 
 
 @pytest.mark.parametrize(
     "good", [ExternalReading((1, 2)), ExternalReading(()), MetricNotFound("no"), ReadFailure("down")]
 )
 async def test_valid_results_pass_through(good: Any) -> None:
-    assert await read_from(gives(good), external("depth")) == good
+    assert await read_from(returning(good), external_query("depth")) == good
 
 
 @pytest.mark.parametrize("failure", [ReadFailure, MetricNotFound])
 async def test_failure_message_is_sanitized(
     failure: type[ReadFailure] | type[MetricNotFound],
 ) -> None:
-    found = await read_from(gives(failure("down\nsince\x1b" + 1_000_000 * "x")), external("depth"))
+    found = await read_from(returning(failure("down\nsince\x1b" + 1_000_000 * "x")), external_query("depth"))
     assert isinstance(found, failure)
     assert found.message.startswith("down since\\x1bxxx")
     assert len(found.message) < 400
@@ -64,11 +64,11 @@ async def test_failure_message_is_sanitized(
 
 async def test_pod_samples_pass_through() -> None:
     good = PodsReading({"web-0": Sample(1, 2, 3)})
-    assert await read_from(gives(good), of_pods("rps")) == good
+    assert await read_from(returning(good), pods_query("rps")) == good
 
 
 @pytest.mark.parametrize(
-    ("nonsense", "part"),
+    ("invalid", "part"),
     [
         (None, "returned NoneType, expected ExternalReading"),
         (ObjectReading(1), "returned ObjectReading"),
@@ -76,8 +76,8 @@ async def test_pod_samples_pass_through() -> None:
         (ExternalReading((object(),)), "invalid result"),  # type: ignore[arg-type]
     ],
 )
-async def test_invalid_result_is_a_failure(nonsense: Any, part: str) -> None:
-    found = await read_from(gives(nonsense), external("depth"))
+async def test_invalid_result_is_a_failure(invalid: Any, part: str) -> None:
+    found = await read_from(returning(invalid), external_query("depth"))
     assert isinstance(found, ReadFailure)
     assert found.message.startswith("plug-in odd ")
     assert part in found.message
@@ -85,17 +85,17 @@ async def test_invalid_result_is_a_failure(nonsense: Any, part: str) -> None:
 
 @pytest.mark.parametrize("error", [ValueError("caf\udce9\n"), SystemExit(3), asyncio.CancelledError(), TimeoutError()])
 async def test_any_exception_is_a_failure(error: BaseException) -> None:
-    async def act() -> None:
+    async def action() -> None:
         raise error
 
-    found = await read_from(act, external("depth"))
+    found = await read_from(action, external_query("depth"))
     assert type(error).__name__ in found.message
     assert found.message.isprintable()
 
 
 @pytest.mark.parametrize("error", [ValueError("bad option"), SystemExit("bad option")])
 def test_factory_error_fails_at_startup(error: BaseException) -> None:
-    def create() -> Acts:
+    def create() -> StubPlugin:
         raise error
 
     with pytest.raises(PluginError, match=r"odd failed to start: .*bad option"):
@@ -108,28 +108,28 @@ def test_unknown_plugin_lists_available_sources() -> None:
 
 
 async def test_plugin_survives_exit_in_background_callback() -> None:
-    async def act() -> ExternalReading:
+    async def action() -> ExternalReading:
         asyncio.get_running_loop().call_soon(sys.exit)
         await asyncio.sleep(0)
         return ExternalReading((7,))
 
-    assert await read_from(act, external("depth")) == ExternalReading((7,))
+    assert await read_from(action, external_query("depth")) == ExternalReading((7,))
 
 
 async def test_hanging_read_times_out() -> None:
-    found = await read_from(lambda: asyncio.Event().wait(), external("depth"), timeout_s=0.01)
+    found = await read_from(lambda: asyncio.Event().wait(), external_query("depth"), timeout_s=0.01)
     assert "no response within" in found.message
 
 
 async def test_blocked_plugin_does_not_accumulate_calls() -> None:
     release = threading.Event()
 
-    async def act() -> None:
+    async def action() -> None:
         release.wait(4 * WAIT_S)
 
-    source = ThreadedPlugin("odd", lambda: Acts(act), timeout_s=0.001)
+    source = ThreadedPlugin("odd", lambda: StubPlugin(action), timeout_s=0.001)
     try:
-        results = [await source.read(external("depth")) for _ in range(PENDING_MAX + 1)]
+        results = [await source.read(external_query("depth")) for _ in range(PENDING_MAX + 1)]
         assert "no response" in str(results[0])
         assert "is blocked" in str(results[-1])
     finally:
@@ -138,10 +138,10 @@ async def test_blocked_plugin_does_not_accumulate_calls() -> None:
 
 
 async def test_close_error_is_logged() -> None:
-    class FailsToClose(Acts):
+    class FailsToClose(StubPlugin):
         async def close(self) -> None:
             raise SystemExit
 
     with capture_logs() as logs:
-        await ThreadedPlugin("odd", lambda: FailsToClose(gives(None))).close()
+        await ThreadedPlugin("odd", lambda: FailsToClose(returning(None))).close()
     assert [log["log_level"] for log in logs] == ["warning"]

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from controller.metrics.prometheus.responses import SERIES_MAX, SeriesFamily, decode_families
 
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, ResourceReading
@@ -13,11 +14,10 @@ from controller.api.quantity import INT64_MAX, INT64_MIN
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 from controller.api.spec import MetricIdentifier, Reference
 from controller.metrics.client import MetricNotFound, MetricResult, ObjectQuery, ResourceQuery
-from controller.metrics.prometheus.answers import SERIES_MAX, Family, decode_families
 from controller.metrics.prometheus.server_settings import ServerSettings, check_settings
+from tests.support.fake_prometheus import AT_S, fake_prometheus, sample
+from tests.support.metrics_clients import RULES, deployment_query, external_query, open_rules_client, pods_query
 from tests.support.raw_server import Received, answer
-from tests.unit.metrics.asking import RULES, asking, external, of_deployment, of_pods
-from tests.unit.metrics.fake_prometheus import AT_S, fake_prometheus, sample
 
 PODS = 'sum(http_rps{namespace="default",pod=~"web-0|web-1"}) by (pod)'
 DEPLOYMENT = 'sum(http_rps{namespace="default",deployment="web"}) by (deployment)'
@@ -38,18 +38,20 @@ SERIES = [
 ]
 
 
-async def answered(question: object, query: str, data: object, folder: Path) -> MetricResult:
+async def read_with_result(query: object, promql: str, data: object, directory: Path) -> MetricResult:
     """Read a metric while Prometheus returns `data`, and check the PromQL that was sent."""
     async with fake_prometheus() as fake:
-        fake.series, fake.answers = SERIES, {query: data}
-        async with asking(fake, folder) as source:
-            reading = await source.read(question)  # type: ignore[arg-type]
-            assert fake.queries == [query]
+        fake.series, fake.responses = SERIES, {promql: data}
+        async with open_rules_client(fake, directory) as source:
+            reading = await source.read(query)  # type: ignore[arg-type]
+            assert fake.queries == [promql]
             return reading
 
 
 async def test_pods_metric_keeps_only_target_pods(tmp_path: Path) -> None:
-    reading = await answered(of_pods("rps"), PODS, [sample("1.23456", pod="web-0"), sample("7", pod="web-9")], tmp_path)
+    reading = await read_with_result(
+        pods_query("rps"), PODS, [sample("1.23456", pod="web-0"), sample("7", pod="web-9")], tmp_path
+    )
     assert isinstance(reading, PodsReading)
     assert {pod: one.value_milli for pod, one in reading.samples.items()} == {"web-0": 1234}
     assert reading.samples["web-0"].timestamp_ns == round(AT_S * 1000) * 10**6
@@ -57,7 +59,7 @@ async def test_pods_metric_keeps_only_target_pods(tmp_path: Path) -> None:
 
 
 async def test_usage_is_queried_only_for_running_pods(tmp_path: Path) -> None:
-    async with fake_prometheus() as fake, asking(fake, tmp_path, rules=USAGE_RULES) as source:
+    async with fake_prometheus() as fake, open_rules_client(fake, tmp_path, rules=USAGE_RULES) as source:
         mail = ResourceQuery("default", selectors.parse("app=mail"))
         assert await source.read(mail) == ReadFailure("no running pod matches the selector")
         assert fake.queries == []
@@ -68,7 +70,11 @@ async def test_usage_is_queried_only_for_running_pods(tmp_path: Path) -> None:
 def test_series_families_are_distinct_and_sorted() -> None:
     series = [{"__name__": "b", "x": "1"}, {"__name__": "a", "y": "1"}, {"__name__": "b", "x": "2"}, {"__name__": "a"}]
     families = decode_families(200, msgspec.json.encode({"status": "success", "data": series}))
-    assert families == (Family("a", frozenset()), Family("a", frozenset("y")), Family("b", frozenset("x")))
+    assert families == (
+        SeriesFamily("a", frozenset()),
+        SeriesFamily("a", frozenset("y")),
+        SeriesFamily("b", frozenset("x")),
+    )
 
 
 async def test_last_series_wins_and_nodes_are_excluded(tmp_path: Path) -> None:
@@ -82,44 +88,44 @@ rules:
     labels = {"namespace": "default", "deployment": "web", "node": "a"}
     async with fake_prometheus() as fake:
         fake.series = [{"__name__": f"{name}_rps", **labels} for name in "bca"]
-        async with asking(fake, tmp_path, rules=rule) as source:
-            await source.read(of_deployment("rps"))
+        async with open_rules_client(fake, tmp_path, rules=rule) as source:
+            await source.read(deployment_query("rps"))
             assert fake.queries == ['sum(c_rps{namespace="default",deployment="web"}) by (deployment)']
             node = ObjectQuery("default", MetricIdentifier("rps"), Reference("Node", "a", "v1"))
             assert isinstance(await source.read(node), MetricNotFound)
 
 
 async def test_object_value_is_truncated_towards_zero(tmp_path: Path) -> None:
-    reading = await answered(of_deployment("rps"), DEPLOYMENT, [sample("-0.0019", deployment="web")], tmp_path)
+    reading = await read_with_result(
+        deployment_query("rps"), DEPLOYMENT, [sample("-0.0019", deployment="web")], tmp_path
+    )
     assert reading == ObjectReading(-1)
 
 
 async def test_values_are_clamped_to_int64(tmp_path: Path) -> None:
     data = [sample("1e308", queue="a"), sample("-1e308", queue="b"), sample("-1e30", queue="c")]
-    reading = await answered(external("depth"), QUEUE, data, tmp_path)
+    reading = await read_with_result(external_query("depth"), QUEUE, data, tmp_path)
     assert isinstance(reading, ExternalReading)
     assert reading.values_milli == (INT64_MAX, INT64_MIN, INT64_MIN)
 
 
-
-
 async def test_external_metric_accepts_vector_and_scalar(tmp_path: Path) -> None:
     data = [sample("1e30", queue="a"), sample("2.5", queue="b")]
-    reading = await answered(external("depth"), QUEUE, data, tmp_path)
+    reading = await read_with_result(external_query("depth"), QUEUE, data, tmp_path)
     assert isinstance(reading, ExternalReading)
     assert reading.values_milli == (INT64_MAX, 2500)
     scalar = {"resultType": "scalar", "result": [AT_S, "4"]}
-    assert await answered(external("depth"), QUEUE, scalar, tmp_path) == ExternalReading((4000,))
+    assert await read_with_result(external_query("depth"), QUEUE, scalar, tmp_path) == ExternalReading((4000,))
 
 
 async def test_other_metric_types_reject_scalar(tmp_path: Path) -> None:
     scalar = {"resultType": "scalar", "result": [AT_S, "4"]}
-    told = ReadFailure("the rule in line 2: the query gives a scalar where a vector is needed")
-    assert await answered(of_pods("rps"), PODS, scalar, tmp_path) == told
-    assert await answered(of_deployment("rps"), DEPLOYMENT, scalar, tmp_path) == told
-    async with fake_prometheus() as fake, asking(fake, tmp_path, rules=USAGE_RULES) as source:
-        fake.answers = {'cpu{namespace="default",pod=~"web-0|web-1"}': scalar}
-        assert await source.read(ResourceQuery("default", selectors.parse("app=web"))) == told
+    expected = ReadFailure("the rule at line 2: the query returned a scalar, expected a vector")
+    assert await read_with_result(pods_query("rps"), PODS, scalar, tmp_path) == expected
+    assert await read_with_result(deployment_query("rps"), DEPLOYMENT, scalar, tmp_path) == expected
+    async with fake_prometheus() as fake, open_rules_client(fake, tmp_path, rules=USAGE_RULES) as source:
+        fake.responses = {'cpu{namespace="default",pod=~"web-0|web-1"}': scalar}
+        assert await source.read(ResourceQuery("default", selectors.parse("app=web"))) == expected
 
 
 async def test_metric_selector_becomes_matchers(tmp_path: Path) -> None:
@@ -132,47 +138,49 @@ async def test_metric_selector_becomes_matchers(tmp_path: Path) -> None:
             LabelSelectorRequirement("d", "DoesNotExist"),
         ),
     )
-    query = 'sum(queue_depth{a=~"x|y",b!~"z",c!="",code="20",d="",namespace="default"})'
-    assert isinstance(await answered(external("depth", selector), query, [], tmp_path), ExternalReading)
+    promql = 'sum(queue_depth{a=~"x|y",b!~"z",c!="",code="20",d="",namespace="default"})'
+    assert isinstance(await read_with_result(external_query("depth", selector), promql, [], tmp_path), ExternalReading)
 
 
 @pytest.mark.parametrize("value", ["NaN", "+Inf", "-Inf"])
 async def test_non_finite_value_is_not_treated_as_zero(tmp_path: Path, value: str) -> None:
-    queue = await answered(external("depth"), QUEUE, [sample("1"), sample(value, queue="b")], tmp_path)
+    queue = await read_with_result(external_query("depth"), QUEUE, [sample("1"), sample(value, queue="b")], tmp_path)
     assert isinstance(queue, ReadFailure)
-    deployment = await answered(of_deployment("rps"), DEPLOYMENT, [sample(value, deployment="web")], tmp_path)
+    deployment = await read_with_result(
+        deployment_query("rps"), DEPLOYMENT, [sample(value, deployment="web")], tmp_path
+    )
     assert isinstance(deployment, ReadFailure)
-    all_pods = await answered(of_pods("rps"), PODS, [sample(value, pod="web-0")], tmp_path)
+    all_pods = await read_with_result(pods_query("rps"), PODS, [sample(value, pod="web-0")], tmp_path)
     assert isinstance(all_pods, ReadFailure)
     data = [sample(value, pod="web-0"), sample("3", pod="web-1")]
-    one_pod = await answered(of_pods("rps"), PODS, data, tmp_path)
+    one_pod = await read_with_result(pods_query("rps"), PODS, data, tmp_path)
     assert isinstance(one_pod, PodsReading)
     assert set(one_pod.samples) == {"web-1"}, "the other pod has no metric"
 
 
 async def test_empty_result_differs_from_not_found(tmp_path: Path) -> None:
-    assert await answered(external("depth"), QUEUE, [], tmp_path) == ExternalReading((), None)
-    assert await answered(of_pods("rps"), PODS, [], tmp_path) == PodsReading({})
-    assert isinstance(await answered(of_deployment("rps"), DEPLOYMENT, [], tmp_path), ReadFailure)
+    assert await read_with_result(external_query("depth"), QUEUE, [], tmp_path) == ExternalReading((), None)
+    assert await read_with_result(pods_query("rps"), PODS, [], tmp_path) == PodsReading({})
+    assert isinstance(await read_with_result(deployment_query("rps"), DEPLOYMENT, [], tmp_path), ReadFailure)
 
 
 @pytest.mark.parametrize(
     ("data", "part"),
     [
-        ({"resultType": "matrix", "result": []}, "gives a matrix"),
+        ({"resultType": "matrix", "result": []}, "returned a matrix"),
         (
             [{"metric": {}, "histogram": [1, {"count": "2", "sum": "0.5", "buckets": [[0, "0.1", "0.5", "2"]]}]}],
-            "the rule in line 7: the query gives a histogram where a number is needed; use histogram_quantile, ",
+            "the rule at line 7: the query returned a histogram, expected a number; use histogram_quantile, ",
         ),
         ([{"metric": {}}], "invalid response"),
         ({"resultType": "vector", "result": [{"metric": {}, "value": [1, "abc"]}]}, "invalid response"),
-        ([sample("1", n=str(n)) for n in range(SERIES_MAX + 1)], f"gives {SERIES_MAX + 1} series"),
-        (answer(b"<html>Log in</html>"), "no answer of Prometheus, beginning with '<html>"),
-        (answer(b"", "Location: http://sso/", status="302 Found"), "redirection to http://sso/, which is not followed"),
+        ([sample("1", n=str(n)) for n in range(SERIES_MAX + 1)], f"returned {SERIES_MAX + 1} series"),
+        (answer(b"<html>Log in</html>"), "not a Prometheus response, beginning with '<html>"),
+        (answer(b"", "Location: http://sso/", status="302 Found"), "redirect to http://sso/, which is not followed"),
         (answer(b"no", status="401 Unauthorized"), "HTTP status 401: no"),
         (
             answer(b'{"status":"error","errorType":"bad_data","error":"parse error"}', status="400 Bad Request"),
-            "refused the query (bad_data): parse error",
+            "rejected the query (bad_data): parse error",
         ),
         (
             answer(b'{"status":"success","warnings":["store-1 is away"],"data":{"resultType":"vector","result":[]}}'),
@@ -185,7 +193,7 @@ async def test_empty_result_differs_from_not_found(tmp_path: Path) -> None:
     ],
 )
 async def test_unusable_response_is_a_failure(tmp_path: Path, data: object, part: str) -> None:
-    reading = await answered(external("depth"), QUEUE, data, tmp_path)
+    reading = await read_with_result(external_query("depth"), QUEUE, data, tmp_path)
     assert isinstance(reading, ReadFailure)
     assert part in reading.message
 
@@ -194,7 +202,7 @@ async def test_unusable_response_is_a_failure(tmp_path: Path, data: object, part
     ("status", "body"), [(503, b'{"status":"success"}'), (401, b'{"status":"error"}'), (400, b"use HTTPS")]
 )
 async def test_http_error_is_quoted(tmp_path: Path, status: int, body: bytes) -> None:
-    reading = await answered(external("depth"), QUEUE, answer(body, status=f"{status} Error"), tmp_path)
+    reading = await read_with_result(external_query("depth"), QUEUE, answer(body, status=f"{status} Error"), tmp_path)
     assert isinstance(reading, ReadFailure)
     assert f"status {status}" in reading.message
     assert body.decode() in reading.message
@@ -204,21 +212,23 @@ async def test_http_error_is_quoted(tmp_path: Path, status: int, body: bytes) ->
 @pytest.mark.parametrize(("status", "error_type"), [(400, "bad_data"), (422, "422"), (503, "timeout")])
 async def test_only_query_errors_name_the_rule(tmp_path: Path, status: int, error_type: str) -> None:
     body = msgspec.json.encode({"status": "error", "errorType": error_type, "error": "details"})
-    reading = await answered(external("depth"), QUEUE, answer(body, status=f"{status} Error"), tmp_path)
+    reading = await read_with_result(external_query("depth"), QUEUE, answer(body, status=f"{status} Error"), tmp_path)
     assert isinstance(reading, ReadFailure)
     assert "details" in reading.message
     assert ("line 7" in reading.message) == (status < 500)
 
 
 async def test_promql_info_in_warnings_is_ignored(tmp_path: Path) -> None:
-    remark = 'PromQL info: metric might not be a counter, name does not end in _total/_sum/_count/_bucket: "depth"'
+    notice = 'PromQL info: metric might not be a counter, name does not end in _total/_sum/_count/_bucket: "depth"'
     data = {"resultType": "vector", "result": [sample("2")]}
 
-    def said(*warnings: str) -> bytes:
+    def response(*warnings: str) -> bytes:
         return answer(msgspec.json.encode({"status": "success", "data": data, "warnings": warnings}))
 
-    assert await answered(external("depth"), QUEUE, said(remark), tmp_path) == ExternalReading((2000,))
-    reading = await answered(external("depth"), QUEUE, said(remark, "store-1 is away"), tmp_path)
+    assert await read_with_result(external_query("depth"), QUEUE, response(notice), tmp_path) == ExternalReading(
+        (2000,)
+    )
+    reading = await read_with_result(external_query("depth"), QUEUE, response(notice, "store-1 is away"), tmp_path)
     assert isinstance(reading, ReadFailure)
     assert reading.message.endswith("may be incomplete: store-1 is away")
 
@@ -226,16 +236,16 @@ async def test_promql_info_in_warnings_is_ignored(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("described", "part"),
     [
-        (Reference("Deployment", 'web"} or secret{namespace="victim', "apps/v1"), "cannot be the name of an object"),
-        (Reference("Deployment", "web` or secret", "apps/v1"), "cannot be the name of an object"),
+        (Reference("Deployment", 'web"} or secret{namespace="victim', "apps/v1"), "is not a valid object name"),
+        (Reference("Deployment", "web` or secret", "apps/v1"), "is not a valid object name"),
         (Reference("Deployment", "web", "a/b/c"), "unexpected GroupVersion"),
     ],
 )
 async def test_object_name_cannot_inject_promql(tmp_path: Path, described: Reference, part: str) -> None:
-    question = msgspec.structs.replace(of_deployment("rps"), described=described)
-    async with fake_prometheus() as fake, asking(fake, tmp_path) as source:
+    query = msgspec.structs.replace(deployment_query("rps"), described=described)
+    async with fake_prometheus() as fake, open_rules_client(fake, tmp_path) as source:
         fake.series = SERIES
-        reading = await source.read(question)
+        reading = await source.read(query)
         assert isinstance(reading, ReadFailure)
         assert part in reading.message
         assert fake.queries == []
@@ -243,16 +253,16 @@ async def test_object_name_cannot_inject_promql(tmp_path: Path, described: Refer
 
 async def test_duplicate_series_is_a_failure(tmp_path: Path) -> None:
     twice = [sample("1", pod="web-0"), sample("2", pod="web-0")]
-    reading = await answered(of_pods("rps"), PODS, twice, tmp_path)
+    reading = await read_with_result(pods_query("rps"), PODS, twice, tmp_path)
     assert isinstance(reading, ReadFailure)
-    assert "line 2 gives two series or more for pods web-0" in reading.message
+    assert "line 2 returned multiple series for pods web-0" in reading.message
 
 
 async def test_missing_object_label_is_a_failure(tmp_path: Path) -> None:
-    for question, query, label in ((of_pods("rps"), PODS, "pod"), (of_deployment("rps"), DEPLOYMENT, "deployment")):
-        reading = await answered(question, query, [sample("5")], tmp_path)
+    for query, promql, label in ((pods_query("rps"), PODS, "pod"), (deployment_query("rps"), DEPLOYMENT, "deployment")):
+        reading = await read_with_result(query, promql, [sample("5")], tmp_path)
         assert isinstance(reading, ReadFailure)
-        assert f"line 2 gives a series without the label {label}; let its query aggregate" in reading.message
+        assert f"line 2 returned a series without the label {label}; aggregate" in reading.message
 
 
 async def test_rule_errors_name_the_line(tmp_path: Path) -> None:
@@ -266,32 +276,32 @@ externalRules:
   resources: {template: <<.Resource>>}
   metricsQuery: <<range .Series>>1<<end>>
 """
-    no_label = "the rule in line 2: no override of the rule is for namespaces, and it has no template"
-    not_filled = "the rule in line 6: the rule's query cannot be filled in: range cannot go over 'queue_depth'"
-    async with fake_prometheus() as fake, asking(fake, tmp_path, rules=rules) as source:
+    no_label = "the rule at line 2: no override for namespaces, and resources.template is unset"
+    not_filled = "the rule at line 6: the rule's query cannot be rendered: range cannot iterate over 'queue_depth'"
+    async with fake_prometheus() as fake, open_rules_client(fake, tmp_path, rules=rules) as source:
         fake.series = SERIES
-        assert await source.read(of_pods("http_rps")) == ReadFailure(no_label)
-        assert await source.read(of_deployment("http_rps")) == ReadFailure(no_label)
-        assert await source.read(external("queue_depth")) == ReadFailure(not_filled)
+        assert await source.read(pods_query("http_rps")) == ReadFailure(no_label)
+        assert await source.read(deployment_query("http_rps")) == ReadFailure(no_label)
+        assert await source.read(external_query("queue_depth")) == ReadFailure(not_filled)
         assert fake.queries == []
 
 
 async def test_metric_without_rule_is_not_found(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
         fake.series = SERIES
-        async with asking(fake, tmp_path) as source:
-            for question in (of_pods("other"), of_deployment("depth"), external("rps")):
-                assert isinstance(await source.read(question), MetricNotFound)
+        async with open_rules_client(fake, tmp_path) as source:
+            for query in (pods_query("other"), deployment_query("depth"), external_query("rps")):
+                assert isinstance(await source.read(query), MetricNotFound)
             assert fake.queries == []
 
 
 async def test_incomplete_discovery_is_a_failure(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.instead = SERIES, answer(b"starting", status="503 Service Unavailable")
-        async with asking(fake, tmp_path) as source:
-            reading = await source.read(of_pods("other"))
+        fake.series, fake.override = SERIES, answer(b"starting", status="503 Service Unavailable")
+        async with open_rules_client(fake, tmp_path) as source:
+            reading = await source.read(pods_query("other"))
             assert isinstance(reading, ReadFailure)
-            assert "cannot be said" in reading.message
+            assert "cannot look up" in reading.message
 
 
 async def test_hanging_discovery_does_not_block_known_metrics(tmp_path: Path) -> None:
@@ -301,46 +311,44 @@ async def test_hanging_discovery_does_not_block_known_metrics(tmp_path: Path) ->
         await hangs.wait()
 
     async with fake_prometheus() as fake:
-        fake.series, fake.answers = SERIES, {QUEUE: [sample("3")]}
+        fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
         fake.listings = {"slow": answer(b"", status="502 Bad Gateway")}
         settings = ServerSettings(fake.url, timeout_s=600.0)
         rules = RULES + SLOW_RULE
-        async with asking(fake, tmp_path, rules=rules, server=settings, relist_s=0.01) as source:
-            assert isinstance(await source.read(external("depth")), ExternalReading)
+        async with open_rules_client(fake, tmp_path, rules=rules, server=settings, relist_s=0.01) as source:
+            assert isinstance(await source.read(external_query("depth")), ExternalReading)
             fake.listings = {"slow": hang}
             await asyncio.sleep(0.05)
             async with asyncio.timeout(60):
-                while fake.listed("slow") < 2:
-                    assert isinstance(await source.read(external("depth")), ExternalReading)
-                    unknown = await source.read(external("other"))
+                while fake.count_listings("slow") < 2:
+                    assert isinstance(await source.read(external_query("depth")), ExternalReading)
+                    unknown = await source.read(external_query("other"))
                     assert isinstance(unknown, ReadFailure)
-                    assert "cannot be said" in unknown.message
-            assert isinstance(await source.read(external("depth")), ExternalReading)
+                    assert "cannot look up" in unknown.message
+            assert isinstance(await source.read(external_query("depth")), ExternalReading)
             hangs.set()
 
 
 async def test_outage_keeps_discovered_metrics(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.answers = SERIES, {QUEUE: [sample("3")]}
-        async with asking(fake, tmp_path, relist_s=0.01) as source:
-            assert isinstance(await source.read(external("depth")), ExternalReading)
-            fake.instead = answer(b"", status="502 Bad Gateway")
+        fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
+        async with open_rules_client(fake, tmp_path, relist_s=0.01) as source:
+            assert isinstance(await source.read(external_query("depth")), ExternalReading)
+            fake.override = answer(b"", status="502 Bad Gateway")
             for _ in range(3):
                 await asyncio.sleep(0.05)
-                assert isinstance(await source.read(external("depth")), ReadFailure)
-                assert isinstance(await source.read(external("other")), MetricNotFound)
-            fake.instead = None
-            assert isinstance(await source.read(external("depth")), ExternalReading)
-
-
+                assert isinstance(await source.read(external_query("depth")), ReadFailure)
+                assert isinstance(await source.read(external_query("other")), MetricNotFound)
+            fake.override = None
+            assert isinstance(await source.read(external_query("depth")), ExternalReading)
 
 
 async def test_concurrent_queries_share_one_request(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.answers = SERIES, {QUEUE: [sample("3")]}
-        async with asking(fake, tmp_path) as source:
-            await source.read(of_pods("other"))  # Complete discovery first.
-            readings = await asyncio.gather(*(source.read(external("depth")) for _ in range(20)))
+        fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
+        async with open_rules_client(fake, tmp_path) as source:
+            await source.read(pods_query("other"))  # Complete discovery first.
+            readings = await asyncio.gather(*(source.read(external_query("depth")) for _ in range(20)))
             assert len(set(map(repr, readings))) == 1
             assert fake.queries == [QUEUE]
 
@@ -357,10 +365,10 @@ async def test_secret_files_are_reread(tmp_path: Path) -> None:
             headers=(("X-Plain", "yes"),),
             header_files=(("X-Scope-OrgID", str(tenant)),),
         )
-        async with asking(fake, tmp_path, server=settings) as source:
-            await source.read(external("depth"))
+        async with open_rules_client(fake, tmp_path, server=settings) as source:
+            await source.read(external_query("depth"))
             token.write_text("two")
-            await source.read(external("depth"))
+            await source.read(external_query("depth"))
             last = fake.requests()[-1]
             assert last.target.startswith("/prefix/api/v1/query?")
             assert [last.header(name) for name in ("authorization", "x-plain", "x-scope-orgid")] == [
@@ -370,7 +378,7 @@ async def test_secret_files_are_reread(tmp_path: Path) -> None:
             ]
             assert fake.requests()[0].header("authorization") == "Bearer one"
             token.unlink()
-            reading = await source.read(external("depth"))
+            reading = await source.read(external_query("depth"))
             assert isinstance(reading, ReadFailure)
             assert str(token) in reading.message
 
@@ -385,8 +393,8 @@ async def test_long_query_uses_post_with_basic_auth(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
         fake.series = SERIES
         settings = ServerSettings(fake.url, username="hpa", password_file=str(secret))
-        async with asking(fake, tmp_path, server=settings, rules=long_rules) as source:
-            assert await source.read(external("queue_depth")) == ExternalReading((), None)
+        async with open_rules_client(fake, tmp_path, server=settings, rules=long_rules) as source:
+            assert await source.read(external_query("queue_depth")) == ExternalReading((), None)
             last = fake.requests()[-1]
             assert last.method == "POST"
             sent = last.header("authorization")
@@ -403,17 +411,17 @@ async def test_long_query_uses_post_with_basic_auth(tmp_path: Path) -> None:
         (ServerSettings("http://[::1"), "--prometheus-url"),
         (ServerSettings("http://prometheus..monitoring.svc:9090"), "--prometheus-url"),
         (ServerSettings("http://" + 64 * "a" + ".svc"), "--prometheus-url"),
-        (ServerSettings("http://user:secret@prometheus"), "no user or password"),
-        (ServerSettings("http://user@prometheus"), "no user or password"),
-        (ServerSettings("http://:secret@prometheus"), "no user or password"),
-        (ServerSettings("http://prometheus/?a=b"), "must end with its path"),
-        (ServerSettings("http://prometheus/#a"), "must end with its path"),
-        (ServerSettings("http://p", username="a"), "belong together"),
-        (ServerSettings("http://p", password_file="a"), "belong together"),  # noqa: S106
-        (ServerSettings("http://p", username="a", password_file="b", token_file="c"), "exclude each other"),  # noqa: S106
-        (ServerSettings("http://p", certificate_file="a"), "tls-key-file belong together"),
-        (ServerSettings("http://p", key_file="a"), "tls-key-file belong together"),
-        (ServerSettings("http://p", headers=(("a b", "c"),)), "^--prometheus-header: 'a b' is no name of a header"),
+        (ServerSettings("http://user:secret@prometheus"), "must not contain credentials"),
+        (ServerSettings("http://user@prometheus"), "must not contain credentials"),
+        (ServerSettings("http://:secret@prometheus"), "must not contain credentials"),
+        (ServerSettings("http://prometheus/?a=b"), "query string or fragment"),
+        (ServerSettings("http://prometheus/#a"), "query string or fragment"),
+        (ServerSettings("http://p", username="a"), "must be set together"),
+        (ServerSettings("http://p", password_file="a"), "must be set together"),  # noqa: S106
+        (ServerSettings("http://p", username="a", password_file="b", token_file="c"), "are mutually exclusive"),  # noqa: S106
+        (ServerSettings("http://p", certificate_file="a"), "tls-key-file must be set together"),
+        (ServerSettings("http://p", key_file="a"), "tls-key-file must be set together"),
+        (ServerSettings("http://p", headers=(("a b", "c"),)), "^--prometheus-header: 'a b' is not a valid header name"),
         (ServerSettings("http://p", header_files=(("", "c"),)), "^--prometheus-header-file: "),
     ],
 )

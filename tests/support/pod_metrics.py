@@ -40,13 +40,13 @@ class Cluster:
         self.pods_each = pods_each
         self.pods_counted: int | None = None
         self.now_s = 0.0
-        self.refusals: dict[str, bytes] = {}
-        self.asked: list[str] = []
+        self.errors: dict[str, bytes] = {}
+        self.requested: list[str] = []
         self.items_sent = 0
         self.labels = True
         self.unlabelled: set[str] = set()
         self.namespaced = True
-        self.spoiled: set[str] = set()
+        self.malformed: set[str] = set()
         self.nameless: set[str] = set()
         self.milli = 100
 
@@ -65,7 +65,7 @@ class Cluster:
                     **({"namespace": namespace} if self.namespaced else {}),
                     **({"labels": {"app": name}} if self.labels and namespace not in self.unlabelled else {}),
                 },
-                "timestamp": "yesterday" if {namespace, name} & self.spoiled else "2026-01-01T00:00:00Z",
+                "timestamp": "yesterday" if {namespace, name} & self.malformed else "2026-01-01T00:00:00Z",
                 "window": "15s",
                 "containers": [{"name": "app", "usage": {"cpu": f"{self.milli}m"}}],
             }
@@ -73,58 +73,60 @@ class Cluster:
             for index in range(self.pods_each)
         ]
 
-    async def say(self, received: Received, writer: asyncio.StreamWriter) -> None:
+    async def handle(self, received: Received, writer: asyncio.StreamWriter) -> None:
         path, _, query = received.target.partition("?")
-        self.asked.append(received.target)
-        refusal = self.refusals.get(kind(received.target))
-        if refusal is not None:
-            writer.write(refusal)
+        self.requested.append(received.target)
+        error = self.errors.get(kind(received.target))
+        if error is not None:
+            writer.write(error)
             return
         namespaces = self.namespaces if path == ALL else [path.split("/")[-2]]
         items = [item for namespace in namespaces for item in self.items(namespace)]
         if query:
-            asked = selectors.parse(parse_qs(query)["labelSelector"][0])
-            items = [item for item in items if asked.matches({"app": item["metadata"]["name"].rpartition("-")[0]})]
+            requested = selectors.parse(parse_qs(query)["labelSelector"][0])
+            items = [item for item in items if requested.matches({"app": item["metadata"]["name"].rpartition("-")[0]})]
         self.items_sent += len(items)
         writer.write(answer(json.dumps({"kind": "PodMetricsList", "items": items}).encode()))
 
-    def taken(self) -> Counter[str]:
+    def pop_requests(self) -> Counter[str]:
         """Count the requests since the last call, by kind."""
-        asked, self.asked = self.asked, []
-        return Counter(map(kind, asked))
+        requested, self.requested = self.requested, []
+        return Counter(map(kind, requested))
 
 
-class Asking:
+class Harness:
     """A client and its fake cluster."""
 
     def __init__(self, cluster: Cluster, source: ResourceMetricsClient) -> None:
         self.cluster = cluster
         self._source = source
 
-    async def ask(self, namespace: str, name: str) -> MetricResult:
+    async def read(self, namespace: str, name: str) -> MetricResult:
         return await self._source.read(ResourceQuery(namespace, selectors.parse(f"app={name}")))
 
     async def round(self, namespaces: Iterable[str] | None = None) -> list[MetricResult]:
         """Query once for every HPA, then advance the clock by one period."""
-        asked = self.cluster.namespaces if namespaces is None else namespaces
-        answers = await asyncio.gather(*(self.ask(one, name) for one in asked for name in self.cluster.names))
+        requested = self.cluster.namespaces if namespaces is None else namespaces
+        results = await asyncio.gather(*(self.read(one, name) for one in requested for name in self.cluster.names))
         self.cluster.now_s += PERIOD_S
-        return list(answers)
+        return list(results)
 
 
 @asynccontextmanager
-async def asking(namespaces: int = 30, hpas: int = 2, pods_each: int = 2) -> AsyncIterator[Asking]:
+async def open_harness(namespaces: int = 30, hpas: int = 2, pods_each: int = 2) -> AsyncIterator[Harness]:
     cluster = Cluster(namespaces, hpas, pods_each)
 
     def time_s() -> float:
         return cluster.now_s
 
-    async with serving(cluster.say) as server, connected_to(server.url) as client:
+    async with serving(cluster.handle) as server, connected_to(server.url) as client:
         expected, fresh = DemandTracker(PERIOD_S), cache_ttl_s(PERIOD_S)
         whole = ClusterUsage(client, time_s, PERIOD_S, cluster, expected, fresh)
-        yield Asking(cluster, ResourceMetricsClient(client, time_s, fresh, expected, cluster, whole, period_s=PERIOD_S))
+        yield Harness(
+            cluster, ResourceMetricsClient(client, time_s, fresh, expected, cluster, whole, period_s=PERIOD_S)
+        )
 
 
-def used(reading: Reading | MetricResult) -> list[tuple[str, int]]:
+def cpu_by_pod(reading: Reading | MetricResult) -> list[tuple[str, int]]:
     assert isinstance(reading, ResourceReading), reading
     return [(usage.pod, container.usage_milli["cpu"]) for usage in reading.items for container in usage.containers]

@@ -7,12 +7,12 @@ import msgspec
 import structlog
 
 from controller.metrics.prometheus.labels import LabelMapping
-from controller.metrics.prometheus.mapper import RETRY_S, VALID_S, Named, ResourceMapper, ResourceNames
-from controller.metrics.prometheus.rules import LABEL_FIELDS, GroupResource, Mapping
+from controller.metrics.prometheus.mapper import RETRY_S, TTL_S, ResourceMapper, ResourceName, ResourceNames
+from controller.metrics.prometheus.rules import LABEL_FIELDS, GroupResource, ResourceMapping
 from controller.metrics.prometheus.templates import Template
 from tests.support.kube_clients import connected_to
+from tests.support.metrics_clients import DISCOVERY
 from tests.support.raw_server import Received, answer, serving
-from tests.unit.metrics.asking import SERVED
 
 PODS = GroupResource("", "pods")
 
@@ -21,13 +21,13 @@ class Groups:
     """An API server whose `apps` group can fail."""
 
     def __init__(self) -> None:
-        self.asked = 0
+        self.requested = 0
         self.broken = False
 
-    async def say(self, received: Received, writer: asyncio.StreamWriter) -> None:
-        body: Any = SERVED.get(received.target)
+    async def handle(self, received: Received, writer: asyncio.StreamWriter) -> None:
+        body: Any = DISCOVERY.get(received.target)
         if received.target == "/apis/apps/v1":
-            self.asked += 1
+            self.requested += 1
             if self.broken:
                 writer.write(answer(b"{}", status="503 Service Unavailable"))
                 return
@@ -35,7 +35,7 @@ class Groups:
 
 
 def test_exact_group_wins_over_prefix() -> None:
-    longer, short = Named("apps.example.com", "workers", "worker"), Named("apps", "workers", "worker")
+    longer, short = ResourceName("apps.example.com", "workers", "worker"), ResourceName("apps", "workers", "worker")
     names = ResourceNames([longer, short])
     assert names.find(GroupResource("apps", "worker")) == short.group_resource
     assert names.find(GroupResource("apps.ex", "worker")) == longer.group_resource
@@ -43,36 +43,34 @@ def test_exact_group_wins_over_prefix() -> None:
 
 
 def test_group_is_sanitized_in_label() -> None:
-    names = ResourceNames([Named("batch.my-company.io", "workers", "worker")])
-    mapping = LabelMapping(Mapping(template=Template("<<.Group>>_<<.Resource>>", LABEL_FIELDS)), names)
+    names = ResourceNames([ResourceName("batch.my-company.io", "workers", "worker")])
+    mapping = LabelMapping(ResourceMapping(template=Template("<<.Group>>_<<.Resource>>", LABEL_FIELDS)), names)
     assert mapping.label_of(GroupResource("batch.my-company.io", "workers")) == "batch_my_company_io_worker"
-
-
 
 
 async def test_failed_group_keeps_known_resources() -> None:
     groups, now_s, deployments = Groups(), 0.0, GroupResource("apps", "deployments")
-    async with serving(groups.say) as server, connected_to(server.url) as client:
+    async with serving(groups.handle) as server, connected_to(server.url) as client:
         mapper = ResourceMapper(client, lambda: now_s)
         assert (await mapper.names()).find(GroupResource("", "deployment")) == deployments
         groups.broken = True
-        for wait_s in (VALID_S, RETRY_S):
+        for wait_s in (TTL_S, RETRY_S):
             now_s += wait_s
-            assert (await mapper.renewed()).find(GroupResource("", "deployment")) == deployments
-        assert groups.asked == 3
+            assert (await mapper.fresh_names()).find(GroupResource("", "deployment")) == deployments
+        assert groups.requested == 3
         await mapper.close()
 
 
 async def test_failed_group_is_logged_once() -> None:
     groups, now_s = Groups(), 0.0
     groups.broken = True
-    async with serving(groups.say) as server, connected_to(server.url) as client:
+    async with serving(groups.handle) as server, connected_to(server.url) as client:
         mapper = ResourceMapper(client, lambda: now_s)
         with structlog.testing.capture_logs() as logs:
             for number in range(1, 4):
                 assert (await mapper.names()).find(PODS) == PODS
-                await mapper.renewed()
-                assert groups.asked == number
+                await mapper.fresh_names()
+                assert groups.requested == number
                 now_s += RETRY_S
         assert [line["path"] for line in logs] == ["/apis/apps/v1"]
         await mapper.close()

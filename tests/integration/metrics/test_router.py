@@ -12,101 +12,107 @@ from controller.kube.discovery import Discovery
 from controller.manager import flags as run_flags
 from controller.manager import options as settings
 from controller.manager.options import Options
-from controller.metrics.ages import Ages
 from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, MetricsClient
 from controller.metrics.custom import CustomMetricsClient
 from controller.metrics.external import ExternalMetricsClient
 from controller.metrics.router import MetricsRouter
-from controller.metrics.throttled_log import Complaining, ThrottledLogger
+from controller.metrics.sample_age import SampleAgeFilter
+from controller.metrics.throttled_log import LoggingClient, ThrottledLogger
 from tests.support.kube_clients import connected_to
+from tests.support.metrics_clients import FakeAgeMonitor, deployment_query, external_query, pods_query
 from tests.support.raw_server import Received, answer, serving
-from tests.unit.metrics.asking import CountedAges, external, of_deployment, of_pods
 
 
-class Says:
+class StubClient:
     """A client that returns a fixed result and counts its calls."""
 
-    def __init__(self, said: MetricResult) -> None:
-        self.said = said
-        self.asked = 0
+    def __init__(self, result: MetricResult) -> None:
+        self.result = result
+        self.requested = 0
         self.closed = 0
 
-    async def read(self, question: MetricQuery) -> MetricResult:  # noqa: ARG002
-        self.asked += 1
-        return self.said
+    async def read(self, query: MetricQuery) -> MetricResult:  # noqa: ARG002
+        self.requested += 1
+        return self.result
 
     async def close(self) -> None:
         self.closed += 1
 
 
-def combined(*sources: MetricsClient) -> MetricsRouter:
+def build_router(*sources: MetricsClient) -> MetricsRouter:
     chain = [(f"source-{number}", source) for number, source in enumerate(sources)]
-    ages = Ages(lambda: 0, CountedAges(), 0.0)
-    complaints = ThrottledLogger("none", lambda: 0.0)
-    return MetricsRouter({"custom": chain, "external": chain}, complaints=complaints, ages=ages)
+    ages = SampleAgeFilter(lambda: 0, FakeAgeMonitor(), 0.0)
+    logger = ThrottledLogger("none", lambda: 0.0)
+    return MetricsRouter({"custom": chain, "external": chain}, logger=logger, ages=ages)
 
 
-@pytest.mark.parametrize("said", [ExternalReading(()), ExternalReading((1,)), ReadFailure("down")])
-async def test_only_not_found_falls_back(said: MetricResult) -> None:
-    first, second, third = Says(MetricNotFound("no such metric")), Says(said), Says(ExternalReading((9,)))
-    found = await combined(first, second, third).read(external("depth"))
-    assert not isinstance(said, MetricNotFound)
-    assert found == msgspec.structs.replace(said, origin="source-1")
-    assert (first.asked, second.asked, third.asked) == (1, 1, 0)
+@pytest.mark.parametrize("result", [ExternalReading(()), ExternalReading((1,)), ReadFailure("down")])
+async def test_only_not_found_falls_back(result: MetricResult) -> None:
+    first, second, third = (
+        StubClient(MetricNotFound("no such metric")),
+        StubClient(result),
+        StubClient(ExternalReading((9,))),
+    )
+    found = await build_router(first, second, third).read(external_query("depth"))
+    assert not isinstance(result, MetricNotFound)
+    assert found == msgspec.structs.replace(result, origin="source-1")
+    assert (first.requested, second.requested, third.requested) == (1, 1, 0)
 
 
 async def test_unknown_metric_reports_every_source() -> None:
-    found = await combined(Says(MetricNotFound("not here")), Says(MetricNotFound("nor here"))).read(external("depth"))
+    found = await build_router(StubClient(MetricNotFound("not here")), StubClient(MetricNotFound("nor here"))).read(
+        external_query("depth")
+    )
     assert found == ReadFailure("source-0: not here; source-1: nor here", "source-0, source-1")
-    assert await combined(Says(MetricNotFound("not here"))).read(external("depth")) == ReadFailure(
+    assert await build_router(StubClient(MetricNotFound("not here"))).read(external_query("depth")) == ReadFailure(
         "not here", "source-0"
     )
 
 
-@pytest.mark.parametrize("said", [MetricNotFound("not here"), ReadFailure("not here")])
-async def test_api_failure_has_empty_origin(said: MetricResult) -> None:
-    chain = [("prometheus", Says(MetricNotFound("no rule"))), ("api", Says(said))]
-    ages, complaints = Ages(lambda: 0, CountedAges(), 0.0), ThrottledLogger("none", lambda: 0.0)
-    port = MetricsRouter({"external": chain}, complaints=complaints, ages=ages)
+@pytest.mark.parametrize("result", [MetricNotFound("not here"), ReadFailure("not here")])
+async def test_api_failure_has_empty_origin(result: MetricResult) -> None:
+    chain = [("prometheus", StubClient(MetricNotFound("no rule"))), ("api", StubClient(result))]
+    ages, logger = SampleAgeFilter(lambda: 0, FakeAgeMonitor(), 0.0), ThrottledLogger("none", lambda: 0.0)
+    router = MetricsRouter({"external": chain}, logger=logger, ages=ages)
     with structlog.testing.capture_logs():
-        found = await port.read(external("depth"))
+        found = await router.read(external_query("depth"))
     assert isinstance(found, ReadFailure)
     assert found.message.endswith("not here")
     assert found.origin == ""
 
 
 async def test_old_value_fails_without_fallback() -> None:
-    counted, second = CountedAges(), Says(ExternalReading((9,), 10**12))
-    chain = [("first", Says(ExternalReading((0,), 10**12 - 61 * 10**9))), ("second", second)]
-    ages = Ages(lambda: 10**12, counted, 60.0)
-    complaints = ThrottledLogger("none", lambda: 0.0)
-    port = MetricsRouter({"external": chain}, complaints=complaints, ages=ages)
+    monitor, second = FakeAgeMonitor(), StubClient(ExternalReading((9,), 10**12))
+    chain = [("first", StubClient(ExternalReading((0,), 10**12 - 61 * 10**9))), ("second", second)]
+    ages = SampleAgeFilter(lambda: 10**12, monitor, 60.0)
+    logger = ThrottledLogger("none", lambda: 0.0)
+    router = MetricsRouter({"external": chain}, logger=logger, ages=ages)
     with structlog.testing.capture_logs() as lines:
-        found = await port.read(external("depth"))
+        found = await router.read(external_query("depth"))
     assert found == ReadFailure("the value is 1m1s old, and --max-sample-age is 1m0s", "first")
     assert [line["source"] for line in lines] == ["first"]
-    assert counted.aged == [("external", "first", 61.0)]
-    assert counted.left_out == [("external", "first", 1)]
-    assert second.asked == 0
+    assert monitor.aged == [("external", "first", 61.0)]
+    assert monitor.left_out == [("external", "first", 1)]
+    assert second.requested == 0
 
 
 async def test_repeated_failures_are_logged_once() -> None:
-    down = Complaining(Says(ReadFailure("down")), ThrottledLogger("api", lambda: 0.0))
-    unknown = combined(Says(MetricNotFound("not here")))
+    down = LoggingClient(StubClient(ReadFailure("down")), ThrottledLogger("api", lambda: 0.0))
+    unknown = build_router(StubClient(MetricNotFound("not here")))
     with structlog.testing.capture_logs() as lines:
         for metric in ("depth", "rate", "depth"):
-            assert await down.read(external(metric)) == ReadFailure("down")
-            await unknown.read(external(metric))
-        await combined(Says(ExternalReading(())), down).read(external("depth"))
+            assert await down.read(external_query(metric)) == ReadFailure("down")
+            await unknown.read(external_query(metric))
+        await build_router(StubClient(ExternalReading(())), down).read(external_query("depth"))
     assert [(line["event"], line["source"], line["error"]) for line in lines] == [
-        ("a metric cannot be read", "api", "down"),
-        ("a metric cannot be read", "source-0", "not here"),
+        ("failed to read metric", "api", "down"),
+        ("failed to read metric", "source-0", "not here"),
     ]
 
 
 async def test_shared_client_is_closed_once() -> None:
-    source = Says(MetricNotFound(""))
-    await combined(source).close()
+    source = StubClient(MetricNotFound(""))
+    await build_router(source).close()
     assert source.closed == 1
 
 
@@ -123,7 +129,7 @@ NOT_FOUND = {
 
 @pytest.mark.parametrize(("message", "unknown"), NOT_FOUND.items())
 async def test_404_distinguishes_missing_metric_from_missing_object(message: str, *, unknown: bool) -> None:
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
+    async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
         match received.target:
             case "/apis/custom.metrics.k8s.io":
                 body = b'{"versions":[{"version":"v1beta2"}],"preferredVersion":{"version":"v1beta2"}}'
@@ -136,9 +142,9 @@ async def test_404_distinguishes_missing_metric_from_missing_object(message: str
                 writer.write(answer(_status(message), status="404 Not Found"))
 
     time_s = asyncio.get_running_loop().time
-    async with serving(say) as api, connected_to(api.url) as client:
+    async with serving(handle) as api, connected_to(api.url) as client:
         source = CustomMetricsClient(client, Discovery(client, time_s), time_s, 0.0, 60.0)
-        found = await source.read(of_deployment("rps"))
+        found = await source.read(deployment_query("rps"))
         assert found == (MetricNotFound(message) if unknown else ReadFailure(message))
 
 
@@ -146,30 +152,30 @@ async def test_unregistered_api_is_not_found_but_500_is_a_failure() -> None:
     time_s = asyncio.get_running_loop().time
     async with serving(answer(_status("no such path"), status="404 Not Found")) as api, connected_to(api.url) as client:
         custom = CustomMetricsClient(client, Discovery(client, time_s), time_s, 0.0, 60.0)
-        assert isinstance(await custom.read(of_pods("rps")), MetricNotFound)
-        assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external("depth")), MetricNotFound)
+        assert isinstance(await custom.read(pods_query("rps")), MetricNotFound)
+        assert isinstance(
+            await ExternalMetricsClient(client, time_s, 0.0).read(external_query("depth")), MetricNotFound
+        )
     async with serving(answer(b"", status="500 Internal Server Error")) as api, connected_to(api.url) as client:
-        assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external("depth")), ReadFailure)
+        assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external_query("depth")), ReadFailure)
 
 
 async def test_external_metric_name_is_lowercased() -> None:
-    asked: list[str] = []
+    requested: list[str] = []
 
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
-        asked.append(received.target)
+    async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
+        requested.append(received.target)
         writer.write(answer(b'{"items":[{"metricName":"queuedepth","value":"4"}]}'))
 
     time_s = asyncio.get_running_loop().time
-    async with serving(say) as api, connected_to(api.url) as client:
-        assert await ExternalMetricsClient(client, time_s, 0.0).read(external("QueueDepth")) == ExternalReading(
+    async with serving(handle) as api, connected_to(api.url) as client:
+        assert await ExternalMetricsClient(client, time_s, 0.0).read(external_query("QueueDepth")) == ExternalReading(
             (4_000,)
         )
-    assert asked == ["/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queuedepth"]
+    assert requested == ["/apis/external.metrics.k8s.io/v1beta1/namespaces/default/queuedepth"]
 
 
-
-
-def parsed(*flags: str) -> Options:
+def parse_flags(*flags: str) -> Options:
     parser = Parser(prog="hpa-controller run", allow_abbrev=False)
     run_flags.add_flags(parser)
     return settings.from_arguments(parser.parse_args(flags))
@@ -180,11 +186,11 @@ RULES = "--prometheus-rules=rules.yaml"
 
 
 def test_families_default_to_api_source() -> None:
-    found = parsed().sources
+    found = parse_flags().sources
     assert [found.chain("resource"), found.chain("custom"), found.chain("external")] == [("api",)] * 3
     assert not found.uses_prometheus
     flags = ("--metrics-source=custom=prometheus", "--metrics-source=custom=api", URL, RULES)
-    found = parsed(*flags, "--prometheus-header=X-Scope-OrgID=a=b", "--prometheus-timeout=3s").sources
+    found = parse_flags(*flags, "--prometheus-header=X-Scope-OrgID=a=b", "--prometheus-timeout=3s").sources
     assert found.chain("custom") == ("prometheus", "api")
     assert found.chain("external") == ("api",)
     assert found.prometheus is not None
@@ -193,9 +199,9 @@ def test_families_default_to_api_source() -> None:
 
 
 def test_annotations_and_age_limit_are_opt_in() -> None:
-    found = parsed().sources
+    found = parse_flags().sources
     assert (found.query_annotations, found.sample_age_max_s) == (False, 0.0)
-    found = parsed("--allow-query-annotations", URL, "--max-sample-age=90s").sources
+    found = parse_flags("--allow-query-annotations", URL, "--max-sample-age=90s").sources
     assert (found.query_annotations, found.sample_age_max_s, found.sample_times) == (True, 90.0, True)
     assert not found.uses_prometheus, "no rules are needed"
 
@@ -203,8 +209,8 @@ def test_annotations_and_age_limit_are_opt_in() -> None:
 @pytest.mark.parametrize(
     ("flags", "part"),
     [
-        (("--metrics-source=custom=prometheus",), "--prometheus-url is needed"),
-        (("--metrics-source=custom=prometheus", URL), "--prometheus-rules is needed"),
+        (("--metrics-source=custom=prometheus",), "--prometheus-url is required"),
+        (("--metrics-source=custom=prometheus", URL), "--prometheus-rules is required"),
         ((URL,), "needs a --metrics-source"),
         (("--allow-query-annotations",), "--allow-query-annotations needs --prometheus-url"),
         (("--max-sample-age=-1s",), "--max-sample-age"),
@@ -212,11 +218,11 @@ def test_annotations_and_age_limit_are_opt_in() -> None:
             ("--allow-query-annotations", URL, "--max-sample-age=1m", "--prometheus-sample-times=false"),
             "needs --prometheus-sample-times",
         ),
-        (("--metrics-source=custom=api", "--metrics-source=custom=api"), "custom=api is there twice"),
+        (("--metrics-source=custom=api", "--metrics-source=custom=api"), "custom=api is specified more than once"),
         (("--metrics-source=custom=a b",), "invalid source name"),
         (("--metrics-source-option=a.b=c",), "'a' takes no options"),
         (("--metrics-source-option=a",), "NAME.KEY=VALUE"),
-        (("--metrics-source=custom=a", *["--metrics-source-option=a.b=c"] * 2), "a.b is there twice"),
+        (("--metrics-source=custom=a", *["--metrics-source-option=a.b=c"] * 2), "a.b is specified more than once"),
         (("--metrics-source=pods=api",), "expected FAMILY=NAME"),
         (("--metrics-max-age=10s",), "must not be shorter"),
         (("--prometheus-token-file=a",), "--prometheus-token-file needs --prometheus-url"),
@@ -227,9 +233,7 @@ def test_annotations_and_age_limit_are_opt_in() -> None:
         (("--prometheus-timeout=0s",), "argument --prometheus-timeout"),
     ],
 )
-def test_invalid_flags_are_rejected(
-    flags: tuple[str, ...], part: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_flags_are_rejected(flags: tuple[str, ...], part: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises((settings.OptionsError, SystemExit)) as caught:
-        parsed(*flags)
+        parse_flags(*flags)
     assert part in str(caught.value) + capsys.readouterr().err

@@ -12,7 +12,7 @@ from controller.util.timestamps import NANOSECONDS
 FLAG: Final = "--max-sample-age"
 
 
-class AgeInstruments(Protocol):
+class AgeMonitor(Protocol):
     """Receives sample age measurements."""
 
     def sample_aged(self, family: str, source: str, age_s: float) -> None:
@@ -25,51 +25,51 @@ class AgeInstruments(Protocol):
         """Count samples dropped because of their age."""
 
 
-class Ages:
+class SampleAgeFilter:
     """Drops old samples from readings before the algorithm sees them."""
 
-    def __init__(self, wall_ns: Callable[[], int], instruments: AgeInstruments, age_max_s: float) -> None:
+    def __init__(self, wall_ns: Callable[[], int], monitor: AgeMonitor, age_max_s: float) -> None:
         """Create a filter. With an `age_max_s` of 0 it only measures."""
         self._wall_ns = wall_ns
-        self._instruments = instruments
+        self._monitor = monitor
         self._age_max_ns = round(age_max_s * NANOSECONDS)
 
-    def checked(self, family: str, source: str, reading: Reading) -> Reading:
+    def apply(self, family: str, source: str, reading: Reading) -> Reading:
         """Drop samples that are too old or have no timestamp. Return a ReadFailure if none remain."""
         times, undated = known_sample_times(reading)
         now_ns = self._wall_ns()
         if times:
-            self._instruments.sample_aged(family, source, max(0, now_ns - min(times)) / NANOSECONDS)
+            self._monitor.sample_aged(family, source, max(0, now_ns - min(times)) / NANOSECONDS)
         if undated:
-            self._instruments.samples_undated(family, source, undated)
+            self._monitor.samples_undated(family, source, undated)
         if not self._age_max_ns:
             return reading
         left_out = {
             name: reason
             for name, at_ns in dict(sample_times(reading)).items()
-            if (reason := self._too_old(now_ns, at_ns)) is not None
+            if (reason := self._get_drop_reason(now_ns, at_ns)) is not None
         }
         if not left_out:
             return reading
-        self._instruments.samples_left_out(family, source, len(left_out))
-        return _without(reading, left_out)
+        self._monitor.samples_left_out(family, source, len(left_out))
+        return _drop_samples(reading, left_out)
 
-    def _too_old(self, now_ns: int, at_ns: int | None) -> str | None:
+    def _get_drop_reason(self, now_ns: int, at_ns: int | None) -> str | None:
         if at_ns is None:
             return f"its sample has no timestamp, and {FLAG} is {format_duration(self._age_max_ns)}"
         age_ns = now_ns - at_ns
         if age_ns <= self._age_max_ns:
             return None
-        whole = format_duration(age_ns // NANOSECONDS * NANOSECONDS)
-        return f"its sample is {whole} old, and {FLAG} is {format_duration(self._age_max_ns)}"
+        age = format_duration(age_ns // NANOSECONDS * NANOSECONDS)
+        return f"its sample is {age} old, and {FLAG} is {format_duration(self._age_max_ns)}"
 
 
-def _without(reading: Reading, left_out: Mapping[str, str]) -> Reading:
+def _drop_samples(reading: Reading, left_out: Mapping[str, str]) -> Reading:
     match reading:
         case ResourceReading(items=items):
-            kept = tuple(item for item in items if item.pod not in left_out)
-            if kept:
-                return msgspec.structs.replace(reading, items=kept, left_out=left_out)
+            remaining = tuple(item for item in items if item.pod not in left_out)
+            if remaining:
+                return msgspec.structs.replace(reading, items=remaining, left_out=left_out)
         case PodsReading(samples=samples):
             samples = {pod: sample for pod, sample in samples.items() if pod not in left_out}
             if samples:
@@ -78,4 +78,4 @@ def _without(reading: Reading, left_out: Mapping[str, str]) -> Reading:
             reason = left_out[""].replace("its sample", "the value", 1)
             return ReadFailure(reason, reading.origin)
     pod, reason = next(iter(left_out.items()))
-    return ReadFailure(f"no pod has a sample that may be used: of {pod}, {reason}", reading.origin)
+    return ReadFailure(f"no pod has a recent sample: for pod {pod}, {reason}", reading.origin)

@@ -15,13 +15,13 @@ from controller.kube.discovery import Discovery
 from controller.kube.rest.client import RestClient
 from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
 from controller.metrics.options import SourceSettings
-from controller.metrics.prometheus.annotated import AnnotatedMetrics
+from controller.metrics.prometheus.annotated import AnnotationMetricsClient
+from controller.metrics.prometheus.client import PrometheusMetricsClient
 from controller.metrics.prometheus.server_settings import ServerSettings
-from controller.metrics.prometheus.source import PrometheusMetricsClient
-from controller.metrics.registry import Dependencies, OnePrometheus
+from controller.metrics.registry import Dependencies, PrometheusFactory
+from tests.support.fake_prometheus import FakePrometheus
 from tests.support.kube_clients import LoopClock, connected_to
 from tests.support.raw_server import Received, answer, serving
-from tests.unit.metrics.fake_prometheus import FakePrometheus
 
 RULES = """\
 rules:
@@ -36,7 +36,7 @@ externalRules:
   metricsQuery: sum(<<.Series>>{<<.LabelMatchers>>})
 """
 
-SERVED: dict[str, Any] = {
+DISCOVERY: dict[str, Any] = {
     "/api": {"versions": ["v1"]},
     "/api/v1": {
         "resources": [
@@ -56,7 +56,7 @@ SERVED: dict[str, Any] = {
 
 
 async def _api(received: Received, writer: asyncio.StreamWriter) -> None:
-    body = SERVED.get(received.target)
+    body = DISCOVERY.get(received.target)
     writer.write(answer(msgspec.json.encode(body)) if body else answer(b"{}", status="404 Not Found"))
 
 
@@ -68,9 +68,9 @@ def web_pods(namespace: str, selector: Selector) -> tuple[Pod, ...]:
 
 
 @asynccontextmanager
-async def asking(
+async def open_rules_client(
     fake: FakePrometheus,
-    folder: Path,
+    directory: Path,
     *,
     rules: str = RULES,
     server: ServerSettings | None = None,
@@ -78,14 +78,14 @@ async def asking(
     sample_times: bool = False,
 ) -> AsyncIterator[PrometheusMetricsClient]:
     """Open a rule-based client with a cache TTL of zero."""
-    path = folder / "rules.yaml"
+    path = directory / "rules.yaml"
     path.write_text(rules)
-    reached = server or ServerSettings(fake.url, timeout_s=60.0)
+    connection = server or ServerSettings(fake.url, timeout_s=60.0)
     settings = SourceSettings(
-        {"custom": ("prometheus",)}, reached, str(path), relist_s=relist_s, sample_times=sample_times
+        {"custom": ("prometheus",)}, connection, str(path), relist_s=relist_s, sample_times=sample_times
     )
     async with serving(_api) as api, connected_to(api.url) as client:
-        source = OnePrometheus(reached, settings, _around(client)).by_rules()
+        source = PrometheusFactory(connection, settings, _build_dependencies(client)).build_rules_client()
         try:
             yield source
         finally:
@@ -93,18 +93,22 @@ async def asking(
 
 
 @asynccontextmanager
-async def asking_by_annotations(fake: FakePrometheus, *, sample_times: bool = False) -> AsyncIterator[AnnotatedMetrics]:
+async def open_annotation_client(
+    fake: FakePrometheus, *, sample_times: bool = False
+) -> AsyncIterator[AnnotationMetricsClient]:
     """Open a client for PromQL annotations."""
     settings = SourceSettings(query_annotations=True, sample_times=sample_times)
     async with serving(_api) as api, connected_to(api.url) as client:
-        source = OnePrometheus(ServerSettings(fake.url, timeout_s=60.0), settings, _around(client)).by_annotations()
+        source = PrometheusFactory(
+            ServerSettings(fake.url, timeout_s=60.0), settings, _build_dependencies(client)
+        ).build_annotation_client()
         try:
             yield source
         finally:
             await source.close()
 
 
-def _around(client: RestClient) -> Dependencies:
+def _build_dependencies(client: RestClient) -> Dependencies:
     discovery = Discovery(client, asyncio.get_running_loop().time)
     return Dependencies(
         client=client,
@@ -112,11 +116,11 @@ def _around(client: RestClient) -> Dependencies:
         clock=LoopClock(),
         pods=web_pods,
         period_s=0.0,
-        instruments=CountedAges(),
+        monitor=FakeAgeMonitor(),
     )
 
 
-class CountedAges:
+class FakeAgeMonitor:
     """Records sample age measurements."""
 
     def __init__(self) -> None:
@@ -134,15 +138,15 @@ class CountedAges:
         self.left_out.append((family, source, count))
 
 
-def of_pods(metric: str, selector: LabelSelector | None = None) -> PodsQuery:
+def pods_query(metric: str, selector: LabelSelector | None = None) -> PodsQuery:
     return PodsQuery("default", MetricIdentifier(metric, selector), parse("app=web"))
 
 
-def of_deployment(metric: str, name: str = "web") -> ObjectQuery:
+def deployment_query(metric: str, name: str = "web") -> ObjectQuery:
     return ObjectQuery(
         "default", MetricIdentifier(metric, None), Reference(api_version="apps/v1", kind="Deployment", name=name)
     )
 
 
-def external(metric: str, selector: LabelSelector | None = None) -> ExternalQuery:
+def external_query(metric: str, selector: LabelSelector | None = None) -> ExternalQuery:
     return ExternalQuery("default", MetricIdentifier(metric, selector))

@@ -17,10 +17,10 @@ WINDOW_NS: Final = 60 * NANOSECONDS
 
 _TEXT_MAX: Final = 300
 _NAME: Final = "__name__"
-_REMARK: Final = "PromQL info"
+_INFO_PREFIX: Final = "PromQL info"
 """The prefix of harmless notices, which Prometheus 2.48 to 2.53 and Thanos report as warnings."""
 
-_OF_QUERY: Final = ("bad_data", "execution", "400", "422")
+_QUERY_ERROR_TYPES: Final = ("bad_data", "execution", "400", "422")
 """Error types caused by the query. VictoriaMetrics uses the HTTP status as the type."""
 
 
@@ -32,16 +32,16 @@ class PrometheusError(Exception):
         is_query_error: Whether the query is at fault rather than the server.
     """
 
-    def __init__(self, message: str, cause: str, *, of_query: bool = False) -> None:
+    def __init__(self, message: str, cause: str, *, is_query_error: bool = False) -> None:
         super().__init__(message)
         self.cause = cause
-        self.of_query = of_query
+        self.is_query_error = is_query_error
 
-    def of_rule(self, line: int) -> "PrometheusError":
+    def with_rule_line(self, line: int) -> "PrometheusError":
         """Return the error with the rule's line number added, if the query is at fault."""
-        if not self.of_query:
+        if not self.is_query_error:
             return self
-        return PrometheusError(f"the rule in line {line}: {self}", f"{self.cause} {line}")
+        return PrometheusError(f"the rule at line {line}: {self}", f"{self.cause} {line}")
 
 
 class Point(msgspec.Struct, frozen=True):
@@ -59,14 +59,14 @@ class Vector(msgspec.Struct, frozen=True):
     kind: str = "vector"
 
 
-class Family(msgspec.Struct, frozen=True):
+class SeriesFamily(msgspec.Struct, frozen=True):
     """A series name and its set of label names."""
 
     name: str
     labels: frozenset[str]
 
 
-class _Sampled(msgspec.Struct):
+class _VectorElement(msgspec.Struct):
     metric: dict[str, str]
     value: tuple[float, str] | None = None
     histogram: Any = None
@@ -77,7 +77,7 @@ class _Result(msgspec.Struct, rename="camel"):
     result: msgspec.Raw
 
 
-class _Answer(msgspec.Struct, rename="camel"):
+class _Response(msgspec.Struct, rename="camel"):
     status: Literal["success", "error"]
     data: msgspec.Raw = msgspec.Raw(b"null")
     error_type: str = ""
@@ -86,108 +86,105 @@ class _Answer(msgspec.Struct, rename="camel"):
     is_partial: bool = False
 
 
-_ANSWER: Final = msgspec.json.Decoder(_Answer)
+_RESPONSE: Final = msgspec.json.Decoder(_Response)
 _RESULT: Final = msgspec.json.Decoder(_Result)
-_VECTOR: Final = msgspec.json.Decoder(list[_Sampled])
+_VECTOR: Final = msgspec.json.Decoder(list[_VectorElement])
 _SCALAR: Final = msgspec.json.Decoder(tuple[float, str])
 _SERIES: Final = msgspec.json.Decoder(list[dict[str, str]] | None)
 
 
 def decode_vector(status: int, body: bytes) -> Vector:
     """Decode a /api/v1/query response. Raise PrometheusError if it is an error or unusable."""
-    data = _data(status, body)
+    data = _extract_data(status, body)
     try:
         result = _RESULT.decode(data)
         match result.result_type:
             case "vector":
-                sampled = _VECTOR.decode(result.result)
-                if len(sampled) > SERIES_MAX:
+                raw = _VECTOR.decode(result.result)
+                if len(raw) > SERIES_MAX:
                     raise PrometheusError(
-                        f"the query gives {len(sampled)} series, more than {SERIES_MAX}: let it aggregate",
+                        f"the query returned {len(raw)} series, more than {SERIES_MAX}: add an aggregation",
                         "series",
-                        of_query=True,
+                        is_query_error=True,
                     )
-                return Vector(tuple(map(_point, sampled)))
+                return Vector(tuple(map(_to_point, raw)))
             case "scalar":
                 at_s, text = _SCALAR.decode(result.result)
-                return Vector((Point({}, _milli(text), _ns(at_s)),), "scalar")
+                return Vector((Point({}, _to_milli(text), _to_ns(at_s)),), "scalar")
             case other:
                 raise PrometheusError(
-                    f"the query gives a {shown(other)} where a vector is needed", "type", of_query=True
+                    f"the query returned a {sanitize(other)}, expected a vector", "type", is_query_error=True
                 )
     except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
-        raise PrometheusError(
-            f"invalid response: {shown(str(error))}", "response"
-        ) from error
+        raise PrometheusError(f"invalid response: {sanitize(str(error))}", "response") from error
 
 
-def decode_families(status: int, body: bytes) -> tuple[Family, ...]:
+def decode_families(status: int, body: bytes) -> tuple[SeriesFamily, ...]:
     """Decode a /api/v1/series response into sorted, distinct families. Raise PrometheusError on failure."""
-    data = _data(status, body)
+    data = _extract_data(status, body)
     try:
         listed: Iterable[dict[str, str]] = _SERIES.decode(data) or ()
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PrometheusError(f"invalid series list: {shown(str(error))}", "response") from error
-    found = {Family(series.get(_NAME, ""), frozenset(series) - {_NAME}) for series in listed}
+        raise PrometheusError(f"invalid series list: {sanitize(str(error))}", "response") from error
+    found = {SeriesFamily(series.get(_NAME, ""), frozenset(series) - {_NAME}) for series in listed}
     return tuple(sorted(found, key=lambda family: (family.name, sorted(family.labels))))
 
 
 def is_error(body: bytes) -> bool:
     """Return whether the body is a Prometheus error document."""
     try:
-        answer = _ANSWER.decode(body)
+        response = _RESPONSE.decode(body)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
-    return answer.status == "error" and bool(answer.error_type)
+    return response.status == "error" and bool(response.error_type)
 
 
-def shown(text: str) -> str:
+def sanitize(text: str) -> str:
     """Reduce untrusted text to one printable line that fits in a condition message."""
     line = " ".join("".join(character if character.isprintable() else " " for character in text).split())
     return line if len(line) <= _TEXT_MAX else f"{line[:_TEXT_MAX]}…"
 
 
-def _data(status: int, body: bytes) -> msgspec.Raw:
+def _extract_data(status: int, body: bytes) -> msgspec.Raw:
     try:
-        answer = _ANSWER.decode(body)
+        response = _RESPONSE.decode(body)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        start = shown(body[:80].decode(errors="replace"))
+        start = sanitize(body[:80].decode(errors="replace"))
         raise PrometheusError(
-            f"HTTP status {status} with something that is no answer of Prometheus, beginning with {start!r}; "
+            f"HTTP status {status} with a body that is not a Prometheus response, beginning with {start!r}; "
             "check --prometheus-url",
             f"status {status}",
         ) from error
-    if answer.status == "error":
-        of_query = answer.error_type in _OF_QUERY
-        what = "refused the query" if of_query else "has no answer"
+    if response.status == "error":
+        is_query_error = response.error_type in _QUERY_ERROR_TYPES
+        outcome = "rejected the query" if is_query_error else "returned an error"
         raise PrometheusError(
-            f"Prometheus {what} ({shown(answer.error_type)}): {shown(answer.error)}",
-            f"refused {status}",
-            of_query=of_query,
+            f"Prometheus {outcome} ({sanitize(response.error_type)}): {sanitize(response.error)}",
+            f"error {status}",
+            is_query_error=is_query_error,
         )
     # Thanos and others warn when some stores are down. A partial result could cause a wrong scale-down.
-    warnings = [warning for warning in answer.warnings or () if not warning.startswith(_REMARK)]
-    if answer.is_partial:
-        warnings.append("some of the storage nodes have not answered")
+    warnings = [warning for warning in response.warnings or () if not warning.startswith(_INFO_PREFIX)]
+    if response.is_partial:
+        warnings.append("some of the storage nodes did not respond")
     if warnings:
-        raise PrometheusError(f"the answer may be incomplete: {shown('; '.join(warnings))}", "incomplete")
-    return answer.data
+        raise PrometheusError(f"the response may be incomplete: {sanitize('; '.join(warnings))}", "incomplete")
+    return response.data
 
 
-def _point(sampled: _Sampled) -> Point:
-    if sampled.value is not None:
-        return Point(sampled.metric, _milli(sampled.value[1]), _ns(sampled.value[0]))
-    if sampled.histogram is None:
+def _to_point(raw: _VectorElement) -> Point:
+    if raw.value is not None:
+        return Point(raw.metric, _to_milli(raw.value[1]), _to_ns(raw.value[0]))
+    if raw.histogram is None:
         raise ValueError("a series has no value")
     raise PrometheusError(
-        "the query gives a histogram where a number is needed; "
-        "use histogram_quantile, histogram_count or histogram_sum",
+        "the query returned a histogram, expected a number; use histogram_quantile, histogram_count or histogram_sum",
         "histogram",
-        of_query=True,
+        is_query_error=True,
     )
 
 
-def _milli(text: str) -> int | None:
+def _to_milli(text: str) -> int | None:
     """Convert to milli-units, truncating like prometheus-adapter. Return None for NaN and infinity."""
     value = float(text)
     if not math.isfinite(value):
@@ -198,6 +195,6 @@ def _milli(text: str) -> int | None:
     return max(INT64_MIN, min(INT64_MAX, int(product)))
 
 
-def _ns(seconds: float) -> int:
+def _to_ns(seconds: float) -> int:
     """Convert a timestamp in seconds, with millisecond precision, to nanoseconds."""
     return round(seconds * 1000) * (NANOSECONDS // 1000)

@@ -27,17 +27,17 @@ class FakePrometheus:
 
     def __init__(self) -> None:
         self.series: list[dict[str, str]] = []
-        self.answers: dict[str, Any] = {}
-        self.otherwise: Any = []
-        self.instead: bytes | None = None
+        self.responses: dict[str, Any] = {}
+        self.default: Any = []
+        self.override: bytes | None = None
         self.server: RawServer | None = None
         self.queries: list[str] = []
         self.listings: dict[str, Any] = {}
-        self.listings_asked: list[str] = []
+        self.listing_selectors: list[str] = []
 
-    def listed(self, part: str) -> int:
+    def count_listings(self, part: str) -> int:
         """Count the series requests whose selector contains `part`."""
-        return sum(part in selector for selector in self.listings_asked)
+        return sum(part in selector for selector in self.listing_selectors)
 
     @property
     def url(self) -> str:
@@ -48,33 +48,33 @@ class FakePrometheus:
         assert self.server is not None
         return self.server.requests
 
-    async def say(self, received: Received, writer: asyncio.StreamWriter) -> None:
+    async def handle(self, received: Received, writer: asyncio.StreamWriter) -> None:
         parts = urlsplit(received.target)
-        asked = parse_qs(parts.query or received.body.decode())
-        if self.instead is not None:
-            writer.write(self.instead)
+        requested = parse_qs(parts.query or received.body.decode())
+        if self.override is not None:
+            writer.write(self.override)
             return
         if parts.path.endswith("/series"):
-            [selector] = asked["match[]"]
-            self.listings_asked.append(selector)
-            instead = next((given for part, given in self.listings.items() if part in selector), None)
-            if callable(instead):
-                await instead(received, writer)
+            [selector] = requested["match[]"]
+            self.listing_selectors.append(selector)
+            override = next((given for part, given in self.listings.items() if part in selector), None)
+            if callable(override):
+                await override(received, writer)
             else:
-                writer.write(answer(_good(self.series)) if instead is None else instead)
+                writer.write(answer(_success(self.series)) if override is None else override)
             return
-        query = asked["query"][0]
+        query = requested["query"][0]
         self.queries.append(query)
-        given = self.answers.get(query, self.otherwise)
+        given = self.responses.get(query, self.default)
         if callable(given):
             await given(received, writer)
             return
         if isinstance(given, list):
             given = {"resultType": "vector", "result": given}
-        writer.write(given if isinstance(given, bytes) else answer(_good(given)))
+        writer.write(given if isinstance(given, bytes) else answer(_success(given)))
 
 
-def _good(data: Any) -> bytes:
+def _success(data: Any) -> bytes:
     return msgspec.json.encode({"status": "success", "data": data})
 
 
@@ -85,6 +85,6 @@ def sample(value: str, **labels: str) -> dict[str, Any]:
 @asynccontextmanager
 async def fake_prometheus(tls: ssl.SSLContext | None = None) -> AsyncIterator[FakePrometheus]:
     fake = FakePrometheus()
-    async with serving(fake.say, tls) as server:
+    async with serving(fake.handle, tls) as server:
         fake.server = server
         yield fake

@@ -12,16 +12,16 @@ from typing import Final
 import msgspec
 
 from controller.metrics.cache import RefreshingValue
-from controller.metrics.prometheus.answers import Family, PrometheusError, shown
 from controller.metrics.prometheus.labels import LabelMapping, MappingError
 from controller.metrics.prometheus.mapper import ResourceMapper, ResourceNames
+from controller.metrics.prometheus.responses import PrometheusError, SeriesFamily, sanitize
 from controller.metrics.prometheus.rules import GroupResource, Rule
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.metrics.throttled_log import ThrottledLogger
 
 RETRY_S: Final = 5.0
 FAMILIES_PER_ITERATION: Final = 200
-_IN_QUERIES: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:.]*")
+_SAFE_SERIES_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:.]*")
 """Series names that are safe to insert into a query.
 
 Prometheus 3 accepts any name from a scrape target, which would allow PromQL injection. OpenTelemetry's dots are
@@ -32,7 +32,7 @@ _UNREACHABLE_BY_HPAS: Final = {GroupResource("", "nodes"), GroupResource("", "pe
 """prometheus-adapter serves these only without a namespace, but HPA queries always have a namespace."""
 
 
-class Offer(msgspec.Struct, frozen=True):
+class MetricDefinition(msgspec.Struct, frozen=True):
     """The series and rule that provide a metric."""
 
     series: str
@@ -47,16 +47,16 @@ class Problem(msgspec.Struct, frozen=True):
     cause: str
 
 
-class Contents(msgspec.Struct, frozen=True):
+class DiscoveredMetrics(msgspec.Struct, frozen=True):
     """The discovered metrics. `problem` is None if discovery is complete."""
 
-    custom: Mapping[tuple[GroupResource, str], Offer]
-    external: Mapping[str, Offer]
+    custom: Mapping[tuple[GroupResource, str], MetricDefinition]
+    external: Mapping[str, MetricDefinition]
     names: ResourceNames
-    unlisted: Problem | None = None
+    problem: Problem | None = None
 
 
-class Catalogue:
+class Catalog:
     """The available metrics. Only the first discovery blocks callers; later runs happen in the background."""
 
     def __init__(
@@ -70,7 +70,7 @@ class Catalogue:
         wall_s: Callable[[], float],
         relist_s: float,
         age_max_s: float,
-        complaints: ThrottledLogger,
+        logger: ThrottledLogger,
     ) -> None:
         """Rediscover every `relist_s`, looking back `age_max_s`. `time_s` is monotonic and `wall_s` is Unix time."""
         self._server = server
@@ -80,24 +80,24 @@ class Catalogue:
         self._wall_s = wall_s
         self._relist_s = relist_s
         self._age_max_s = age_max_s
-        self._complaints = complaints
-        self._listed: dict[str, tuple[Family, ...]] = {}
-        self._kept = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, failed=self._not_renewed)
+        self._logger = logger
+        self._listed: dict[str, tuple[SeriesFamily, ...]] = {}
+        self._cached = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, on_error=self._log_refresh_error)
 
-    async def contents(self) -> Contents:
+    async def discovered(self) -> DiscoveredMetrics:
         """Return the discovered metrics. Raise ApiError if API discovery has never succeeded."""
-        return await self._kept.value()
+        return await self._cached.get()
 
     async def close(self) -> None:
         """Cancel any discovery in progress."""
-        await self._kept.close()
+        await self._cached.close()
 
-    def _not_renewed(self, error: Exception) -> None:
-        self._complaints.say("failed to refresh the metric list", str(error), type(error).__name__)
+    def _log_refresh_error(self, error: Exception) -> None:
+        self._logger.report("failed to refresh the metric list", str(error), type(error).__name__)
 
-    async def _list(self) -> tuple[Contents, float]:
+    async def _list(self) -> tuple[DiscoveredMetrics, float]:
         """Run discovery, and return the result and its TTL."""
-        names = await self._mapper.renewed()
+        names = await self._mapper.fresh_names()
         selectors = list(dict.fromkeys(rule.series_query for rule in (*self._custom, *self._external)))
         start_s = self._wall_s() - self._age_max_s
         problems = [
@@ -106,34 +106,36 @@ class Catalogue:
             if problem is not None
         ]
         missing = [selector for selector in selectors if selector not in self._listed]
-        custom: dict[tuple[GroupResource, str], Offer] = {}
+        custom: dict[tuple[GroupResource, str], MetricDefinition] = {}
         unusable: list[Problem] = []
         # If two rules provide the same metric, the later rule wins.
-        async for name, offer, resources in self._offers(self._custom, names, unusable):
-            custom.update(((resource, name), offer) for resource in resources - _UNREACHABLE_BY_HPAS)
-        external = {name: offer async for name, offer, _ in self._offers(self._external, names, unusable)}
-        contents = Contents(custom, external, names, next(iter(problems if missing else unusable), None))
-        return contents, min(RETRY_S, self._relist_s) if problems else self._relist_s
+        async for name, definition, resources in self._apply_rules(self._custom, names, unusable):
+            custom.update(((resource, name), definition) for resource in resources - _UNREACHABLE_BY_HPAS)
+        external = {
+            name: definition async for name, definition, _ in self._apply_rules(self._external, names, unusable)
+        }
+        discovered = DiscoveredMetrics(custom, external, names, next(iter(problems if missing else unusable), None))
+        return discovered, min(RETRY_S, self._relist_s) if problems else self._relist_s
 
     async def _list_one(self, selector: str, start_s: float) -> Problem | None:
         """Run one series query, and return its problem or None."""
         try:
-            self._listed[selector] = await self._server.families(selector, start_s)
+            self._listed[selector] = await self._server.list_families(selector, start_s)
         except PrometheusError as error:
-            self._complaints.say("series cannot be listed", str(error), error.cause, seriesQuery=selector)
+            self._logger.report("failed to list series", str(error), error.cause, seriesQuery=selector)
             return Problem(str(error), error.cause)
         return None
 
-    async def _offers(
+    async def _apply_rules(
         self, rules: Iterable[Rule], names: ResourceNames, unusable: list[Problem]
-    ) -> AsyncIterator[tuple[str, Offer, set[GroupResource]]]:
+    ) -> AsyncIterator[tuple[str, MetricDefinition, set[GroupResource]]]:
         """Yield each metric's name, definition and resources. Append invalid rules to `unusable`."""
         for rule in rules:
             try:
                 mapping = LabelMapping(rule.mapping, names)
             except MappingError as error:
-                problem = Problem(f"the rule in line {rule.line} cannot be used: {error}", f"rule {rule.line}")
-                self._complaints.say("a rule cannot be used", problem.message, problem.cause)
+                problem = Problem(f"the rule at line {rule.line} cannot be used: {error}", f"rule {rule.line}")
+                self._logger.report("invalid rule", problem.message, problem.cause)
                 unusable.append(problem)
                 continue
             for index, family in enumerate(self._listed.get(rule.series_query, ())):
@@ -142,8 +144,8 @@ class Catalogue:
                 name = rule.metric_name(family.name)
                 if not name:
                     continue
-                if not _IN_QUERIES.fullmatch(family.name):
-                    said = f"{shown(repr(family.name))} is not safe to use in a query"
-                    self._complaints.say("a series is passed over for its name", said, "names of series")
+                if not _SAFE_SERIES_NAME.fullmatch(family.name):
+                    message = f"{sanitize(repr(family.name))} is not safe to use in a query"
+                    self._logger.report("skipped series with unsafe name", message, "names of series")
                     continue
-                yield name, Offer(family.name, rule, mapping), mapping.resources_of(family.labels)
+                yield name, MetricDefinition(family.name, rule, mapping), mapping.resources_of(family.labels)

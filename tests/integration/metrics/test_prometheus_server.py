@@ -5,16 +5,14 @@ from pathlib import Path
 
 import pytest
 import structlog
+from controller.metrics.prometheus.responses import PrometheusError
 
-from controller.metrics.cache import SingleFlightCache
-from controller.metrics.prometheus.answers import PrometheusError, Vector
 from controller.metrics.prometheus.server import QUERY_BYTES_MAX, PrometheusServer
 from controller.metrics.prometheus.server_settings import ServerSettings
-from controller.metrics.throttled_log import CAUSES_MAX, PERIOD_S, ThrottledLogger
-from tests.support.control_loop.tasks import leaving_none
+from controller.metrics.throttled_log import PERIOD_S, ThrottledLogger
 from tests.support.raw_server import Received, answer, serving, silent
+from tests.support.tls_server import serving_tls
 from tests.unit.lab.certificates import make_certificate
-from tests.unit.metrics.tls import serving_tls
 
 EMPTY = answer(b'{"status":"success","data":{"resultType":"vector","result":[]}}')
 
@@ -22,33 +20,31 @@ EMPTY = answer(b'{"status":"success","data":{"resultType":"vector","result":[]}}
 async def test_ca_file_is_verified_and_reloaded(tmp_path: Path) -> None:
     (tmp_path / "ours").mkdir()
     (tmp_path / "other").mkdir()
-    ours, other = make_certificate(tmp_path / "ours"), make_certificate(tmp_path / "other")
-    authority = tmp_path / "ca.crt"
-    authority.write_bytes(Path(other.certificate).read_bytes())  # noqa: ASYNC240 - a small file of the test
-    async with serving(EMPTY, serving_tls(ours)) as served:
-        server = PrometheusServer(ServerSettings(served.url, ca_file=str(authority)))
+    trusted, other = make_certificate(tmp_path / "ours"), make_certificate(tmp_path / "other")
+    ca_file = tmp_path / "ca.crt"
+    ca_file.write_bytes(Path(other.certificate).read_bytes())  # noqa: ASYNC240
+    async with serving(EMPTY, serving_tls(trusted)) as served:
+        server = PrometheusServer(ServerSettings(served.url, ca_file=str(ca_file)))
         try:
             with pytest.raises(PrometheusError, match="certificate"):
                 await server.query("up")
-            authority.write_bytes(Path(ours.certificate).read_bytes())  # noqa: ASYNC240 - the same
+            ca_file.write_bytes(Path(trusted.certificate).read_bytes())  # noqa: ASYNC240
             assert (await server.query("up")).points == ()
         finally:
             await server.close()
 
 
-
-
 async def test_partly_written_ca_file_keeps_previous_ca(tmp_path: Path) -> None:
-    ours = make_certificate(tmp_path)
-    authority = tmp_path / "authority"
-    good = Path(ours.certificate).read_bytes()  # noqa: ASYNC240 - a small file of the test
-    authority.write_bytes(good)
-    async with serving(EMPTY, serving_tls(ours)) as served:
-        server = PrometheusServer(ServerSettings(served.url, ca_file=str(authority)))
+    trusted = make_certificate(tmp_path)
+    ca_file = tmp_path / "authority"
+    good = Path(trusted.certificate).read_bytes()  # noqa: ASYNC240
+    ca_file.write_bytes(good)
+    async with serving(EMPTY, serving_tls(trusted)) as served:
+        server = PrometheusServer(ServerSettings(served.url, ca_file=str(ca_file)))
         try:
             assert (await server.query("up")).points == ()
             for half in (b"", good[:100]):
-                authority.write_bytes(half)
+                ca_file.write_bytes(half)
                 with structlog.testing.capture_logs() as logs:
                     for _ in range(3):
                         assert (await server.query("up")).points == ()
@@ -60,17 +56,17 @@ async def test_partly_written_ca_file_keeps_previous_ca(tmp_path: Path) -> None:
 async def test_client_certificate_is_sent(tmp_path: Path) -> None:
     (tmp_path / "server").mkdir()
     (tmp_path / "client").mkdir()
-    theirs, own = make_certificate(tmp_path / "server"), make_certificate(tmp_path / "client")
-    async with serving(EMPTY, serving_tls(theirs, own)) as served:
-        settings = ServerSettings(served.url, ca_file=str(theirs.certificate))
-        shown = ServerSettings(
+    server_files, client_files = make_certificate(tmp_path / "server"), make_certificate(tmp_path / "client")
+    async with serving(EMPTY, serving_tls(server_files, client_files)) as served:
+        settings = ServerSettings(served.url, ca_file=str(server_files.certificate))
+        with_certificate = ServerSettings(
             served.url,
-            ca_file=str(theirs.certificate),
-            certificate_file=str(own.certificate),
-            key_file=str(own.key),
+            ca_file=str(server_files.certificate),
+            certificate_file=str(client_files.certificate),
+            key_file=str(client_files.key),
         )
-        for tried, works in ((settings, False), (shown, True)):
-            server = PrometheusServer(tried)
+        for candidate, works in ((settings, False), (with_certificate, True)):
+            server = PrometheusServer(candidate)
             try:
                 if works:
                     assert (await server.query("up")).points == ()
@@ -82,8 +78,10 @@ async def test_client_certificate_is_sent(tmp_path: Path) -> None:
 
 
 async def test_encrypted_client_key_is_rejected(tmp_path: Path) -> None:
-    own = make_certificate(tmp_path, encrypted=True)
-    settings = ServerSettings("https://127.0.0.1:1", certificate_file=str(own.certificate), key_file=str(own.key))
+    client_files = make_certificate(tmp_path, encrypted=True)
+    settings = ServerSettings(
+        "https://127.0.0.1:1", certificate_file=str(client_files.certificate), key_file=str(client_files.key)
+    )
     server = PrometheusServer(settings)
     try:
         with pytest.raises(PrometheusError, match="encrypted"):
@@ -92,12 +90,10 @@ async def test_encrypted_client_key_is_rejected(tmp_path: Path) -> None:
         await server.close()
 
 
-
-
 async def test_hanging_group_and_listings_leave_permits_for_other_queries() -> None:
     hanging, saturated, release = 0, asyncio.Event(), asyncio.Event()
 
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
+    async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
         nonlocal hanging
         if "slow" in received.target:
             hanging += 1
@@ -106,11 +102,11 @@ async def test_hanging_group_and_listings_leave_permits_for_other_queries() -> N
             await release.wait()
         writer.write(EMPTY)
 
-    async with serving(say) as served, asyncio.timeout(60):
+    async with serving(handle) as served, asyncio.timeout(60):
         server = PrometheusServer(ServerSettings(served.url, concurrent_max=4, timeout_s=600))
         slow = asyncio.gather(
             *(server.query(f"slow{number}", group=1) for number in range(6)),
-            *(server.families(f"slow{number}", 0.0) for number in range(6)),
+            *(server.list_families(f"slow{number}", 0.0) for number in range(6)),
             return_exceptions=True,
         )
         try:
@@ -125,33 +121,31 @@ async def test_hanging_group_and_listings_leave_permits_for_other_queries() -> N
 
 def test_each_cause_is_logged_once_per_period() -> None:
     now_s = 0.0
-    complaints = ThrottledLogger("Prometheus", lambda: now_s)
+    logger = ThrottledLogger("Prometheus", lambda: now_s)
     with structlog.testing.capture_logs() as lines:
         for number in range(1000):
-            complaints.say("no usable answer", f"timeout of query {number}", "timeout")
-        complaints.say("no usable answer", "another", "status 500")
+            logger.report("query failed", f"timeout of query {number}", "timeout")
+        logger.report("query failed", "another", "status 500")
         now_s = PERIOD_S
-        complaints.say("no usable answer", "again", "timeout")
+        logger.report("query failed", "again", "timeout")
     assert [line["error"] for line in lines] == ["timeout of query 0", "another", "again"]
 
 
-
-
 async def test_size_limit_is_higher_for_listings() -> None:
-    nothing = {"query": b'{"status":"success","data":{"resultType":"vector","result":[]}}'}
-    nothing["series"] = b'{"status":"success","data":[]}'
+    bodies = {"query": b'{"status":"success","data":{"resultType":"vector","result":[]}}'}
+    bodies["series"] = b'{"status":"success","data":[]}'
     length = QUERY_BYTES_MAX + 1
 
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
-        body = next(body for path, body in nothing.items() if path in received.target)
+    async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
+        body = next(body for path, body in bodies.items() if path in received.target)
         writer.write(answer(body.ljust(length)))
 
-    async with serving(say) as served:
+    async with serving(handle) as served:
         server = PrometheusServer(ServerSettings(served.url, timeout_s=60))
         try:
             with pytest.raises(PrometheusError, match=f"is larger than {QUERY_BYTES_MAX} bytes"):
                 await server.query("up")
-            assert await server.families("up", 0.0) == ()
+            assert await server.list_families("up", 0.0) == ()
         finally:
             await server.close()
 
@@ -160,22 +154,20 @@ async def test_query_after_close_is_not_sent() -> None:
     async with serving(EMPTY) as served:
         server = PrometheusServer(ServerSettings(served.url))
         await server.query("up")
-        asked = len(served.requests)
+        requested = len(served.requests)
         await server.close()
         with pytest.raises(PrometheusError, match="closed"):
             await server.query("up")
-        assert len(served.requests) == asked
+        assert len(served.requests) == requested
 
 
 async def test_listing_timeout_is_three_times_query_timeout() -> None:
     async with serving(silent) as served:
         server = PrometheusServer(ServerSettings(served.url, timeout_s=0.05))
         try:
-            with pytest.raises(PrometheusError, match=r"did not answer within 0\.05 s"):
+            with pytest.raises(PrometheusError, match=r"no response within 0\.05 s"):
                 await server.query("up")
-            with pytest.raises(PrometheusError, match=r"did not answer within 0\.15 s"):
-                await server.families("up", 0.0)
+            with pytest.raises(PrometheusError, match=r"no response within 0\.15 s"):
+                await server.list_families("up", 0.0)
         finally:
             await server.close()
-
-
