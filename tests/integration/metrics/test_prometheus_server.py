@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 import structlog
-from controller.metrics.prometheus.responses import PrometheusError
 
+from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.server import QUERY_BYTES_MAX, PrometheusServer
 from controller.metrics.prometheus.server_settings import ServerSettings
 from controller.metrics.throttled_log import PERIOD_S, ThrottledLogger

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from controller.metrics.prometheus.responses import Point, PrometheusError, Vector
 
 from controller.api.observed import ContainerUsage, PodUsage, ResourceReading
 from controller.metrics.prometheus.mapper import ResourceName, ResourceNames
+from controller.metrics.prometheus.responses import Point, PrometheusError, Vector
 from controller.metrics.prometheus.rules import UsageRules, parse_rules
 from controller.metrics.prometheus.sample_times import Times
 from controller.metrics.prometheus.usage import read_usage
