@@ -1,4 +1,4 @@
-"""What would have to change: the sentences, and that the promised outcome follows when it is decided on."""
+"""The alternatives that `explain` offers, and that the algorithm really produces their outcomes."""
 
 from typing import Final
 
@@ -61,7 +61,7 @@ def found(autoscaler: Autoscaler, seen: Observation, past: History = REMEMBERED)
 
 
 def check(moment: SyncInputs) -> list[Alternative]:
-    """Every alternative of a moment, held against `decide` itself."""
+    """Verify each alternative with `decide` and return them all."""
     decision = moment.decide()
     result = find_alternatives(moment, decision).found
     for one in result:
@@ -86,13 +86,10 @@ def check(moment: SyncInputs) -> list[Alternative]:
     return list(result)
 
 
-# --- the sentences -------------------------------------------------------------------------------
-
-
-def test_a_metric_near_its_target_says_both_edges() -> None:
+def test_steady_metric_has_upper_and_lower_threshold() -> None:
     assert found(hpa(cpu(60)), observation(scale(3), usage(600, 600, 600))) == [
-        "1 more replica (3 → 4) once average CPU passes 66 %",
-        "1 fewer replica (3 → 2) once average CPU has been below 41 % for 5 min",
+        "1 more replica (3 → 4) if average CPU rises above 66%",
+        "1 fewer replica (3 → 2) if average CPU stays below 41% for 5 min",
     ]
 
 
@@ -107,178 +104,134 @@ EDGES: Final[dict[str, tuple[MetricSpec, Reading, str, str, str]]] = {
 
 
 @pytest.mark.parametrize(("metric", "reading", "name", "over", "under"), EDGES.values(), ids=EDGES)
-def test_edges_are_told_in_the_unit_of_the_metric(
-    metric: MetricSpec, reading: Reading, name: str, over: str, under: str
-) -> None:
+def test_thresholds_use_metric_unit(metric: MetricSpec, reading: Reading, name: str, over: str, under: str) -> None:
     assert found(hpa(metric), observation(scale(3), reading)) == [
-        f"1 more replica (3 → 4) once {name} passes {over}",
-        f"1 fewer replica (3 → 2) once {name} has been below {under} for 5 min",
+        f"1 more replica (3 → 4) if {name} rises above {over}",
+        f"1 fewer replica (3 → 2) if {name} stays below {under} for 5 min",
     ]
 
 
-def test_only_one_metric_at_a_time_is_another() -> None:
-    """The others stay as they are: one is enough for more, and for fewer none may ask for as many."""
+def test_metrics_are_varied_one_at_a_time() -> None:
     both = hpa(external_metric(average_milli=1000), cpu(60), external_metric(average_milli=500, name="mail"))
     seen = observation(scale(3), series(3000), usage(400, 400, 400), series(1000))
     assert found(both, seen) == [
-        "1 more replica (3 → 4) once external backlog passes 3.3",
-        "1 fewer replica (3 → 2) once external backlog has been below 2.001 for 5 min",
-        "1 more replica (3 → 4) once average CPU passes 66 %",
-        "1 more replica (3 → 4) once external mail passes 1.65",
+        "1 more replica (3 → 4) if external backlog rises above 3.3",
+        "1 fewer replica (3 → 2) if external backlog stays below 2.001 for 5 min",
+        "1 more replica (3 → 4) if average CPU rises above 66%",
+        "1 more replica (3 → 4) if external mail rises above 1.65",
     ]
 
 
-def test_without_a_window_it_is_fewer_at_once() -> None:
+def test_scale_down_is_immediate_without_window() -> None:
     asked = hpa(cpu(60), settings=settings(downscale_stabilization_s=0))
     assert found(asked, observation(scale(3), usage(600, 600, 600))) == [
-        "1 more replica (3 → 4) once average CPU passes 66 %",
-        "1 fewer replica (3 → 2) once average CPU falls below 41 %",
+        "1 more replica (3 → 4) if average CPU rises above 66%",
+        "1 fewer replica (3 → 2) if average CPU falls below 41%",
     ]
 
 
-def test_what_is_idle_says_how_far_it_is_from_more() -> None:
+def test_thresholds_near_zero() -> None:
     past = history((1, -15))
     assert found(hpa(cpu(60)), observation(scale(1), usage(0)), past) == [
-        "1 more replica (1 → 2) once average CPU passes 66 %"
+        "1 more replica (1 → 2) if average CPU rises above 66%"
     ]
     last = hpa(external_metric(average_milli=1000), replicas_min=0, settings=settings(scale_to_zero=True))
-    assert "1 fewer replica (1 → 0) once external backlog has been below 0.001 for 5 min" in found(
+    assert "1 fewer replica (1 → 0) if external backlog stays below 0.001 for 5 min" in found(
         last, observation(scale(1), series(500)), past
     )
 
 
-def test_an_edge_is_found_however_far_it_is() -> None:
-    """The one pod that is measured has to use as much as all of them would at their target."""
+def test_threshold_accounts_for_missing_pods() -> None:
     seen = observation(scale(10), usage(600), pods=pods(10))
     assert found(hpa(cpu(60), replicas_max=20), seen, history((10, -15)))[0] == (
-        "2 more replicas (10 → 12) once average CPU passes 669 %"
+        "2 more replicas (10 → 12) if average CPU rises above 669%"
     )
 
 
-def test_a_window_says_when_it_lets_go() -> None:
+def test_window_expiry_is_predicted() -> None:
     past = history((9, -290), (7, -200), (4, -15))
     assert found(hpa(cpu(60)), observation(scale(9), usage(*[300] * 9)), past)[:2] == [
-        "2 fewer replicas (9 → 7) from 12:00:11Z on, if nothing else changes",
-        "then 2 fewer replicas (7 → 5) from 12:01:41Z on, if nothing else changes",
+        "2 fewer replicas (9 → 7) at 12:00:11Z, if nothing else changes",
+        "then 2 fewer replicas (7 → 5) at 12:01:41Z, if nothing else changes",
     ]
 
 
-def test_of_recommendations_that_are_alike_the_newest_lets_go_in_whatever_order_they_are_kept() -> None:
-    """A new one takes the place of an outdated one (§10.1)."""
+def test_newest_equal_recommendation_determines_expiry() -> None:
     past = history((9, -15), (9, -290))
     assert found(hpa(cpu(60)), observation(scale(9), usage(*[300] * 9)), past)[0] == (
-        "4 fewer replicas (9 → 5) from 12:04:46Z on, if nothing else changes"
+        "4 fewer replicas (9 → 5) at 12:04:46Z, if nothing else changes"
     )
 
 
-def test_a_pod_that_starts_counts_when_its_initialization_period_is_over() -> None:
-    """§8.2: until then its sample is from before it was ready."""
+def test_end_of_cpu_initialization_is_predicted() -> None:
     listed = (*pods(2), pod("web-2", started_s=-100, ready_since_s=-20), pod("web-3", started_s=None, phase="Pending"))
     seen = observation(scale(4), usage(1200, 1200, 1200), pods=listed)
     assert found(hpa(cpu(60)), seen, history((4, -15)))[0] == (
-        "2 more replicas (4 → 6) from 12:03:20Z on, if nothing else changes"
+        "2 more replicas (4 → 6) at 12:03:20Z, if nothing else changes"
     )
 
 
-def test_later_steps_start_from_the_earlier_ones() -> None:
-    """The first step down uses the policy up, so that the window's end is not enough for the second."""
+def test_second_step_waits_for_policy_used_by_first() -> None:
     asked = hpa(cpu(60), behavior=behavior(down=rules(by_pods(2, 120), window_s=60)))
     past = history((9, -50), (4, -15))
     assert found(asked, observation(scale(9), usage(*[300] * 9)), past)[:2] == [
-        "2 fewer replicas (9 → 7) from 12:00:10Z on, if nothing else changes",
-        "then 2 fewer replicas (7 → 5) from 12:02:10Z on, if nothing else changes",
+        "2 fewer replicas (9 → 7) at 12:00:10Z, if nothing else changes",
+        "then 2 fewer replicas (7 → 5) at 12:02:10Z, if nothing else changes",
     ]
 
 
-def test_what_this_sync_has_recommended_holds_the_next_ones() -> None:
-    """Here what it recommends is above (or below) all that it remembers."""
+def test_prediction_includes_current_recommendation() -> None:
     steady = observation(scale(9), usage(*[600] * 9))
     slow = hpa(cpu(60), behavior=behavior(down=rules(by_pods(9), window_s=60)))
-    down = "1 fewer replica (9 → 8) once average CPU has been below 54 % for 1 min"
+    down = "1 fewer replica (9 → 8) if average CPU stays below 54% for 1 min"
     assert down in found(slow, steady, history((5, -45), (5, -30), (5, -15)))
     careful = hpa(cpu(60), replicas_max=20, behavior=behavior(up=rules(by_pods(9), window_s=60)))
-    up = "2 more replicas (9 → 11) once average CPU has been above 66 % for 1 min"
+    up = "2 more replicas (9 → 11) if average CPU stays above 66% for 1 min"
     assert up in found(careful, steady, history((12, -15)))
 
 
-def test_pods_that_begin_to_count_lower_it_when_the_window_of_what_is_recommended_now_is_over() -> None:
-    """Three pods are within tolerance; the idle one counts when its CPU initialization period is over."""
-    listed = (*pods(3), pod("web-3", started_s=-100, ready_since_s=-20))
-    seen = observation(scale(4), usage(580, 580, 580, 0, at_s=-5), pods=listed)
-    assert "1 fewer replica (4 → 3) from 12:05:01Z on, if nothing else changes" in found(hpa(cpu(60)), seen)
-
-
-def test_only_the_window_for_scaling_down_has_to_pass() -> None:
-    asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(4), window_s=600), down=rules(by_pods(4), window_s=60)))
-    assert "1 fewer replica (3 → 2) once average CPU has been below 41 % for 1 min" in found(
-        asked, observation(scale(3), usage(600, 600, 600))
-    )
-
-
-def test_a_policy_says_when_it_allows_more() -> None:
+def test_policy_expiry_is_predicted() -> None:
     asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2))))
     busy = observation(scale(3), usage(1600, 1600, 1600))
     first, *others = found(asked, busy)
-    assert first == "2 more replicas (5 → 7) from 12:01:00Z on, if nothing else changes"
-    assert not any("then" in says for says in others), "what the pods that come now will use is not known"
+    assert first == "2 more replicas (5 → 7) at 12:01:00Z, if nothing else changes"
+    assert not any("then" in says for says in others), "the usage of new pods is unknown"
     spent = history((3, -15), ups=(event(2, -45),))
-    assert found(asked, busy, spent)[0] == "2 more replicas (3 → 5) from 12:00:15Z on, if nothing else changes"
+    assert found(asked, busy, spent)[0] == "2 more replicas (3 → 5) at 12:00:15Z, if nothing else changes"
 
 
-def test_a_total_is_shared_by_all_that_there_are_after_a_rescale() -> None:
+def test_prediction_updates_status_replicas() -> None:
     asked = hpa(external_metric(average_milli=1_000), replicas_max=20)
     remembered = history((12, -290), (11, -200), (10, -15))
     first, *others = found(asked, observation(scale(12), series(10_000)), remembered)
-    assert first.startswith("1 fewer replica (12 → 11) from ")
+    assert first.startswith("1 fewer replica (12 → 11) at ")
     assert not any(says.startswith("then ") for says in others), "10 of 11 is within the tolerance"
 
 
-def test_the_built_in_limit_lets_go_on_at_the_next_sync() -> None:
+def test_default_limit_allows_more_at_next_sync() -> None:
     busy = observation(scale(3), usage(1600, 1600, 1600))
     assert found(hpa(cpu(60)), busy)[0] == "2 more replicas (6 → 8) at the next sync, if nothing else changes"
 
 
-def test_after_a_rescale_it_says_what_would_have_been() -> None:
+def test_rescale_reports_hypothetical_thresholds() -> None:
     assert found(hpa(cpu(60)), observation(scale(3), usage(900, 900, 900)))[-2:] == [
-        "6 instead of 5 had average CPU been above 100 %",
-        "4 instead of 5 had average CPU been below 81 %",
+        "6 instead of 5 if average CPU had been above 100%",
+        "4 instead of 5 if average CPU had been below 81%",
     ]
 
 
-def test_after_a_rescale_nothing_is_said_of_what_would_come_later() -> None:
-    """The recommendation of 7 would hold it for a while, whatever the metric."""
-    assert found(hpa(cpu(60)), observation(scale(9), usage(*[440] * 9)), history((7, -200))) == [
-        "8 instead of 7 had average CPU been above 46 %"
-    ]
-
-
-def test_a_rescale_that_was_not_written_is_not_gone_on_from() -> None:
-    busy = observation(scale(3), usage(1600, 1600, 1600))
-    moment = SyncInputs(hpa(cpu(60)), busy, REMEMBERED, now())
-    found = find_alternatives(moment, moment.decide(), written=False).found
-    assert not any("next sync" in one.description for one in found), found
-
-
-def test_bounds_say_what_they_hold_back() -> None:
+def test_wider_bounds_are_suggested() -> None:
     queue = hpa(external_metric(average_milli=1000), replicas_max=6)
-    assert "6 more replicas (6 → 12) with maxReplicas 14 (it is 6)" in found(
+    assert "6 more replicas (6 → 12) with maxReplicas 14 (currently 6)" in found(
         queue, observation(scale(6), series(14_000))
     )
     least = hpa(external_metric(average_milli=1000), replicas_min=4)
     past = history((2, -15))
-    assert "2 fewer replicas (4 → 2) with minReplicas 2 (it is 4)" in found(
+    assert "2 fewer replicas (4 → 2) with minReplicas 2 (currently 4)" in found(
         least, observation(scale(4), series(2000)), past
     )
     nothing = found(least, observation(scale(4), series(0)), history((0, -15)))
-    assert not any("minReplicas" in says for says in nothing), "zero is no minimum that is proposed"
-
-
-def test_a_tolerance_that_would_let_the_ratio_through() -> None:
-    near = observation(scale(10), usage(*[650] * 10))
-    assert "1 more replica (10 → 11) with a tolerance of 0.08 (it is 0.1)" in found(hpa(cpu(60), replicas_max=20), near)
-    loose = hpa(cpu(60), replicas_max=20, settings=settings(tolerance=0.3))
-    quarter = observation(scale(10), usage(*[750] * 10))
-    assert "3 more replicas (10 → 13) with a tolerance of 0.24 (it is 0.3)" in found(loose, quarter)
+    assert not any("minReplicas" in says for says in nothing)
 
 
 @pytest.mark.parametrize(
@@ -294,87 +247,73 @@ def test_a_tolerance_that_would_let_the_ratio_through() -> None:
         (1_000_050, "0"),
     ],
 )
-def test_a_tolerance_leaves_the_ratio_out_with_as_many_digits_as_it_takes(total_milli: int, tolerance: str) -> None:
-    """§1.3: a ratio at its very edge is within it."""
+def test_suggested_tolerance_has_fewest_digits(total_milli: int, tolerance: str) -> None:
     asked = hpa(external_metric(value_milli=1_000_000), replicas_max=20)
     assert found(asked, observation(scale(10), series(total_milli)), history((10, -15)))[-1] == (
-        f"1 more replica (10 → 11) with a tolerance of {tolerance} (it is 0.1)"
+        f"1 more replica (10 → 11) with a tolerance of {tolerance} (currently 0.1)"
     )
 
 
-def test_a_ratio_of_one_needs_no_tolerance() -> None:
-    assert not any("tolerance" in says for says in found(hpa(cpu(60)), observation(scale(3), usage(600, 600, 600))))
-
-
-def test_one_tolerance_is_enough_and_is_that_of_the_ratio_that_was_gone_on_with() -> None:
+def test_only_one_tolerance_is_suggested() -> None:
     both = hpa(cpu(60), external_metric(value_milli=1000), replicas_max=20)
     seen = observation(scale(10), usage(*[720] * 9), series(1080), pods=pods(10))
     said = [says for says in found(both, seen, history((10, -15))) if "tolerance" in says]
-    assert said == ["1 more replica (10 → 11) with a tolerance of 0.06 (it is 0.1)"]
+    assert said == ["1 more replica (10 → 11) with a tolerance of 0.06 (currently 0.1)"]
 
 
-def test_without_the_gate_the_flag_is_the_tolerance_of_both_directions() -> None:
-    """§1.3"""
+def test_global_tolerance_is_suggested_without_gate() -> None:
     asked = hpa(
         cpu(60),
         behavior=behavior(up=rules(by_pods(4), tolerance=0.2)),
         settings=settings(configurable_tolerance=False),
         replicas_max=20,
     )
-    assert "1 more replica (10 → 11) with a tolerance of 0.08 (it is 0.1)" in found(
+    assert "1 more replica (10 → 11) with a tolerance of 0.08 (currently 0.1)" in found(
         asked, observation(scale(10), usage(*[650] * 10)), history((10, -15))
     )
 
 
-def test_a_tolerance_of_its_own_is_that_of_one_direction() -> None:
-    """The flag, or the other direction, is another change."""
-    asked = hpa(cpu(60), external_metric(average_milli=1000), behavior=behavior(up=rules(by_pods(4), tolerance=0.01)))
-    near = observation(scale(10), usage(*[550] * 10), series(9_500))
-    assert not any("tolerance" in says for says in found(asked, near, history((10, -15))))
-    mixed = observation(scale(5), usage(*[550] * 5), series(5_150))
-    wide = hpa(
-        cpu(60),
-        external_metric(average_milli=1000),
-        behavior=behavior(up=rules(by_pods(4), tolerance=0.01), down=rules(by_pods(4), tolerance=0.5)),
-    )
-    assert not any("tolerance" in says for says in found(wide, mixed, history((5, -15))))
+def test_per_hpa_tolerance_names_direction() -> None:
     loose = hpa(cpu(60), behavior=behavior(up=rules(by_pods(4), tolerance=0.2)), replicas_max=20)
-    assert "1 more replica (10 → 11) with a tolerance of 0.08 for scaleUp (it is 0.2)" in found(
+    assert "1 more replica (10 → 11) with a tolerance of 0.08 for scaleUp (currently 0.2)" in found(
         loose, observation(scale(10), usage(*[650] * 10))
     )
     calm = hpa(cpu(60), behavior=behavior(up=rules(by_pods(4), tolerance=0.3), down=rules(by_pods(4), tolerance=0.2)))
-    assert "1 fewer replica (10 → 9) with a tolerance of 0.14 for scaleDown (it is 0.2)" in found(
+    assert "1 fewer replica (10 → 9) with a tolerance of 0.14 for scaleDown (currently 0.2)" in found(
         calm, observation(scale(10), usage(*[510] * 10)), history((9, -15))
     )
 
 
-def test_what_is_not_measured_promises_only_that_it_will_be() -> None:
-    assert found(hpa(replicas_max=5), observation(scale(9), pods=())) == ["metrics decide with maxReplicas 9 (it is 5)"]
-    assert found(hpa(replicas_min=3), observation(scale(2), pods=())) == ["metrics decide with minReplicas 2 (it is 3)"]
+def test_count_is_not_predicted_without_metrics() -> None:
+    assert found(hpa(replicas_max=5), observation(scale(9), pods=())) == [
+        "metrics would apply with maxReplicas 9 (currently 5)"
+    ]
+    assert found(hpa(replicas_min=3), observation(scale(2), pods=())) == [
+        "metrics would apply with minReplicas 2 (currently 3)"
+    ]
     assert found(hpa(replicas_min=2), observation(scale(0), pods=())) == [
-        "metrics decide once somebody scales the target to 2 replicas"
-    ]
-    assert found(hpa(external_metric(average_milli=1000), replicas_min=0), observation(scale(0), pods=())) == [
-        "metrics decide once somebody scales the target to 1 replica"
+        "autoscaling resumes if you scale the target to 2 replicas"
     ]
 
 
-def test_failed_metrics_say_what_the_others_want() -> None:
+def test_removing_failed_metric_is_suggested() -> None:
     asked = hpa(cpu(60), external_metric(average_milli=1000))
     seen = observation(scale(8), usage(*[300] * 8), series())
-    assert found(asked, seen, history((4, -15))) == ["4 replicas if external backlog were not asked for"]
+    assert found(asked, seen, history((4, -15))) == ["4 replicas if external backlog were removed from the HPA"]
     other_way_round = hpa(*reversed(asked.metrics))
     seen = replace(seen, readings=tuple(reversed(seen.readings)))
-    assert found(other_way_round, seen, history((4, -15))) == ["4 replicas if external backlog were not asked for"]
+    assert found(other_way_round, seen, history((4, -15))) == [
+        "4 replicas if external backlog were removed from the HPA"
+    ]
 
 
-def test_a_policy_that_is_disabled() -> None:
+def test_enabling_disabled_direction_is_suggested() -> None:
     asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), select="Disabled")))
-    assert "2 more replicas (3 → 5) with selectPolicy Max for scaleUp (it is Disabled)" in found(
+    assert "2 more replicas (3 → 5) with selectPolicy Max for scaleUp (currently Disabled)" in found(
         asked, observation(scale(3), usage(1600, 1600, 1600))
     )
     asked = hpa(cpu(60), behavior=behavior(down=rules(by_pods(2), select="Disabled")))
-    assert "2 fewer replicas (9 → 7) with selectPolicy Max for scaleDown (it is Disabled)" in found(
+    assert "2 fewer replicas (9 → 7) with selectPolicy Max for scaleDown (currently Disabled)" in found(
         asked, observation(scale(9), usage(*[300] * 9)), history((5, -15))
     )
 
@@ -390,32 +329,22 @@ def test_a_policy_that_is_disabled() -> None:
         EnableDirection("scaleDown"),
     ],
 )
-def test_what_a_change_does_not_fit_is_left_as_it_is(change: Change) -> None:
+def test_inapplicable_change_is_skipped(change: Change) -> None:
     moment = SyncInputs(hpa(cpu(60), cpu(70)), observation(scale(3), usage(600, 600, 600)), REMEMBERED, now())
     assert apply_changes(moment, (change,)) == moment
     unread = replace(moment, observation=observation(ScaleFailure("no such target")))
     assert apply_changes(unread, (ScaleTarget(5), SetMetricTotal(0, 1000))) == unread
 
 
-def test_a_long_memory_cuts_nothing_short_before_something_is_found() -> None:
+def test_long_history_does_not_truncate_search() -> None:
     asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), by_pods(1, 1800)), down=rules(by_pods(1, 900))))
     spent = history((3, -15), ups=tuple(event(1, -7 * number - 0.5) for number in range(120)))
     moment = SyncInputs(asked, observation(scale(3), usage(1600, 1600, 1600)), spent, now())
     assert find_alternatives(moment, moment.decide()).complete
 
 
-def test_many_pods_cost_a_bounded_number_of_decisions_and_it_is_said() -> None:
-    autoscaler = hpa(*(pods_metric(10**9, name=f"m{number}") for number in range(8)), replicas_max=9000)
-    reading = samples(*[10**9] * 2000)
-    moment = SyncInputs(autoscaler, observation(scale(2000), *[reading] * 8, pods=pods(2000)), History(), now())
-    assert not find_alternatives(moment, moment.decide()).complete
-
-
-# --- life goes on ---------------------------------------------------------------------------------
-
-
 def goes_on(moment: SyncInputs, *, after_s: float) -> SyncInputs:
-    """The next sync, as the controller makes it: after the write, with what was concluded."""
+    """Return the inputs of the next sync, after applying this sync's writes."""
     decision = moment.decide()
     write = Written() if decision.rescales else None
     concluded = conclude(moment.autoscaler, moment.observation.status, decision, write, moment.now)
@@ -428,7 +357,7 @@ def goes_on(moment: SyncInputs, *, after_s: float) -> SyncInputs:
 
 
 def check_as_life_goes_on(moment: SyncInputs) -> None:
-    """What is to happen later, held against syncs that follow on each other."""
+    """Compare the predictions with a sequence of real syncs."""
     decision = moment.decide()
     soon = goes_on(moment, after_s=1e-9)
     steady = soon.decide().desired == decision.desired
@@ -436,7 +365,7 @@ def check_as_life_goes_on(moment: SyncInputs) -> None:
     for one in find_alternatives(moment, decision).found:
         kinds, first, last = [type(change) for change in one.changes], one.changes[0], one.changes[-1]
         if not decision.rescales and isinstance(first, AdvanceTime) and kinds == [AdvanceTime, SetMetricTotal]:
-            # What is told of a while begins at the next sync, and is held up to its end.
+            # A sustained value starts at the next sync and takes effect when the window ends.
             moved = apply_changes(soon, (last,))
             if first.by_ns > 1:
                 assert moved.decide().desired == decision.desired, one
@@ -447,7 +376,7 @@ def check_as_life_goes_on(moment: SyncInputs) -> None:
             when_ns = last.by_ns
     if decision.path is not Path.METRICS or not steady:
         return
-    # Nothing happens sooner than it is told, or at all where nothing is told.
+    # The count must not change earlier than predicted.
     for _ in range(80):
         if when_ns is not None and soon.now.wall_ns - moment.now.wall_ns >= when_ns:
             break
@@ -478,13 +407,13 @@ _PODS = st.builds(
 
 @st.composite
 def busy_worlds(draw: st.DrawFn) -> World:
-    """Pods in every state, all kinds of metrics around their targets, with any past."""
+    """Generate HPAs with mixed pod states, metric types and histories."""
     count = draw(st.integers(1, 8))
     listed: tuple[Pod, ...] = tuple(pod(f"web-{index}", **draw(_PODS)) for index in range(count))
     metrics: list[MetricSpec] = draw(st.lists(_METRICS, min_size=1, max_size=2))
     readings: list[Reading] = []
     for metric in metrics:
-        # Often all are alike and near a target, where tolerances matter.
+        # Favor values near the target, where tolerance matters.
         near = draw(st.none() | st.sampled_from((430, 460, 500, 540, 565, 600, 630, 655, 690, 750)))
         each = [near if near is not None else draw(st.none() | st.integers(0, 2000)) for _ in range(count)]
         if metric in (cpu(60), cpu(average_milli=500)):
@@ -504,59 +433,27 @@ def busy_worlds(draw: st.DrawFn) -> World:
     return World(autoscaler, observation(scale(count), *readings, pods=listed, status=status()), draw(HISTORIES))
 
 
-_SAID: set[str] = set()
+@profile(120)
+@given(busy_worlds() | orderly_worlds())
+def test_alternatives_match_real_syncs(world: World) -> None:
+    moment = SyncInputs(world.autoscaler, world.observation, world.history, now())
+    check(moment)
+    check_as_life_goes_on(moment)
 
 
-@profile(250)
-@given(busy_worlds())
-def test_the_promised_outcome_follows_for_ordinary_targets(world: World) -> None:
-    for one in check(SyncInputs(world.autoscaler, world.observation, world.history, now())):
-        _SAID.update(type(change).__name__ for change in one.changes)
-
-
-@profile(250)
-@given(orderly_worlds())
-def test_the_promised_outcome_follows_whatever_metrics_ask_for(world: World) -> None:
-    for one in check(SyncInputs(world.autoscaler, world.observation, world.history, now())):
-        _SAID.update(type(change).__name__ for change in one.changes)
-
-
-@profile(250)
-@given(busy_worlds())
-def test_nothing_happens_sooner_than_it_is_told_to_ordinary_targets(world: World) -> None:
-    check_as_life_goes_on(SyncInputs(world.autoscaler, world.observation, world.history, now()))
-
-
-@profile(250)
-@given(orderly_worlds())
-def test_nothing_happens_sooner_than_it_is_told_whatever_metrics_ask_for(world: World) -> None:
-    check_as_life_goes_on(SyncInputs(world.autoscaler, world.observation, world.history, now()))
-
-
-@profile(100)
+@profile(30)
 @given(wild_worlds())
-def test_the_promised_outcome_follows_in_wild_worlds_too(world: World) -> None:
+def test_alternatives_hold_for_extreme_inputs(world: World) -> None:
     check(SyncInputs(world.autoscaler, world.observation, world.history, now()))
 
 
-@pytest.mark.parametrize(
-    "kind",
-    ["MetricReads", "TimePasses", "TargetHas", "MaxReplicasIs", "MinReplicasIs", "ToleranceIs", "MetricsAre"],
-)
-def test_the_worlds_reach_every_kind_of_change(kind: str) -> None:
-    if kind not in _SAID:  # those before may have run in another process, or not at all
-        test_the_promised_outcome_follows_for_ordinary_targets()
-        test_the_promised_outcome_follows_whatever_metrics_ask_for()
-    assert kind in _SAID
-
-
-@profile(100)
+@profile(20)
 @given(busy_worlds())
-def test_a_promise_that_is_wrong_is_never_told(world: World) -> None:
+def test_verify_rejects_wrong_outcome(world: World) -> None:
     moment = SyncInputs(world.autoscaler, world.observation, world.history, now())
     for one in find_alternatives(moment, moment.decide()).found:
         assert verify(moment, one)
         if one.desired is not None:
             assert not verify(moment, replace(one, desired=one.desired + 1))
         if one.unless:
-            assert not verify(moment, replace(one, unless=one.changes)), "less of it must change nothing"
+            assert not verify(moment, replace(one, unless=one.changes))

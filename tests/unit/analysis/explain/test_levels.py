@@ -1,4 +1,4 @@
-"""Values of a metric that would make a difference: which samples they count, and how a total comes to them."""
+"""Hypothetical metric values and their distribution over pods."""
 
 import pytest
 from msgspec.structs import replace
@@ -46,43 +46,41 @@ WITH_OTHERS = pods(3, requests=requests(container("agent"), container(), contain
             ),
         ),
     ],
-    ids=["of pods that are there", "over all containers", "of a container of its own"],
+    ids=["deleted pod", "several containers", "container metric"],
 )
-def test_edges_are_those_of_what_counts(asked: MetricSpec, seen: Observation) -> None:
+def test_thresholds_use_only_counted_samples(asked: MetricSpec, seen: Observation) -> None:
     name = "average CPU of container app" if isinstance(asked, ContainerResourceMetric) else "average CPU"
     moment = SyncInputs(hpa(asked), seen, REMEMBERED, now())
     assert [one.description for one in find_alternatives(moment, moment.decide()).found] == [
-        f"1 more replica (3 → 4) once {name} passes 66 %",
-        f"1 fewer replica (3 → 2) once {name} has been below 41 % for 5 min",
+        f"1 more replica (3 → 4) if {name} rises above 66%",
+        f"1 fewer replica (3 → 2) if {name} stays below 41% for 5 min",
     ]
 
 
-def test_a_pod_that_is_measured_in_part_is_missing() -> None:
-    """§18.1: of each container its usage is needed. What is assumed for it stays, whatever the others use."""
+def test_pod_with_incomplete_sample_is_missing() -> None:
     in_part = usage_item("web-3", {"app": {"cpu": 9000}, "proxy": {"memory": 1}})
     reading = ResourceReading((*usage(600, 600, 600, containers=("app", "proxy")).items, in_part))
     listed = pods(4, requests=requests(container(), container("proxy")))
     moment = SyncInputs(hpa(cpu(60)), observation(scale(4), reading, pods=listed), history((4, -15)), now())
     assert [one.description for one in find_alternatives(moment, moment.decide()).found] == [
-        "1 more replica (4 → 5) once average CPU passes 89 %",
-        "1 fewer replica (4 → 3) once average CPU has been below 28 % for 5 min",
+        "1 more replica (4 → 5) if average CPU rises above 89%",
+        "1 fewer replica (4 → 3) if average CPU stays below 28% for 5 min",
     ]
 
 
-def test_an_average_counts_pods_that_are_not_there() -> None:
-    """§8.3: they are in the average, and their part in it is one that can change."""
+def test_raw_average_includes_unknown_pods() -> None:
     seen = observation(scale(3), samples(700, 700, 700, others={"gone": 700}), pods=pods(3))
     other = apply_changes(SyncInputs(hpa(pods_metric(700)), seen, REMEMBERED, now()), (SetMetricTotal(0, 4000),))
     assert values(other.observation.readings[0]) == {"web-0": 1000, "web-1": 1000, "web-2": 1000, "gone": 1000}
 
 
-def test_a_percentage_begins_at_the_smallest_total_that_has_it() -> None:
+def test_level_maps_to_smallest_total() -> None:
     assert MetricLevel(0, "percent", 60, 60, {"web-0": 200}, 333).at(50) == SetMetricTotal(0, 167)
     assert MetricLevel(0, "average", 60, 60, {"web-0": 1, "web-1": 2}).at(50) == SetMetricTotal(0, 100)
 
 
 def values(reading: Reading) -> dict[str, int]:
-    """What each pod has, over all of its containers."""
+    """Return each pod's value, summed over its containers."""
     if isinstance(reading, PodsReading):
         return {name: sample.value_milli for name, sample in reading.samples.items()}
     assert isinstance(reading, ResourceReading)
@@ -98,11 +96,9 @@ def values(reading: Reading) -> dict[str, int]:
         (pods_metric(700), samples(-100, 500, 500, 500), (334, 333, 333)),
         (cpu(60), usage(100, 100, 200, 250, containers=("app", "proxy")), (250, 250, 500)),
     ],
-    ids=["alike", "in proportion", "idle", "below zero", "over containers"],
+    ids=["equal", "proportional", "zero", "negative", "several containers"],
 )
-def test_a_total_is_spread_to_the_last_milli_over_the_pods_that_count(
-    asked: MetricSpec, reading: Reading, spread: tuple[int, ...]
-) -> None:
+def test_total_is_distributed_exactly(asked: MetricSpec, reading: Reading, spread: tuple[int, ...]) -> None:
     failed = pod("web-3", phase="Failed", requests=WITH_PROXY[0].requests)
     seen = observation(scale(4), reading, pods=(*WITH_PROXY, failed))
     other = apply_changes(SyncInputs(hpa(asked), seen, REMEMBERED, now()), (SetMetricTotal(0, 1000),))

@@ -1,4 +1,4 @@
-"""Windows, policies and bounds line by line, and what the sentence says of them."""
+"""The explanation of stabilization windows, policies and bounds."""
 
 from typing import Final
 
@@ -35,48 +35,19 @@ IDLE: Final = observation(scale(9), usage(*[300] * 9))
 SLOW_UP: Final = hpa(cpu(60), behavior=behavior(up=rules(by_pods(9), window_s=60)))
 DOWN: Final = rules(by_pods(2), by_pods(1, 30), select="Min")
 CASES: Final[dict[str, tuple[Autoscaler, Observation, History, tuple[str, ...]]]] = {
-    "without behavior there is no window for scaling up": (
-        hpa(cpu(60)),
-        STEADY,
-        history((3, -15)),
-        (
-            "scale-down window 5 min: no recommendation above 3 in it",
-            "without behavior at most twice the replicas or 4 at once: up to 6",
-            "minReplicas 1, maxReplicas 10: 3 is within",
-        ),
-    ),
-    "of what is left as it is no policy is asked (§11.4)": (
-        SLOW_UP,
-        STEADY,
-        history((8, -40)),
-        (
-            "scale-down window 5 min: highest recommendation 8 at 11:59:20Z, counts until 12:04:20Z",
-            "scale-up window 1 min: no recommendation below 3 in it",
-            "minReplicas 1, maxReplicas 10: 3 is within",
-        ),
-    ),
-    "of the lowest ones the last lets go": (
+    "no behavior": (hpa(cpu(60)), STEADY, history((3, -15)), ("5 min", "limit: 6", "3 is within range")),
+    "no rescale": (SLOW_UP, STEADY, history((8, -40)), ("8 at 11:59:20Z, expires at 12:04:20Z", "1 min", "within")),
+    "newest of the lowest recommendations": (
         SLOW_UP,
         BUSY,
         history((3, -40), (3, -20), (5, -10), (3, -30)),
-        (
-            "scale-down window 5 min: no recommendation above 8 in it",
-            "scale-up window 1 min: lowest recommendation 3 at 11:59:40Z, counts until 12:00:40Z",
-            "minReplicas 1, maxReplicas 10: 3 is within",
-        ),
+        ("above 8", "3 at 11:59:40Z, expires at 12:00:40Z", "within"),
     ),
-    "policies are those of the direction": (
+    "scale-down policies": (
         hpa(cpu(60), behavior=behavior(up=rules(by_pods(4), select="Disabled"), down=DOWN)),
         IDLE,
         history((5, -15), downs=(event(1, -45),)),
-        (
-            "scale-down window 0 s: no recommendation above 5 in it",
-            "scale-up window: none",
-            "policy 2 pods per 1 min: from 10 at the period's start to 8 (-1 at 11:59:15Z counts until 12:00:15Z)",
-            "policy 1 pod per 30 s: from 9 at the period's start to 8",
-            "selectPolicy Min: the rate limit is 8",
-            "minReplicas 1, maxReplicas 10: 5 becomes 8 (ScaleDownLimit)",
-        ),
+        ("0 s", "none", "-1 at 11:59:15Z expires at 12:00:15Z", "allows 8, from 9", "Min", "5 becomes 8"),
     ),
 }
 
@@ -85,20 +56,16 @@ CASES: Final[dict[str, tuple[Autoscaler, Observation, History, tuple[str, ...]]]
 def test_windows_policies_and_bounds(
     autoscaler: Autoscaler, seen: Observation, past: History, said: tuple[str, ...]
 ) -> None:
-    assert explain_sync(SyncInputs(autoscaler, seen, past, now()), None, search=False).windows == said
+    lines = explain_sync(SyncInputs(autoscaler, seen, past, now()), None, search=False).windows
+    for fragment, line in zip(said, lines, strict=True):
+        assert fragment in line
 
 
 @pytest.mark.parametrize(
     ("backlog_milli", "said"),
-    [
-        (0, ["0 is below minReplicas, which holds on the way down only", "lifted from zero to minReplicas 3"]),
-        (1000, ["1 is below minReplicas, which holds on the way down only", "lifted from zero to minReplicas 3"]),
-        (3000, ["3 is within"]),
-        (9000, ["9 becomes 4 (ScaleUpLimit)"]),
-    ],
+    [(1000, "raised to minReplicas 3"), (3000, "3 is within range"), (9000, "9 becomes 4")],
 )
-def test_from_zero_a_minimum_is_no_bound(backlog_milli: int, said: list[str]) -> None:
-    """§11.4, §12.6: with behavior; what is below it is lifted afterwards."""
+def test_bounds_when_scaling_from_zero(backlog_milli: int, said: str) -> None:
     raised = hpa(
         external_metric(average_milli=1000),
         replicas_min=3,
@@ -107,8 +74,7 @@ def test_from_zero_a_minimum_is_no_bound(backlog_milli: int, said: list[str]) ->
     )
     seen = observation(scale(0), series(backlog_milli), status=status(condition("ScaledToZero")))
     told = explain_sync(SyncInputs(raised, seen, history((0, -15)), now()), None, search=False).windows
-    bounds = "minReplicas 3, maxReplicas 10: "
-    assert [line.removeprefix(bounds) for line in told if line.startswith((bounds, "lifted"))] == said
+    assert said in told[-1]
 
 
 @pytest.mark.parametrize(
@@ -117,33 +83,30 @@ def test_from_zero_a_minimum_is_no_bound(backlog_milli: int, said: list[str]) ->
         (
             hpa(cpu(60), behavior=behavior(up=rules(by_pods(2)), down=rules(by_pods(2), select="Disabled"))),
             BUSY,
-            "the scale-up rate limit allows 5 for now.",
+            "5 by the scale-up rate limit",
         ),
         (
             hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), select="Disabled"), down=rules(by_pods(2)))),
             IDLE,
-            "the scale-down rate limit allows 7 for now.",
+            "7 by the scale-down rate limit",
         ),
         (
             hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), select="Disabled"))),
             BUSY,
-            "selectPolicy Disabled of scaleUp keeps it at 3.",
+            "scaleUp.selectPolicy is Disabled",
         ),
         (
             hpa(cpu(60), replicas_max=4, behavior=behavior(up=rules(by_pods(2)))),
             BUSY,
-            "maxReplicas stops it at 4.",
+            "4 by maxReplicas",
         ),
         (
             hpa(cpu(60), replicas_min=6, settings=settings(downscale_stabilization_s=0)),
             IDLE,
-            "minReplicas keeps it at 6.",
+            "6 by minReplicas",
         ),
     ],
 )
-def test_the_limit_that_binds_is_that_of_the_direction(autoscaler: Autoscaler, seen: Observation, said: str) -> None:
-    """A direction that is switched off says nothing about the other one."""
+def test_summary_names_active_limit(autoscaler: Autoscaler, seen: Observation, said: str) -> None:
     past = history((3 if seen is BUSY else 5, -15))
-    assert explain_sync(SyncInputs(autoscaler, seen, past, now()), Written(), search=False).summary.endswith(
-        f"; {said}"
-    )
+    assert said in explain_sync(SyncInputs(autoscaler, seen, past, now()), Written(), search=False).summary

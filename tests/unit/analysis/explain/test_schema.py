@@ -1,4 +1,4 @@
-"""The published schema is that of the answers."""
+"""The published JSON schema of `/explain`."""
 
 from pathlib import Path
 
@@ -7,6 +7,5 @@ from controller.analysis.explain.response import schema
 PUBLISHED = Path(__file__).parents[4] / "docs" / "explain-schema.json"
 
 
-def test_the_published_schema_is_current() -> None:
-    told = "write controller.explain.answer.schema() to it: python -m controller.analysis.explain > docs/explain-schema.json"
-    assert PUBLISHED.read_bytes() == schema(), told
+def test_published_schema_is_current() -> None:
+    assert PUBLISHED.read_bytes() == schema(), "run: python -m controller.analysis.explain > docs/explain-schema.json"

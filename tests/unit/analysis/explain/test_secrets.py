@@ -1,4 +1,4 @@
-"""What is planted in annotations, environments and commands is not told."""
+"""Secrets in annotations, environment variables and arguments must not reach the introspection endpoints."""
 
 import json
 
@@ -17,7 +17,7 @@ from controller.server.routes.explain import told
 from controller.server.routes.top import Top
 from tests.support.builders import DEFAULTS, now, scale, usage
 
-SECRET = "s3cr3t-in-plain-sight"  # noqa: S105 - planted, so that it can be looked for
+SECRET = "s3cr3t-in-plain-sight"  # noqa: S105  # A marker to search for.
 HPA = {
     "metadata": {
         "namespace": "shop",
@@ -65,10 +65,10 @@ POD = {
 }
 
 
-def test_neither_explanations_nor_rows_nor_traces_tell_a_secret() -> None:
+def test_explain_and_top_do_not_leak_secrets() -> None:
     watched, _ = decode_watched_autoscaler(json.dumps(HPA).encode())
     watched_pod, _ = decode_watched_pod(json.dumps(POD).encode())
-    assert SECRET in watched.metadata.decode(), "it is there to be told"
+    assert SECRET in watched.metadata.decode()
     autoscaler = Autoscaler("shop", "web", watched.spec, DEFAULTS)
     seen = Observation(scale(1), watched.status, (watched_pod.pod,), (usage(900),), ("shop/web",))
     decision = decide(autoscaler, seen, History(), now())

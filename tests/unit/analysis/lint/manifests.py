@@ -1,4 +1,4 @@
-"""Manifests for tests, written as changes to a plain one, and what becomes of them."""
+"""Manifest builders and admission helpers. The helpers default to Kubernetes 1.36."""
 
 import copy
 import enum
@@ -36,7 +36,7 @@ GONE = Gone.GONE
 
 
 def v2(changes: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """A plain autoscaling/v2 manifest with fields set, by dotted paths."""
+    """Build an autoscaling/v2 manifest, overriding fields by dotted path."""
     manifest = copy.deepcopy(PLAIN)
     for path, value in (changes or {}).items():
         *parents, last = path.split(".")
@@ -51,7 +51,7 @@ def v2(changes: Mapping[str, Any] | None = None) -> dict[str, Any]:
 
 
 def v1(changes: Mapping[str, Any] | None = None, **annotations: Any) -> dict[str, Any]:
-    """The same in autoscaling/v1; `metrics=` and `behavior=` become annotations, as JSON unless they are texts."""
+    """Build an autoscaling/v1 manifest. `metrics` and `behavior` become annotations, JSON-encoded unless strings."""
     manifest = v2({"apiVersion": "autoscaling/v1", **(changes or {})})
     if annotations:
         written = manifest["metadata"].setdefault("annotations", {})
@@ -62,44 +62,42 @@ def v1(changes: Mapping[str, Any] | None = None, **annotations: Any) -> dict[str
 
 
 def metric(source: str, target: Mapping[str, Any], **fields: Any) -> dict[str, Any]:
-    """A metric of one source, such as `resource`."""
+    """Build a metric spec for a source such as `resource`."""
     return {"type": source[0].upper() + source[1:], source: {**fields, "target": dict(target)}}
 
 
 def loaded(manifest: Any) -> Document:
-    """The one document that a manifest is."""
     (document,) = parse_documents("web.json", json.dumps(manifest).encode())
     assert isinstance(document, Document)
     return document
 
 
 def outcome(manifest: Any, gates: Gates | None = None) -> Admission | DecodeFailure:
-    """What becomes of a manifest."""
     return admit(loaded(manifest), gates or Gates())
 
 
 def admitted(manifest: Any, gates: Gates | None = None) -> Admission:
-    """What becomes of a manifest that can be decoded."""
+    """Admit a manifest that must be decodable."""
     found = outcome(manifest, gates)
     assert isinstance(found, Admission), found
     return found
 
 
 def errors(manifest: Any, gates: Gates | None = None) -> list[tuple[str, str]]:
-    """Fields and kinds of all errors, sorted, the kinds without their prefix."""
+    """Return the sorted (field, error type) pairs, without the `FieldValue` prefix."""
     problems = admitted(manifest, gates).errors
     return sorted((format_path(problem.path), problem.kind.removeprefix("FieldValue")) for problem in problems)
 
 
 def as_stored(manifest: Any, gates: Gates | None = None) -> dict[str, Any]:
-    """What is stored of a valid manifest."""
+    """Return the stored form of a manifest that must be valid."""
     found = admitted(manifest, gates)
     assert not found.errors, found.errors
     return found.stored
 
 
 def without_empty(value: Any) -> Any:
-    """The value as the recordings compare it: null and empty texts are as absent, but labels and the like stay."""
+    """Drop nulls and empty strings outside of string maps, for comparison with recorded objects."""
     if isinstance(value, dict):
         return {
             key: item if key in _TEXTS else without_empty(item)
@@ -111,9 +109,9 @@ def without_empty(value: Any) -> Any:
     return value
 
 
-def check_advice(manifest: dict[str, Any], expected: list[tuple[str, str]], words: str) -> None:
-    """Asserts that a valid manifest gets this advice and no other, by code and field, and some of it in these words."""
+def check_advice(manifest: dict[str, Any], expected: list[tuple[str, str]], fragment: str = "") -> None:
+    """Assert that a valid manifest gets exactly these (code, field) warnings, and that one contains `fragment`."""
     assert errors(manifest) == []
-    found = check_manifest(admitted(manifest), Gates())
-    assert sorted((advice.code, format_path(advice.path)) for advice in found) == sorted(expected)
-    assert any(words in advice.message for advice in found), [advice.message for advice in found]
+    warnings = check_manifest(admitted(manifest), Gates())
+    assert sorted((warning.code, format_path(warning.path)) for warning in warnings) == sorted(expected)
+    assert fragment in "\n".join(warning.message for warning in warnings)

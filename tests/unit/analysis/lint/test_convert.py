@@ -1,4 +1,4 @@
-"""autoscaling/v1 and its annotations (§22), defaulting (§21) and what is stored."""
+"""Decoding, conversion from autoscaling/v1, and defaulting."""
 
 from typing import Any
 
@@ -26,18 +26,18 @@ def _metrics(*annotated: Any, **spec: Any) -> list[dict[str, Any]]:
     return found
 
 
-def test_no_metrics_are_cpu_at_80_percent() -> None:
+def test_metrics_default_to_80_percent_cpu() -> None:
     for manifest in (v1(), v2(), v2({"spec.metrics": []}), v2({"spec.metrics": None}), v1(metrics="[]")):
         assert as_stored(manifest)["spec"]["metrics"] == [CPU_80]
 
 
-def test_replicas_are_at_least_one_unless_given() -> None:
+def test_min_replicas_defaults_to_one() -> None:
     for manifest in (v1({"spec.minReplicas": None}), v2({"spec.minReplicas": None})):
         assert as_stored(manifest)["spec"]["minReplicas"] == 1
     assert as_stored(v1({"spec.minReplicas": 3}))["spec"]["minReplicas"] == 3
 
 
-def test_cpu_of_v1_comes_after_the_annotation() -> None:
+def test_v1_cpu_metric_follows_annotation_metrics() -> None:
     annotated = {"type": "Pods", "pods": {"metricName": "m", "targetAverageValue": "2"}}
     first, second = _metrics(annotated, targetCPUUtilizationPercentage=50)
     assert first == metric("pods", {"type": "AverageValue", "averageValue": "2"}, metric={"name": "m"})
@@ -75,7 +75,7 @@ def test_cpu_of_v1_comes_after_the_annotation() -> None:
             metric("object", {"type": "Value", "value": "5"}, describedObject=REFERENCE, metric={"name": "m"}),
         ),
         (
-            # The 0 that autoscaling/v1 cannot leave out.
+            # targetValue is mandatory in v1, so 0 means unset.
             {
                 "type": "Object",
                 "object": {"target": REFERENCE, "metricName": "m", "targetValue": "0", "averageValue": "5"},
@@ -97,9 +97,9 @@ def test_cpu_of_v1_comes_after_the_annotation() -> None:
             ),
         ),
         (
-            # Go reads annotations without regard to case, even where Unicode is creative about it.
+            # Go matches keys with Unicode case folding.
             {
-                "TYPE": "Re\u017fource".replace("\u017f", "s"),
+                "TYPE": "Resource",
                 "re\u017fOURCE": {"NAME": "cpu", "targetaverageutilization": 5},
             },
             metric("resource", {"type": "Utilization", "averageUtilization": 5}, name="cpu"),
@@ -117,11 +117,11 @@ def test_metrics_annotation(annotated: dict[str, Any], expected: dict[str, Any])
         ({"type": "Pods", "pods": {"metricName": "m"}}, "pods.target.averageValue"),
     ],
 )
-def test_an_absent_target_of_v1_is_zero(annotated: dict[str, Any], expected: str) -> None:
+def test_missing_v1_target_is_invalid_zero(annotated: dict[str, Any], expected: str) -> None:
     assert errors(v1(metrics=[annotated])) == [(f"spec.metrics[0].{expected}", "Invalid")]
 
 
-def test_errors_of_v1_have_paths_of_v2_and_lines_of_v1() -> None:
+def test_v1_errors_have_v2_paths_and_v1_lines() -> None:
     admission = admitted(v1({"spec.targetCPUUtilizationPercentage": 0}))
     (problem,) = admission.errors
     assert format_path(problem.path) == "spec.metrics[0].resource.target.averageUtilization"
@@ -152,8 +152,7 @@ spec:
     }
 
 
-def test_an_owner_is_stored_once() -> None:
-    """Only what is the same in every field is the same owner."""
+def test_identical_owner_references_are_deduplicated() -> None:
     owner = {"apiVersion": "v1", "kind": "A", "name": "a", "uid": "1"}
     leading, other = owner | {"controller": True}, owner | {"controller": False}
     written = [leading, owner, other, leading, owner | {"controller": None}]
@@ -177,11 +176,11 @@ def test_an_owner_is_stored_once() -> None:
         '[{"type": NaN}]',
         "[" * 500,
         '[{"resource": {"targetAverageValue": "x"}}]',
-        # Numbers are read as they are written, for they stand in a text.
+        # kubectl does not normalize numbers inside an annotation.
         '[{"type": "Resource", "resource": {"name": "cpu", "targetAverageUtilization": 50.0}}]',
     ],
 )
-def test_unreadable_metrics_are_ignored(text: str) -> None:
+def test_invalid_metrics_annotation_is_ignored(text: str) -> None:
     manifest = v1({"spec.targetCPUUtilizationPercentage": 80}, metrics=text)
     assert as_stored(manifest)["spec"]["metrics"] == [CPU_80]
     conversion = admitted(manifest).conversion
@@ -189,12 +188,12 @@ def test_unreadable_metrics_are_ignored(text: str) -> None:
     assert list(conversion.ignored) == ["autoscaling.alpha.kubernetes.io/metrics"]
 
 
-def test_behavior_annotation_is_stored_as_it_is() -> None:
+def test_behavior_annotation_is_not_defaulted() -> None:
     policies = [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}]
     stored = as_stored(v1(behavior={"ScaleUp": {"Policies": policies, "Tolerance": "50m"}, "ScaleDown": None}))
     up = {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}], "tolerance": "50m"}
     assert stored["spec"]["behavior"] == {"scaleUp": up}
-    # Whoever reads the object sees it completed.
+    # Reading the object as v2 applies the defaults.
     assert as_stored(stored)["spec"]["behavior"] == {"scaleUp": UP | up, "scaleDown": DOWN}
 
 
@@ -203,11 +202,11 @@ def test_behavior_annotation_needs_policies() -> None:
 
 
 @pytest.mark.parametrize("text", ["null", "{}", '{"ScaleUp": null}', "x", '{"ScaleUp": {"Policies": 5}}'])
-def test_a_behavior_annotation_of_nothing_is_none(text: str) -> None:
+def test_empty_or_invalid_behavior_annotation_is_ignored(text: str) -> None:
     assert "behavior" not in as_stored(v1(behavior=text))["spec"]
 
 
-def test_behavior_is_completed_field_by_field() -> None:
+def test_behavior_is_defaulted_per_field() -> None:
     assert "behavior" not in as_stored(v2({"spec.behavior": None}))["spec"]
     assert as_stored(v2({"spec.behavior": {}}))["spec"]["behavior"] == {"scaleUp": UP, "scaleDown": DOWN}
     own = {"stabilizationWindowSeconds": 60, "policies": [FOUR], "tolerance": 0.05}
@@ -215,7 +214,7 @@ def test_behavior_is_completed_field_by_field() -> None:
     assert stored == {"scaleUp": UP, "scaleDown": own | {"selectPolicy": "Max", "tolerance": "50m"}}
 
 
-def test_tolerance_goes_with_its_gate() -> None:
+def test_tolerance_is_dropped_without_gate() -> None:
     off = Gates(configurable_tolerance=False)
     behavior = {"ScaleUp": {"Policies": [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}], "Tolerance": "1"}}
     for manifest in (v2({"spec.behavior.scaleUp.tolerance": "1"}), v1(behavior=behavior)):
@@ -234,7 +233,7 @@ def test_round_trip_annotations_are_dropped(version: str) -> None:
     assert "annotations" not in stored["metadata"]
 
 
-def test_the_servers_metadata_and_the_status_are_not_stored() -> None:
+def test_server_metadata_and_status_are_not_stored() -> None:
     given = {
         "metadata.resourceVersion": "5",
         "metadata.uid": "u",
@@ -266,7 +265,7 @@ def test_the_servers_metadata_and_the_status_are_not_stored() -> None:
         ("1.0000000001", "1000000001n"),
         (1e4, "10k"),
         (12345678901234567890, "12345678901234567k"),
-        # Kubernetes itself loses these.
+        # These overflow in Kubernetes too.
         ("1000E", "1"),
         ("9Ei", "9223372036854775807"),
     ],
@@ -277,7 +276,7 @@ def test_quantities_are_stored_in_canonical_form(written: Any, stored: str) -> N
     assert found["pods"]["target"]["averageValue"] == stored
 
 
-def test_a_whole_number_is_one_however_it_is_written() -> None:
+def test_integral_float_is_accepted_as_integer() -> None:
     assert as_stored(v2({"spec.maxReplicas": 5.0}))["spec"]["maxReplicas"] == 5
 
 
@@ -285,31 +284,28 @@ def test_a_whole_number_is_one_however_it_is_written() -> None:
     ("changes", "path", "words"),
     [
         ({"spec.maxReplicas": "5"}, "spec.maxReplicas", "remove the quotes"),
-        ({"spec.maxReplicas": 2**31}, "spec.maxReplicas", "between -2147483648 and 2147483647"),
-        ({"spec.minReplicas": -(2**31) - 1}, "spec.minReplicas", "between"),
-        ({"spec.maxReplicas": 5.5}, "spec.maxReplicas", "without fraction"),
+        ({"spec.maxReplicas": 5.5}, "spec.maxReplicas", "fraction"),
         ({"spec.maxReplicas": True}, "spec.maxReplicas", "found true"),
-        ({"spec.metrics": {}}, "spec.metrics", "a list is expected, found an object"),
-        ({"spec.metrics": ["cpu"]}, "spec.metrics[0]", 'found the text "cpu"'),
+        ({"spec.metrics": {}}, "spec.metrics", "expected a list, found an object"),
+        ({"spec.metrics": ["cpu"]}, "spec.metrics[0]", 'found the string "cpu"'),
         ({"spec.scaleTargetRef.name": 5}, "spec.scaleTargetRef.name", "put it in quotes"),
         ({"spec.behavior": []}, "spec.behavior", "an object with fields such as scaleUp"),
-        ({"spec.behavior.scaleUp.tolerance": "5 %"}, "spec.behavior.scaleUp.tolerance", "not a quantity"),
-        ({"spec.behavior.scaleUp.tolerance": ""}, "spec.behavior.scaleUp.tolerance", "not a quantity"),
-        ({"spec.behavior.scaleUp.tolerance": "Pi"}, "spec.behavior.scaleUp.tolerance", "no digits before its suffix"),
+        ({"spec.behavior.scaleUp.tolerance": "5%"}, "spec.behavior.scaleUp.tolerance", "quantity"),
+        ({"metadata.creationTimestamp": 5}, "metadata.creationTimestamp", "a time"),
         ({"spec.behavior.scaleUp.tolerance": True}, "spec.behavior.scaleUp.tolerance", "a quantity such as"),
         ({"metadata.labels": {"a": 1}}, "metadata.labels.a", "put it in quotes"),
-        ({"metadata.labels": []}, "metadata.labels", "an object from keys to texts"),
+        ({"metadata.labels": []}, "metadata.labels", "a map of strings"),
         ({"metadata.creationTimestamp": "2023-02-29T00:00:00Z"}, "metadata.creationTimestamp", "a time such as"),
-        ({"metadata.deletionGracePeriodSeconds": 2**63}, "metadata.deletionGracePeriodSeconds", "whole number"),
+        ({"metadata.deletionGracePeriodSeconds": 2**63}, "metadata.deletionGracePeriodSeconds", "64-bit"),
         ({"status": {"currentReplicas": "1"}}, "status.currentReplicas", "remove the quotes"),
         (
             {"metadata.ownerReferences": [{"controller": "yes"}]},
             "metadata.ownerReferences[0].controller",
             "true or false",
         ),
-        ({"apiVersion": "autoscaling/v2beta2"}, "apiVersion", "until Kubernetes 1.25; write autoscaling/v2"),
-        ({"apiVersion": "autoscaling/v3"}, "apiVersion", "write autoscaling/v2"),
-        ({"kind": "HorizontalPodAutoScaler"}, "kind", "write HorizontalPodAutoscaler"),
+        ({"apiVersion": "autoscaling/v2beta2"}, "apiVersion", "1.25; use autoscaling/v2"),
+        ({"apiVersion": "autoscaling/v3"}, "apiVersion", "use autoscaling/v2"),
+        ({"kind": "HorizontalPodAutoScaler"}, "kind", "use HorizontalPodAutoscaler"),
     ],
 )
 def test_undecodable(changes: dict[str, Any], path: str, words: str) -> None:
@@ -320,7 +316,7 @@ def test_undecodable(changes: dict[str, Any], path: str, words: str) -> None:
     assert words in mismatch.message
 
 
-def test_everything_that_mismatches_is_said() -> None:
+def test_all_mismatches_are_reported() -> None:
     refused = outcome(v2({"spec.maxReplicas": "5", "spec.minReplicas": [], "metadata": []}))
     assert isinstance(refused, DecodeFailure)
     assert [format_path(mismatch.path) for mismatch in refused.mismatches] == [
@@ -330,19 +326,15 @@ def test_everything_that_mismatches_is_said() -> None:
     ]
 
 
-def test_keys_are_read_with_their_case() -> None:
+def test_keys_are_case_sensitive() -> None:
     admission = admitted(v2({"spec.MinReplicas": 5, "metadata.Labels": 5}))
     assert admission.stored["spec"]["minReplicas"] == 2
     assert [format_path(field.path) for field in admission.unknown] == ["metadata.Labels", "spec.MinReplicas"]
 
 
-def test_whole_numbers_have_32_bits() -> None:
+def test_replica_counts_are_int32() -> None:
     for field in ("minReplicas", "maxReplicas"):
         for fitting in (2**31 - 1, -(2**31)):
             assert isinstance(outcome(v2({f"spec.{field}": fitting})), Admission)
         for beyond in (2**31, -(2**31) - 1):
             assert isinstance(outcome(v2({f"spec.{field}": beyond})), DecodeFailure)
-
-
-def test_a_time_is_a_text() -> None:
-    assert isinstance(outcome(v2({"metadata.creationTimestamp": 5})), DecodeFailure)

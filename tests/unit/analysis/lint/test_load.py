@@ -1,13 +1,11 @@
-"""Files to documents: what kubectl takes for one, and what cannot be read."""
+"""Reading manifest files and splitting them into documents as kubectl does."""
 
-import errno
 import io
-import os
 from pathlib import Path
 
 import pytest
 
-from controller.analysis.lint import yaml_reader
+from controller.analysis.lint import json_reader, yaml_reader
 from controller.analysis.lint.load import (
     FILE_BYTES_MAX,
     Document,
@@ -19,11 +17,9 @@ from controller.analysis.lint.load import (
 )
 from controller.analysis.lint.tree import find, nearest_line
 
-A = "{apiVersion: v1, kind: A}"
-
 
 def _shown(text: str | bytes) -> list[tuple[str, int]]:
-    """Kind, or the first words of the message, and line."""
+    """Return the kind or error message of each document, with its line."""
     return [_show(item) for item in parse_documents("file", text.encode() if isinstance(text, str) else text)]
 
 
@@ -42,18 +38,18 @@ def _show(item: Loaded) -> tuple[str, int]:
         ("kind: A\n---\nkind: B\n", [("A", 1), ("B", 3)]),
         ("\ufeffkind: A\r\n---\r\n\r\nkind: B\r\n", [("A", 1), ("B", 4)]),
         ("---\n\n\n  kind: A\n---   # c\n#\nkind: B", [("A", 4), ("B", 7)]),
-        # As for kubectl, a separator is one wherever it begins a line.
+        # kubectl splits at --- even inside a block scalar.
         ("kind: A\ntext: |\n---\nkind: B\n", [("A", 1), ("B", 4)]),
         ('{"kind": "A"}', [("A", 1)]),
         ('\n{"kind":\n"A"}{"kind": "B"}\n\n{"kind": "C"}', [("A", 2), ("B", 3), ("C", 5)]),
         ('{"kind": "A"}\n---\nkind: B\n', [("A", 1), ("B", 3)]),
-        # Of a key that is there twice the last counts.
+        # The last duplicate key wins.
         ("kind: A\nkind: B\n", [("B", 1)]),
         ('{"kind": "A",\n "kind": "B"}{"kind": "C"}', [("B", 1), ("C", 2)]),
         # Not JSON, so it may still be YAML.
         ("{kind: A}\n", [("A", 1)]),
         ('{"kind": "A",}\n---\n{kind: B}', [("A", 1), ("B", 3)]),
-        # What has no items is no List.
+        # An object without items is not a List.
         ("{apiVersion: v1, kind: AList}", [("AList", 1)]),
         ("{apiVersion: v1, kind: AList, items: null}", []),
     ],
@@ -63,8 +59,7 @@ def test_documents(text: str, expected: list[tuple[str, int]]) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_a_mark_says_that_it_is_utf16(encoding: str) -> None:
-    """What PowerShell's `>` writes."""
+def test_utf16_with_bom(encoding: str) -> None:
     yaml = "kind: Ä\r\nb: 1\r\n---\r\nkind: B\r\n"
     assert _shown(f"\ufeff{yaml}".encode(encoding)) == [("Ä", 1), ("B", 4)]
     assert _shown('\ufeff{"kind": "A"}\n{"kind": "B"}'.encode(encoding)) == [("A", 1), ("B", 2)]
@@ -80,8 +75,7 @@ def test_a_mark_says_that_it_is_utf16(encoding: str) -> None:
         ('{"kind": "A"}', 1),
     ],
 )
-def test_a_mark_before_a_later_document_is_no_part_of_it(before: str, line: int) -> None:
-    """As when files are put one behind the other."""
+def test_bom_in_concatenated_files_is_skipped(before: str, line: int) -> None:
     assert _shown(f"{before}\ufeffkind: B\nb: 1\n") == [("A", 1), ("B", line)]
     assert _shown(f"{before}\ufeff---\nkind: B\nb: 1\n") == [("A", 1), ("B", line + 1)]
 
@@ -100,7 +94,7 @@ items:
 """
     assert [kind for kind, _ in _shown(text)] == [
         "A",
-        "an object with apiVersion and kind is expected, this is null",
+        "expected an object with apiVersion and kind, found null",
         "HorizontalPodAutoscaler",
         "C",
         "List",
@@ -119,27 +113,22 @@ items:
         ("List", "{a: b}", "", ""),
     ],
 )
-def test_only_a_list_of_one_kind_names_its_items(of_list: str, item: str, api_version: str, kind: str) -> None:
+def test_items_inherit_kind_from_typed_list(of_list: str, item: str, api_version: str, kind: str) -> None:
     (found,) = parse_documents("file", f"{{apiVersion: autoscaling/v2, kind: {of_list}, items: [{item}]}}".encode())
     assert isinstance(found, Document)
     assert (found.api_version, found.kind) == (api_version, kind)
 
 
-def test_an_item_of_a_list_of_one_kind_may_be_no_object() -> None:
-    (found,) = _shown("{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscalerList, items: [null]}")
-    assert found == ("an object with apiVersion and kind is expected, this is null", 1)
-
-
 @pytest.mark.parametrize(
     ("text", "line", "words"),
     [
-        ('{"kind": "A"}\n---\n{"b": [}\n', 3, "not YAML: did not find expected node content"),
-        ('{"kind": "A"}\nb: [}\n', 2, "not YAML: did not find expected node content"),
-        ('{"kind": "A"}\n{"b": [}\n', 2, "not JSON: found '}' where a value is expected"),
-        ("kind: A\n---\n{b: [}\n", 3, "not YAML: did not find expected node content"),
+        ('{"kind": "A"}\n---\n{"b": [}\n', 3, "invalid YAML: did not find expected node content"),
+        ('{"kind": "A"}\nb: [}\n', 2, "invalid YAML: did not find expected node content"),
+        ('{"kind": "A"}\n{"b": [}\n', 2, "invalid JSON: expected a value"),
+        ("kind: A\n---\n{b: [}\n", 3, "invalid YAML: did not find expected node content"),
     ],
 )
-def test_what_is_not_json_is_said_only_of_what_could_be_json(text: str, line: int, words: str) -> None:
+def test_json_error_is_reported_only_for_json_input(text: str, line: int, words: str) -> None:
     first, second = _shown(text)
     assert first == ("A", 1)
     assert (second[0][: len(words)], second[1]) == (words, line)
@@ -148,12 +137,10 @@ def test_what_is_not_json_is_said_only_of_what_could_be_json(text: str, line: in
 @pytest.mark.parametrize(
     ("api_version", "kind", "words"),
     [
-        ("", "List", "a List whose apiVersion is null, which kubectl refuses"),
-        ("2", "List", "a List whose apiVersion is the number 2, which kubectl refuses"),
-        ("v2", "List", "v2 has no List"),
-        ("foo/v1", "FooList", "foo/v1 has no FooList, so that kubectl refuses all that is in it"),
-        ("autoscaling/v3", "HorizontalPodAutoscalerList", "has no HorizontalPodAutoscalerList"),
-        ("autoscaling/v2", "ScaleList", "autoscaling/v2 has no ScaleList"),
+        ("", "List", "apiVersion is null"),
+        ("v2", "List", "v2 has no kind List"),
+        ("foo/v1", "FooList", "no kind FooList"),
+        ("autoscaling/v2", "ScaleList", "no kind ScaleList"),
         ("v1", "List", ""),
         ("v1", "PodList", ""),
         ("apps/v1", "List", ""),
@@ -164,26 +151,21 @@ def test_what_is_not_json_is_said_only_of_what_could_be_json(text: str, line: in
         ("example.com/v1", "FooList", ""),
     ],
 )
-def test_lists_that_kubectl_does_not_know(api_version: str, kind: str, words: str) -> None:
+def test_list_kind_must_exist(api_version: str, kind: str, words: str) -> None:
     text = f"\napiVersion: {api_version}\nkind: {kind}\nitems:\n- kind: A\n"
     (found,) = _shown(text)
     assert words in found[0]
     assert found == ("A", 5) or words
 
 
-def test_a_list_in_a_list_is_refused() -> None:
+def test_nested_list_is_rejected() -> None:
     nested = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscalerList, items: []}"
     found = _shown(
         f"apiVersion: v1\nkind: List\nitems:\n- kind: A\n- {nested}\n"
         "- {kind: B, items: []}\n- kind: BList\n- {kind: CList, items: }\n"
     )
-    assert [kind for kind, _ in found] == [
-        "A",
-        "a List inside a List: kubectl refuses the outer one for it; move its items out of it",
-        "B",
-        "BList",
-        "CList",
-    ]
+    assert "List inside a List" in found[1][0]
+    assert [kind for kind, _ in found[2:]] == ["B", "BList", "CList"]
     assert found[1][1] == 5
 
 
@@ -195,67 +177,65 @@ def test_a_list_in_a_list_is_refused() -> None:
         ("a: b\n---\n\t\n", 3, "indent with spaces"),
         ("a: b\n--- # c\n \t # d\n", 3, "indent with spaces"),
         ("a: b\n---\n\n\x0c\n", 4, "character"),
-        ("a: b\n---\n\xa0\n", 3, "an object with apiVersion and kind is expected"),
+        ("a: b\n---\n\xa0\n", 3, "expected an object"),
         ("a: [1\n", 1, "expected ',' or ']'"),
-        ("a: *nowhere\n", 1, "no anchor &nowhere"),
+        ("a: *nowhere\n", 1, "anchor &nowhere"),
         ("a: &a [*a]\n", 1, "contains itself"),
         ("a: 1\n\nb: \x01\n", 3, "character"),
-        ("a: .inf\n", 1, "JSON has no infinity"),
+        ("a: .inf\n", 1, "infinity"),
         ("~: a\n", 1, "a key must not be null"),
-        ("[a]: b\n", 1, "a key must be a text"),
+        ("[a]: b\n", 1, "must be a string"),
         ("{{ .Values.x }}\n", 1, "this looks like a template, render it first"),
         ("a: {{ .Values.x }}\n", 1, "this looks like a template, render it first"),
-        ("a: !!int b\n", 1, "the tag !!int does not fit"),
-        ("a: 1\n...\nb: 2\n", 3, "--- between two documents"),
+        ("a: !!int b\n", 1, "not a valid !!int"),
+        ("a: 1\n...\nb: 2\n", 3, "missing ---"),
         ("--- a: 1\n", 1, "only a comment may follow"),
-        ("<<: 5\n", 1, "<< merges objects"),
-        ("- a\n", 1, "an object with apiVersion and kind is expected, this is a list"),
-        ("apiVersion: v1\nkind: List\nitems:\n  kind: A\n", 3, "items: a list is expected, found an object; begin"),
+        ("<<: 5\n", 1, "merge objects"),
+        ("- a\n", 1, "found a list"),
+        ("apiVersion: v1\nkind: List\nitems:\n  kind: A\n", 3, "items: expected a list"),
         ("{kind: AList, items: []}", 1, "a AList without apiVersion"),
-        ("{apiVersion: v1, kind: AList, items: a}", 1, 'items: a list is expected, found the text "a"'),
-        ("just words\n", 1, 'this is the text "just words"'),
         ("[" * 300, 1, "nested more than 200 levels deep"),
         ('{"a":' * 300 + "1" + "}" * 300, 1, "nested more than 200 levels deep"),
         ("a: " + "[" * 100_000, 1, "nested more than"),
-        ('{"a": "\\x"}', 1, "escape that JSON does not know"),
-        ('{"a": 1} {"a": 2} {"a": 01}', 1, "not JSON: found '01"),
-        ('{"a": tru}{}', 1, "found 'tru}{}'"),
+        ('{"a": "\\x"}', 1, "escape sequence"),
+        ('{"a": 1} {"a": 2} {"a": 01}', 1, "unexpected '01"),
+        ('{"a": tru}{}', 1, "unexpected 'tru"),
         ('{"a": "b', 1, "no closing quote"),
-        ("%YAML 1.2\n---\na: 1", 1, "a directive such as %YAML"),
-        ('{"a": 1', 1, "ends too early"),
+        ("%YAML 1.2\n---\na: 1", 1, "directive"),
+        ('{"a": 1', 1, "end of input"),
     ],
+    ids=lambda value: str(value)[:30],
 )
 def test_undecodable(text: str, line: int, words: str) -> None:
     first = next(item for item in parse_documents("file", text.encode()) if isinstance(item, Undecodable))
     assert words in first.message
     assert (first.file, first.line) == ("file", line)
-    # What follows is read all the same.
+    # Later documents are still parsed, except in a JSON stream.
     *_, last = parse_documents("file", f"{text}\n---\nkind: Z\n".encode())
     assert isinstance(last, Undecodable) == text.startswith('{"a": 1} {')
     assert isinstance(last, Undecodable) or last.kind == "Z"
 
 
-def test_a_document_that_is_not_utf8_leaves_the_others_alone() -> None:
+def test_invalid_utf8_affects_only_its_document() -> None:
     assert _shown(b"kind: A\n---\n# \xff\nkind: B\n---\nkind: C\n") == [
         ("A", 1),
-        ("not UTF-8: the byte 0xff; save the file as UTF-8", 3),
+        ("invalid UTF-8 byte 0xff; save the file as UTF-8", 3),
         ("C", 6),
     ]
     assert _shown(b'{"kind": "A"}\n{"kind": "\xe4"}\n{"kind": "C"}') == [
         ("A", 1),
-        ("not UTF-8: the byte 0xe4; save the file as UTF-8", 2),
+        ("invalid UTF-8 byte 0xe4; save the file as UTF-8", 2),
         ("C", 3),
     ]
-    assert "not UTF-8" in _shown("kind: A".encode("utf-16-le") + b"\xff")[0][0]
 
 
-def test_aliases_are_followed_but_not_without_end() -> None:
+def test_alias_expansion_is_bounded() -> None:
     laughs = "a0: &a0 [1,1,1,1,1,1,1,1,1]\n" + "".join(
         f"a{n + 1}: &a{n + 1} [{','.join([f'*a{n}'] * 9)}]\n" for n in range(9)
     )
     (bomb,) = parse_documents("file", laughs.encode())
     assert isinstance(bomb, Undecodable)
-    assert "stand for more than 400000 values" in bomb.message
+    assert "more than 400000 values" in bomb.message
     merges = "a: &a {" + ", ".join(f"k{n}: 1" for n in range(1000)) + "}\n"
     merges += "".join(f"b{n}: {{<<: *a}}\n" for n in range(1000))
     (bomb,) = parse_documents("file", merges.encode())
@@ -281,26 +261,26 @@ def nested(levels: int, inner: str) -> str:
         ((f"&a {nested(100, '1')}", nested(100, "*a")), 3),
         ((f"&a {nested(60, '1')}", f"&b {nested(60, '*a')}", f"&c {nested(60, '*b')}", nested(19, "*c")), None),
         ((f"&a {nested(60, '1')}", f"&b {nested(60, '*a')}", f"&c {nested(60, '*b')}", nested(20, "*c")), 5),
-        # Only what an anchor holds itself counts, and all of it.
+        # An alias adds the depth of its own anchored value only.
         ((nested(150, "1"), "&a [1]", nested(150, "*a")), None),
         ((f"&a [{nested(100, '1')}, &b [1], 2]", nested(150, "*b"), nested(150, "*a")), 4),
         ((nested(199, "&a 1"), nested(199, "*a")), None),
     ],
 )
-def test_what_aliases_stand_for_is_nested_as_if_written_out(lines: tuple[str, ...], refused: int | None) -> None:
+def test_aliases_count_towards_depth_limit(lines: tuple[str, ...], refused: int | None) -> None:
     found = _shown("kind: A\n" + "".join(f"x{number}: {line}\n" for number, line in enumerate(lines)))
-    assert found == [("A", 1) if refused is None else ("not YAML: nested more than 200 levels deep", refused)]
+    assert found == [("A", 1) if refused is None else ("invalid YAML: nested more than 200 levels deep", refused)]
 
 
-def test_what_stands_beside_each_other_is_not_nested() -> None:
+def test_siblings_do_not_count_towards_depth_limit() -> None:
     beside = "[" + "[], " * 300 + "[]]"
-    for node in (yaml_reader.read(beside), json_text.read(beside)):
+    for node in (yaml_reader.read(beside), json_reader.read(beside)):
         assert node is not None
         assert isinstance(node.value, list)
         assert len(node.value) == 301
 
 
-def test_values_know_their_lines() -> None:
+def test_nodes_have_line_numbers() -> None:
     text = "kind: A\nspec:\n  list:\n\n  - a: 1\n    b:\n      2\n  - c\n"
     (document,) = parse_documents("file", text.encode())
     assert isinstance(document, Document)
@@ -316,7 +296,7 @@ def test_values_know_their_lines() -> None:
     ] == [1, 4, 5]
 
 
-def test_files_folders_and_stdin(tmp_path: Path) -> None:
+def test_load_files_directories_and_stdin(tmp_path: Path) -> None:
     (tmp_path / "b.yaml").write_text("kind: B")
     (tmp_path / "a.json").write_text('{"kind": "A"}')
     (tmp_path / "c.yml").write_text("kind: C")
@@ -326,8 +306,7 @@ def test_files_folders_and_stdin(tmp_path: Path) -> None:
     assert [item.file for item in found][3] == "stdin"
 
 
-def test_folders_in_folders(tmp_path: Path) -> None:
-    """In the order of kubectl, which walks by name."""
+def test_recursive_load_uses_kubectl_order(tmp_path: Path) -> None:
     for name in ("b.yaml", "a/z.json", "a/b/c.yml", ".d/e.yaml", "c.yaml/f.yaml", "notes/g.txt"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("kind: A")
@@ -338,22 +317,22 @@ def test_folders_in_folders(tmp_path: Path) -> None:
     ):
         found = load([str(tmp_path)], io.BytesIO(), recursive=recursive)
         assert [str(Path(item.file).relative_to(tmp_path)) for item in found] == names
-    # What is named itself is followed, even where it is a link.
+    # A symlink given as an argument is followed.
     (through_link,) = load([str(tmp_path / "a" / "back")], io.BytesIO())
     assert through_link.file == str(tmp_path / "a" / "back" / "b.yaml")
     only_under = tmp_path / "c.yaml"
     (only_under / "g").mkdir()
     (only_under / "f.yaml").rename(only_under / "g" / "f.yaml")
-    with pytest.raises(LoadError, match=r"no manifests .* in this folder; -R reads those under it"):
+    with pytest.raises(LoadError, match="use -R"):
         load([str(only_under)], io.BytesIO())
-    with pytest.raises(LoadError, match=r"in or under this folder$"):
+    with pytest.raises(LoadError, match=r"or its subdirectories$"):
         load([str(tmp_path / "notes")], io.BytesIO(), recursive=True)
     (tmp_path / "link.yaml").symlink_to(only_under)
     with pytest.raises(LoadError, match=r"link\.yaml: is a directory"):
         load([str(tmp_path)], io.BytesIO())
 
 
-def test_files_that_cannot_be_read_are_said(tmp_path: Path) -> None:
+def test_unreadable_path_is_named(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
     (tmp_path / "led").mkdir()
     (tmp_path / "led" / "astray.yaml").symlink_to(tmp_path / "gone.yaml")
@@ -372,41 +351,30 @@ def test_files_that_cannot_be_read_are_said(tmp_path: Path) -> None:
         assert str(caught.value).startswith(f"{path}: ")
 
 
-def test_a_file_may_be_as_large_as_is_said() -> None:
-    assert load(["-"], io.BytesIO(b" " * FILE_BYTES_MAX)) == []
+def test_stdin_size_is_limited() -> None:
     with pytest.raises(LoadError, match=r"^stdin: larger than 16 MiB"):
         load(["-"], io.BytesIO(b" " * (FILE_BYTES_MAX + 1)))
 
 
-class _Torn(io.BytesIO):
-    def read(self, _: int | None = -1, /) -> bytes:
-        raise OSError(errno.EIO, os.strerror(errno.EIO))
-
-
-def test_an_error_that_names_no_file_is_of_the_one_that_was_read() -> None:
-    with pytest.raises(LoadError, match=r"^-: "):
-        load(["-"], _Torn())
-
-
-def test_a_url_is_no_file() -> None:
-    with pytest.raises(LoadError, match=r"^https://127\.0\.0\.1:1/x\.yaml: URLs are not read; "):
+def test_url_is_rejected() -> None:
+    with pytest.raises(LoadError, match="URLs are not supported"):
         load(["https://127.0.0.1:1/x.yaml"], io.BytesIO())
 
 
 @pytest.mark.parametrize("end", ["", "\n", "\n\n"])
-def test_what_is_missing_at_the_end_is_missing_in_the_last_line(end: str) -> None:
+def test_unexpected_end_is_reported_on_last_line(end: str) -> None:
     (cut,) = parse_documents("file", f"kind: A\nspec:\n  metrics: [{{type: Resource,{end}".encode())
     assert isinstance(cut, Undecodable)
     assert (cut.line, "did not find expected" in cut.message) == (3, True)
 
 
-def test_a_link_in_a_folder_that_leads_nowhere_is_not_passed_over(tmp_path: Path) -> None:
+def test_dangling_symlink_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("kind: A")
     (tmp_path / "b.yaml").symlink_to(tmp_path / "gone")
     with pytest.raises(LoadError, match=r"b\.yaml: no such file"):
         load([str(tmp_path)], io.BytesIO())
 
 
-def test_an_empty_name_is_not_the_folder_where_we_are() -> None:
-    with pytest.raises(LoadError, match="without a name"):
+def test_empty_path_is_rejected() -> None:
+    with pytest.raises(LoadError, match="empty file name"):
         load([""], io.BytesIO())

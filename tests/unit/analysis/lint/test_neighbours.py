@@ -1,11 +1,10 @@
-"""Advice that takes several manifests: rivals, and workloads that do not fit (§9)."""
+"""Lint rules that compare an HPA with other HPAs and with its workload."""
 
 import json
 from typing import Any
 
 import pytest
 
-from controller.analysis.lint.admission import Gates
 from controller.analysis.lint.lint import Finding, lint
 from controller.analysis.lint.load import parse_documents
 from controller.api.spec import Gates
@@ -16,7 +15,7 @@ WITHOUT_POD_LEVEL = Gates(pod_level_resources=False)
 
 
 def _findings(*manifests: Any, gates: Gates | None = None) -> list[list[Finding]]:
-    """The advice of each HPA; every manifest stands on a line of its own."""
+    """Return the warnings of each HPA. The manifests are on lines 2, 4, 6 and so on."""
     text = "\n---\n".join(json.dumps(manifest) for manifest in manifests)
     return [
         list(result.warnings) for result in lint(parse_documents("all.yaml", f"---\n{text}".encode()), gates or Gates())
@@ -51,12 +50,12 @@ def _utilization(percent: int = 80, container: str = "", resource: str = "cpu", 
     return v2({"spec.metrics": [entry], **spec})
 
 
-def test_two_autoscalers_of_one_target() -> None:
+def test_hpas_with_same_target_conflict() -> None:
     other = v1({"metadata.name": "other", "spec.scaleTargetRef.apiVersion": "apps/v1beta2"})
     (first, second) = _findings(v2(), other)
     assert first == []
     assert [(finding.kind, finding.field) for finding in second] == [("same-target", "spec.scaleTargetRef")]
-    assert "HorizontalPodAutoscaler web (all.yaml:2)" in second[0].message
+    assert "web (all.yaml:2)" in second[0].message
 
 
 @pytest.mark.parametrize(
@@ -68,50 +67,50 @@ def test_two_autoscalers_of_one_target() -> None:
         {"spec.scaleTargetRef.apiVersion": "example.com/v1"},
     ],
 )
-def test_autoscalers_of_different_targets(change: dict[str, Any]) -> None:
+def test_hpas_with_different_targets_do_not_conflict(change: dict[str, Any]) -> None:
     assert _codes(v2({"metadata.namespace": "a"}), v2({"metadata.namespace": "a", "metadata.name": "b", **change})) == [
         [],
         [],
     ]
 
 
-def test_a_kind_in_lower_case_is_the_same_kind() -> None:
+def test_lowercase_kind_matches() -> None:
     lower = v2({"spec.scaleTargetRef.kind": "deployment", "metadata.name": "lower"})
     other = v2({"spec.scaleTargetRef.kind": "dEployment", "metadata.name": "other"})
     assert _codes(v2(), lower) == _codes(lower, v2()) == [[], ["same-target"]]
-    # In any other case it is no kind at all.
+    # No other capitalization is valid.
     assert _codes(v2(), other, lower) == [[], ["target-not-scalable"], ["same-target"]]
     workload = _deployment(_container("app", {"cpu": 1}), replicas=3)
     assert _codes(workload, lower) == [["replicas-set"]]
     assert _codes(workload, other) == [["target-not-scalable"]]
 
 
-def test_targets_without_a_name_are_not_the_same() -> None:
+def test_unnamed_targets_do_not_conflict() -> None:
     nameless = {"spec.scaleTargetRef.name": ""}
     assert _codes(v2(nameless), v2({"metadata.name": "other"} | nameless)) == [[], []]
 
 
-def test_two_autoscalers_of_one_name() -> None:
+def test_hpas_with_same_name_conflict() -> None:
     assert _codes(v2(), v2({"spec.scaleTargetRef.name": "b"})) == [[], ["same-name"]]
     assert _codes(v2(), v2({"metadata.namespace": "b"})) == [[], []]
 
 
-def test_replicas_in_the_manifest_of_the_workload() -> None:
+def test_workload_that_sets_replicas() -> None:
     ((finding,),) = _findings(
         v2({"spec.metrics": [metric("external", {"type": "Value", "value": 1}, metric={"name": "m"})]}),
         _deployment(_container("app"), replicas=3),
     )
     assert (finding.kind, finding.field, finding.line) == ("replicas-set", "spec.replicas", 4)
-    assert "Deployment web to 3 replicas each time, whatever HorizontalPodAutoscaler web decided" in finding.message
-    # It is said of a workload after and before its HPA, and not when there is none.
+    assert "Deployment web to 3 replicas" in finding.message
+    # The order of the documents does not matter.
     assert _codes(_deployment(_container("app", {"cpu": 1}), replicas=0), v2()) == [["replicas-set"]]
     assert _codes(_deployment(_container("app", {"cpu": 1})), v2()) == [[]]
-    # Without a name it is none that a target without a name could mean.
+    # An unnamed workload matches no target.
     nameless = _deployment(_container("app", {"cpu": 1}), replicas=3) | {"metadata": {}}
     assert _codes(nameless, v2({"spec.scaleTargetRef.name": ""})) == [[]]
 
 
-def test_of_an_invalid_autoscaler_only_the_replicas_are_looked_at() -> None:
+def test_invalid_hpa_skips_request_checks() -> None:
     invalid = v2({"spec.metrics": [{"type": "Resource"}]})
     assert _codes(_deployment(_container("app"), replicas=3), invalid) == [["replicas-set"]]
 
@@ -120,17 +119,17 @@ def test_of_an_invalid_autoscaler_only_the_replicas_are_looked_at() -> None:
     ("of_workload", "of_autoscaler", "found"),
     [(None, None, True), ("a", "a", True), ("a", None, True), (None, "a", True), ("a", "b", False)],
 )
-def test_namespaces(of_workload: str | None, of_autoscaler: str | None, *, found: bool) -> None:
+def test_omitted_namespace_matches_any(of_workload: str | None, of_autoscaler: str | None, *, found: bool) -> None:
     workload = _deployment(_container("app"))
     workload["metadata"]["namespace"] = of_workload
     assert _codes(workload, v2({"metadata.namespace": of_autoscaler})) == [["request-missing"] * found]
 
 
-def test_the_workload_of_the_same_namespace_counts() -> None:
+def test_workload_in_same_namespace_is_preferred() -> None:
     bare, good = _deployment(_container("app")), _deployment(_container("app", {"cpu": 1}))
     good["metadata"]["namespace"] = "a"
     assert _codes(bare, good, v2({"metadata.namespace": "a"})) == [[]]
-    # Two that could be meant, and nothing says which.
+    # An ambiguous target is skipped.
     other = _deployment(_container("app"))
     other["metadata"]["namespace"] = "b"
     assert _codes(other, good, v2()) == [[]]
@@ -180,7 +179,7 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
     ),
     ("named container", _deployment(_container("a"), _container("b", {"cpu": 1})), _utilization(container="b"), []),
     (
-        "named container without",
+        "named container without request",
         _deployment(_container("a"), _container("b", {"cpu": 1})),
         _utilization(container="a"),
         [("request-missing", "containers[0]")],
@@ -215,28 +214,28 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
         ),
         [("container-missing", "container")],
     ),
-    ("of the pod", _deployment(_container("a"), resources={"requests": {"cpu": 1}}), _utilization(), []),
-    ("limit of the pod", _deployment(_container("a"), resources={"limits": {"cpu": 1}}), _utilization(), []),
+    ("pod-level request", _deployment(_container("a"), resources={"requests": {"cpu": 1}}), _utilization(), []),
+    ("pod-level limit", _deployment(_container("a"), resources={"limits": {"cpu": 1}}), _utilization(), []),
     (
-        "of the pod for another resource",
+        "pod-level request for another resource",
         _deployment(_container("a"), resources={"requests": {"memory": 1}}),
         _utilization(),
         [("request-missing", "containers[0]")],
     ),
     (
-        "of the pod and one container",
+        "pod-level request and one container",
         _deployment(_container("a"), _container("b", {"cpu": 1}), resources={"requests": {"memory": 1}}),
         _utilization(),
         [],
     ),
     (
-        "of the pod and overhead",
+        "pod-level request and overhead",
         _deployment(_container("a"), resources={"requests": {"memory": 1}}, overhead={"cpu": 1}),
         _utilization(),
         [],
     ),
     (
-        "of the pod, container named",
+        "pod-level request, container named",
         _deployment(_container("a"), resources={"requests": {"cpu": 1}}),
         _utilization(container="a"),
         [("request-missing", "containers[0]")],
@@ -261,13 +260,13 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
         [],
     ),
     (
-        "as high as it can get, without a tolerance",
+        "target at limit with zero tolerance",
         _deployment(_container("a", {"cpu": 1}, limits={"cpu": 1})),
         _utilization(100, **{"spec.behavior.scaleUp.tolerance": "0"}),
         [("utilization-unreachable", "averageUtilization")],
     ),
     (
-        "percentages are rounded down, as those of usage are",
+        "percentages are rounded down",
         _deployment(_container("a", {"cpu": "1"}, limits={"cpu": "1009m"})),
         _utilization(91),
         [("utilization-unreachable", "averageUtilization")],
@@ -285,7 +284,7 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
         [("request-missing", "containers[0]"), ("request-missing", "containers[1]")],
     ),
     ("no template", {**_deployment(), "spec": {"template": {"spec": {"containers": {}}}}}, _utilization(), []),
-    ("nothing in it", {**_deployment(), "spec": None}, _utilization(), []),
+    ("null spec", {**_deployment(), "spec": None}, _utilization(), []),
 ]
 
 
@@ -300,13 +299,13 @@ def test_requests(workload: dict[str, Any], autoscaler: dict[str, Any], expected
         assert finding.line == (2 if finding.kind == "request-missing" else 4)
 
 
-def test_pod_level_requests_count_only_with_their_gate() -> None:
+def test_pod_level_requests_need_gate() -> None:
     workload = _deployment(_container("a"), resources={"requests": {"cpu": 1}})
     assert _codes(workload, v2(), gates=WITHOUT_POD_LEVEL) == [["request-missing"]]
     assert _codes(workload, v2()) == [[]]
 
 
-def test_other_kinds_with_a_template_are_read_as_well() -> None:
+def test_custom_resource_template_is_checked() -> None:
     rollout = _deployment(_container("a")) | {"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout"}
     target = {"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "name": "web"}
     assert _codes(rollout, v2({"spec.scaleTargetRef": target})) == [["request-missing"]]

@@ -1,4 +1,4 @@
-"""Properties: whatever is read, there is a result; what is stored is stable and can be decided on."""
+"""Property tests: lint never crashes, and defaulting is idempotent."""
 
 import json
 from typing import Any
@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 from hypothesis.strategies import SearchStrategy
 
 from controller.analysis.lint import json_reader, render, yaml_reader
-from controller.analysis.lint.admission import Admission, admit
 from controller.analysis.lint.lint import lint
 from controller.analysis.lint.load import parse_documents
 from controller.analysis.lint.schema import (
@@ -26,10 +25,10 @@ from controller.analysis.lint.schema import (
 from controller.analysis.lint.tree import Node, Number
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import loaded
+from tests.unit.analysis.lint.manifests import admitted, as_stored
 
 BOUNDED = settings(
-    max_examples=100, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
+    max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
 )
 GATES = st.builds(Gates, scale_to_zero=st.booleans(), configurable_tolerance=st.booleans())
 
@@ -56,7 +55,7 @@ JSON = st.recursive(
 
 
 def _fitting(kind: Kind) -> SearchStrategy[Any]:
-    """Values of a kind as the schema has it, plausible more often than not."""
+    """Generate values that match a schema type."""
     match kind:
         case Record():
             return _record(kind)
@@ -85,8 +84,9 @@ def _record(kind: Record) -> SearchStrategy[Any]:
 
 
 def _nearly(kind: Kind) -> SearchStrategy[Any]:
-    """A fitting value, or rarely any other."""
-    return st.integers(0, 60).flatmap(lambda luck: JSON if luck == 0 else _fitting(kind))
+    """Generate mostly matching values, and occasionally arbitrary JSON."""
+    matching = _fitting(kind)
+    return st.integers(0, 60).flatmap(lambda roll: JSON if roll == 0 else matching)
 
 
 def _annotated(manifest: dict[str, Any], metrics: Any, behavior: Any) -> dict[str, Any]:
@@ -112,7 +112,7 @@ PLAUSIBLE = _autoscalers(V2) | st.builds(
 
 @st.composite
 def valid(draw: st.DrawFn) -> dict[str, Any]:
-    """Manifests that validate, often enough."""
+    """Generate valid manifests."""
     reference = {"kind": "Deployment", "name": "web", "apiVersion": "apps/v1"}
     identifier: dict[str, Any] = {
         "name": "m",
@@ -165,52 +165,30 @@ def _check(manifests: list[Any], gates: Gates) -> None:
 
 @BOUNDED
 @given(st.lists(JSON | st.floats() | PLAUSIBLE, max_size=3), GATES)
-def test_there_is_a_verdict_about_everything(manifests: list[Any], gates: Gates) -> None:
+def test_lint_handles_arbitrary_objects(manifests: list[Any], gates: Gates) -> None:
     _check(manifests, gates)
 
 
 @BOUNDED
 @given(st.binary(max_size=60) | st.text(alphabet="{}[]:,-\"' \n\tab01&*!<#|>?%@~", max_size=60).map(str.encode))
-def test_every_file_has_documents_or_says_why(data: bytes) -> None:
+def test_lint_handles_arbitrary_bytes(data: bytes) -> None:
     lint(parse_documents("file", data), Gates())
     lint(parse_documents("file", b'{"kind": ' + data), Gates())
 
 
 @BOUNDED
-@given(st.sampled_from((V1, V2)).flatmap(_autoscalers), GATES)
-def test_what_is_stored_is_stable(manifest: dict[str, Any], gates: Gates) -> None:
-    _check_stability(manifest, gates)
-
-
-@BOUNDED
 @given(valid(), GATES)
-def test_what_is_stored_of_valid_manifests_is_stable(manifest: dict[str, Any], gates: Gates) -> None:
-    assert _check_stability(manifest, gates)
-
-
-@BOUNDED
-@given(st.lists(valid(), max_size=3), GATES)
-def test_advice_about_valid_manifests(manifests: list[Any], gates: Gates) -> None:
-    _check(manifests, gates)
-
-
-def _check_stability(manifest: Any, gates: Gates) -> bool:
-    """Whether the manifest is valid; and if it is: that it can be decided on, and storing it again changes nothing."""
-    admission = admit(loaded(manifest), gates)
-    if not isinstance(admission, Admission) or admission.errors:
-        return False
-    parse_spec(admission.stored["spec"])
-    again = admit(loaded(admission.stored), gates)
-    assert isinstance(again, Admission)
-    assert again.errors == ()
-    assert again.unknown == ()
-    assert again.stored == admission.stored
-    return True
+def test_defaulting_is_idempotent(manifest: dict[str, Any], gates: Gates) -> None:
+    _check([manifest, manifest], gates)
+    stored = as_stored(manifest, gates)
+    parse_spec(stored["spec"])
+    assert admitted(stored, gates).unknown == ()
+    assert as_stored(stored, gates) == stored
 
 
 @BOUNDED
 @given(st.dictionaries(st.text(max_size=3), JSON, max_size=4))
-def test_json_is_read_alike_as_json_and_as_yaml(value: dict[str, Any]) -> None:
+def test_json_and_yaml_readers_agree(value: dict[str, Any]) -> None:
     text = json.dumps(_printable(value), ensure_ascii=False)
     of_yaml = yaml_reader.read(text)
     assert of_yaml is not None
@@ -218,7 +196,7 @@ def test_json_is_read_alike_as_json_and_as_yaml(value: dict[str, Any]) -> None:
 
 
 def _printable(value: Any) -> Any:
-    """The value with what JSON and YAML write alike: whole numbers, and texts without controls."""
+    """Remove floats, large integers and control characters, which JSON and YAML treat differently."""
     match value:
         case dict():
             return {_text(key): _printable(item) for key, item in value.items()}

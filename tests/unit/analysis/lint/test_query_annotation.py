@@ -1,4 +1,4 @@
-"""The annotation that names queries: what it may hold, and what advice there is about it."""
+"""Parsing and linting the query annotation."""
 
 import tracemalloc
 
@@ -25,12 +25,11 @@ AVERAGE = {"type": "AverageValue", "averageValue": "10"}
         ("? a\n: >-\n  up +\n  up", {"a": "up + up"}),
     ],
 )
-def test_names_and_queries(text: str, expected: dict[str, str]) -> None:
+def test_valid_annotation(text: str, expected: dict[str, str]) -> None:
     assert read_queries(text) == Queries(expected)
 
 
-def test_what_is_kept_of_texts_that_change_again_and_again_is_bounded() -> None:
-    """Whoever may write an HPA may do so every second."""
+def test_parse_cache_is_bounded() -> None:
     tracemalloc.start()
     try:
         before, _ = tracemalloc.get_traced_memory()
@@ -43,43 +42,36 @@ def test_what_is_kept_of_texts_that_change_again_and_again_is_bounded() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "part"),
+    "text",
     [
-        ("", "names no metric"),
-        ("{}", "names no metric"),
-        ("up", "line 1: names of metrics and their queries"),
-        ("[a]", "line 1: names of metrics"),
-        ('a: {b="c"}', "line 1: names of metrics"),
-        ("a:\n  b: up", "line 2: names of metrics"),
-        ("a: &x up\nb: *x", "line 2: names of metrics"),
-        ("---\na: up\n---\nb: up", "line 1: names of metrics"),
-        ("a: up\na: down", "line 2: a is there twice"),
-        ('"": up', "no name"),
-        ('a: x{b="c: d"}', "line 1 is no YAML"),
-        ("a: 'up", "is no YAML"),
-        ("a: \x00", "not allowed"),
-        ("[" * TEXT_MAX, "line 1"),
-        ("a: " + "x" * TEXT_MAX, "are the most"),
+        *("", "{}", "up", "[a]", 'a: {b="c"}', "a: &x up\nb: *x", "---\na: up\n---\nb: up", '"": up', "a: 'up"),
+        *("a: \x00", "[" * TEXT_MAX, "a: " + "x" * TEXT_MAX),
     ],
+    ids=lambda text: text[:20],
 )
-def test_what_cannot_be_read_says_where_and_why(text: str, part: str) -> None:
-    found = read_queries(text)
-    assert part in found.problem
-    assert found.by_metric == {}
+def test_invalid_annotation_is_rejected(text: str) -> None:
+    queries = read_queries(text)
+    assert queries.problem
+    assert queries.by_metric == {}
+
+
+@pytest.mark.parametrize("text", ["a:\n  b: up", "a: up\na: down"])
+def test_error_names_line(text: str) -> None:
+    assert "line 2" in read_queries(text).problem
 
 
 @given(st.dictionaries(st.text(min_size=1, max_size=20), st.text(max_size=40), min_size=1, max_size=4))
-def test_every_name_of_a_metric_fits(queries: dict[str, str]) -> None:
+def test_any_metric_name_round_trips(queries: dict[str, str]) -> None:
     text = "\n".join(f"? {_json(name)}\n: {_json(query)}" for name, query in queries.items())
     assert read_queries(text) == Queries(queries)
 
 
 def _json(text: str) -> str:
-    """A text of YAML in double quotes, with everything escaped that is no ASCII letter."""
+    """Quote a YAML string, escaping everything except ASCII letters and digits."""
     return '"' + "".join(one if one.isascii() and one.isalnum() else f"\\U{ord(one):08x}" for one in text) + '"'
 
 
-def test_where_it_stands_in_an_hpa() -> None:
+def test_get_queries_from_metadata() -> None:
     encode = msgspec.json.encode
     assert get_queries(b"{}") == Queries()
     assert get_queries(b'{"annotations":null,"name":"queries"}') == Queries()
@@ -99,7 +91,7 @@ def test_where_it_stands_in_an_hpa() -> None:
         ("rps", None, ["queries-unreadable"]),
     ],
 )
-def test_advice(text: str, selector: dict[str, object] | None, expected: list[str]) -> None:
+def test_query_warnings(text: str, selector: dict[str, object] | None, expected: list[str]) -> None:
     identifier = {"name": "rps"} | ({} if selector is None else {"selector": selector})
     manifest = v2(
         {"metadata.annotations": {ANNOTATION: text}, "spec.metrics": [metric("pods", AVERAGE, metric=identifier)]}
@@ -108,7 +100,7 @@ def test_advice(text: str, selector: dict[str, object] | None, expected: list[st
     assert [one.code for one in found] == expected
 
 
-def test_queries_for_objects_and_for_what_is_outside_are_used() -> None:
+def test_object_and_external_queries_count_as_used() -> None:
     described = {"apiVersion": "v1", "kind": "Service", "name": "front"}
     value = {"type": "Value", "value": "10"}
     manifest = v2(

@@ -1,4 +1,4 @@
-"""YAML 1.1 scalars: the JSON that sigs.k8s.io/yaml (Go) makes of each."""
+"""YAML 1.1 scalars must convert to the same JSON as in sigs.k8s.io/yaml."""
 
 import json
 from typing import Any
@@ -53,8 +53,7 @@ SENT = {
 
 
 @pytest.mark.parametrize("text", SENT, ids=lambda text: text[:30])
-def test_number_of_a_json_document(text: str) -> None:
-    """kubectl sends what it has read; the API server reads an annotation as it is."""
+def test_json_numbers_are_normalized_except_in_annotations(text: str) -> None:
     assert _plain(json_reader.Reader(text).value()) == Number(SENT[text])
     assert _plain(json_reader.read(text)) == Number(text)
 
@@ -66,7 +65,7 @@ def test_number_of_a_json_document(text: str) -> None:
         *("!!int 1.5", "!!int yes", "!!int 2001-01-01", "!!null x", "!!bool 5", '!!binary "$"', "!!timestamp 5"),
     ],
 )
-def test_what_json_does_not_know(text: str) -> None:
+def test_invalid_scalar_is_rejected(text: str) -> None:
     with pytest.raises(ParseError) as caught:
         yaml_reader.read(f"\nvalue: {text}\n", 5)
     assert caught.value.line == 6
@@ -75,7 +74,7 @@ def test_what_json_does_not_know(text: str) -> None:
 @pytest.mark.parametrize(
     ("lines", "expected"),
     [
-        # yaml.v2 lets a merge replace what stands before it.
+        # In yaml.v2, a merge overrides earlier keys.
         (["q: 9", "<<: *x"], {"p": 1, "q": 2}),
         (["<<: *x", "q: 9"], {"p": 1, "q": 9}),
         (["<<: [*x, *y]"], {"p": 1, "q": 2}),

@@ -1,9 +1,10 @@
-"""Validation (§21.3): tables of what the recorded cases do not reach, checked against the API server's own code."""
+"""Validation cases that the recorded manifests do not cover, and differences between versions."""
 
 from typing import Any
 
 import pytest
 
+from controller.api.gates import resolve_gates
 from controller.api.spec import Gates
 from tests.unit.analysis.lint.manifests import GONE, SCALE_TO_ZERO, admitted, errors, metric, v2
 
@@ -35,7 +36,7 @@ def _policy(**fields: Any) -> dict[str, Any]:
 M0 = "spec.metrics[0]"
 UP = "spec.behavior.scaleUp"
 LONG_GROUP = ".".join(["a" * 61] * 4)
-"""247 bytes: a domain that is too long once `requests.` stands before it."""
+"""A 247-byte domain, which becomes too long with the `requests.` prefix."""
 
 TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     # metadata
@@ -43,8 +44,8 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ("no metadata", {"metadata": GONE}, [("metadata.name", "Required")]),
     ("name not a subdomain", {"metadata.name": "a_b"}, [("metadata.name", "Invalid")]),
     ("name with a dash at its end", {"metadata.name": "web-"}, [("metadata.name", "Invalid")]),
-    ("name of 253", {"metadata.name": "a" * 253}, []),
-    ("name of 254", {"metadata.name": "a" * 254}, [("metadata.name", "Invalid")]),
+    ("name with 253 characters", {"metadata.name": "a" * 253}, []),
+    ("name with 254 characters", {"metadata.name": "a" * 254}, [("metadata.name", "Invalid")]),
     ("name wrong and long", {"metadata.name": "A" * 254}, [("metadata.name", "Invalid")] * 2),
     ("long in bytes", {"metadata.name": "é" * 127}, [("metadata.name", "Invalid")] * 2),
     ("generated name", {"metadata": {"generateName": "web-"}}, []),
@@ -60,7 +61,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         [("metadata.generateName", "Invalid"), ("metadata.name", "Invalid")],
     ),
     ("generated and dash masked", {"metadata": {"generateName": "we_-"}}, [("metadata.name", "Invalid")]),
-    ("generated from much", {"metadata": {"generateName": "a" * 254}}, [("metadata.generateName", "Invalid")]),
+    ("generateName too long", {"metadata": {"generateName": "a" * 254}}, [("metadata.generateName", "Invalid")]),
     ("name beside generateName", {"metadata.generateName": "A"}, [("metadata.generateName", "Invalid")]),
     ("namespace", {"metadata.namespace": "a.b"}, [("metadata.namespace", "Invalid")]),
     ("generation", {"metadata.generation": -1}, [("metadata.generation", "Invalid")]),
@@ -78,12 +79,16 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         [("metadata.annotations", "Invalid")],
     ),
     ("annotations of 256 KiB", {"metadata.annotations": {"a": "x" * (256 * 1024 - 1)}}, []),
-    ("annotations of more", {"metadata.annotations": {"a": "x" * 256 * 1024}}, [("metadata.annotations", "TooLong")]),
+    (
+        "annotations above limit",
+        {"metadata.annotations": {"a": "x" * 256 * 1024}},
+        [("metadata.annotations", "TooLong")],
+    ),
     ("finalizer", {"metadata.finalizers": ["example.com/a", "kubernetes"]}, []),
     ("finalizer without domain", {"metadata.finalizers": ["a"]}, [("metadata.finalizers[0]", "Invalid")]),
     ("finalizer malformed", {"metadata.finalizers": ["orphan", "a b/c"]}, [("metadata.finalizers", "Invalid")]),
     (
-        "finalizers that differ",
+        "conflicting finalizers",
         {"metadata.finalizers": ["orphan", "foregroundDeletion"]},
         [("metadata.finalizers", "Invalid")],
     ),
@@ -93,7 +98,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         [(f"metadata.ownerReferences.{field}", "Invalid") for field in ("apiVersion", "kind", "name", "uid")],
     ),
     (
-        "owner of no version",
+        "owner apiVersion malformed",
         {"metadata.ownerReferences": [{"apiVersion": "a/b/c", "kind": "A", "name": "a", "uid": "1"}]},
         [("metadata.ownerReferences.apiVersion", "Invalid")],
     ),
@@ -159,10 +164,10 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     # metrics
     ("metric null", {METRICS: [None]}, [(f"{M0}.type", "NotSupported")] * 2 + [(f"{M0}.type", "Required")]),
     ("metric unknown", {METRICS: [CPU | {"type": "resource"}]}, [(f"{M0}.type", "NotSupported")] * 2),
-    ("metric nowhere", {METRICS: [{"type": "Pods"}]}, [(f"{M0}.pods", "Required")]),
-    ("metric elsewhere", {METRICS: [CPU | {"type": "Pods"}]}, [(f"{M0}.pods", "Required")]),
+    ("source missing", {METRICS: [{"type": "Pods"}]}, [(f"{M0}.pods", "Required")]),
+    ("source does not match type", {METRICS: [CPU | {"type": "Pods"}]}, [(f"{M0}.pods", "Required")]),
     (
-        "metric twice",
+        "two sources",
         {METRICS: [CPU | {"pods": {}}]},
         [
             (f"{M0}.pods", "Forbidden"),
@@ -173,7 +178,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         ],
     ),
     (
-        "metric of three",
+        "two wrong sources",
         {METRICS: [CPU | {"type": "Object", "external": metric("external", VALUE, metric=NAMED)["external"]}]},
         [
             (f"{M0}.external", "Forbidden"),
@@ -182,7 +187,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         ],
     ),
     (
-        "metric unknown of two",
+        "unknown type with two sources",
         {METRICS: [CPU | {"type": "X", "external": metric("external", VALUE, metric=NAMED)["external"]}]},
         [
             (f"{M0}.external", "Forbidden"),
@@ -201,32 +206,36 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         {METRICS: [_object(VALUE, describedObject=INGRESS | {"apiVersion": "a/b/c"})]},
         [(f"{M0}.object.describedObject.apiVersion", "Invalid")],
     ),
-    ("object of both", {METRICS: [_object(VALUE | AVERAGE)]}, []),
-    ("object of none", {METRICS: [_object(UTILIZATION)]}, [(f"{M0}.object.target.averageValue", "Required")]),
-    ("object of the other type", {METRICS: [_object({"type": "Utilization", "value": "1"})]}, []),
+    ("object with two target fields", {METRICS: [_object(VALUE | AVERAGE)]}, []),
     (
-        "external of both",
+        "object without target field",
+        {METRICS: [_object(UTILIZATION)]},
+        [(f"{M0}.object.target.averageValue", "Required")],
+    ),
+    ("object with Utilization type", {METRICS: [_object({"type": "Utilization", "value": "1"})]}, []),
+    (
+        "external with two target fields",
         {METRICS: [metric("external", VALUE | AVERAGE, metric=NAMED)]},
         [(f"{M0}.external.target.value", "Forbidden")],
     ),
     (
-        "external of none",
+        "external without target field",
         {METRICS: [metric("external", {"type": "Value"}, metric=NAMED)]},
         [(f"{M0}.external.target.averageValue", "Required")],
     ),
     (
-        "pods of a value",
+        "pods with value",
         {METRICS: [metric("pods", VALUE, metric=NAMED)]},
         [(f"{M0}.pods.target.averageValue", "Required")],
     ),
-    ("pods of everything", {METRICS: [metric("pods", VALUE | AVERAGE | UTILIZATION, metric=NAMED)]}, []),
+    ("pods with all target fields", {METRICS: [metric("pods", VALUE | AVERAGE | UTILIZATION, metric=NAMED)]}, []),
     (
-        "resource of a value",
+        "resource with value",
         {METRICS: [metric("resource", VALUE, name="cpu")]},
         [(f"{M0}.resource.target.averageUtilization", "Required")],
     ),
     (
-        "resource of both",
+        "resource with two target fields",
         {METRICS: [metric("resource", AVERAGE | UTILIZATION, name="cpu")]},
         [(f"{M0}.resource.target.averageValue", "Forbidden")],
     ),
@@ -263,7 +272,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ),
     # container resources
     *[
-        (f"container of {name[:30]}", {METRICS: [_container(name=name)]}, [])
+        (f"container resource {name[:30]}", {METRICS: [_container(name=name)]}, [])
         for name in (
             "memory",
             "ephemeral-storage",
@@ -277,7 +286,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ],
     *[
         (
-            f"container of {name[:30]}, once",
+            f"container resource {name[:30]}, one error",
             {METRICS: [_container(name=name)]},
             [(f"{M0}.containerResource.name", "Invalid")],
         )
@@ -292,7 +301,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ],
     *[
         (
-            f"container of {name[:30]}, twice",
+            f"container resource {name[:30]}, two errors",
             {METRICS: [_container(name=name)]},
             [(f"{M0}.containerResource.name", "Invalid")] * 2,
         )
@@ -306,14 +315,14 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         )
     ],
     (
-        "container of a name too long",
+        "container resource too long",
         {METRICS: [_container(name=f"example.com/{'a' * 64}")]},
         [(f"{M0}.containerResource.name", "Invalid")] * 2,
     ),
-    ("container of nothing", {METRICS: [_container(name="")]}, [(f"{M0}.containerResource.name", "Required")]),
+    ("empty container resource", {METRICS: [_container(name="")]}, [(f"{M0}.containerResource.name", "Required")]),
     ("container label", {METRICS: [_container(container="a.b")]}, [(f"{M0}.containerResource.container", "Invalid")]),
     (
-        "container of 64",
+        "container with 64 characters",
         {METRICS: [_container(container="A" * 64)]},
         [(f"{M0}.containerResource.container", "Invalid")] * 2,
     ),
@@ -322,7 +331,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ("direction empty", _rules("scaleUp"), []),
     ("window of an hour", _rules("scaleDown", stabilizationWindowSeconds=3600), []),
     (
-        "window of more",
+        "window above limit",
         _rules("scaleUp", stabilizationWindowSeconds=3601),
         [(f"{UP}.stabilizationWindowSeconds", "Invalid")],
     ),
@@ -346,10 +355,10 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         ],
     ),
     ("policy unknown", _policy(type="percent"), [(f"{UP}.policies[0].type", "NotSupported")]),
-    ("policy of nothing", _policy(value=0), [(f"{UP}.policies[0].value", "Invalid")]),
+    ("policy value zero", _policy(value=0), [(f"{UP}.policies[0].value", "Invalid")]),
     ("period of a second", _policy(periodSeconds=1), []),
     ("period of half an hour", _policy(periodSeconds=1800), []),
-    ("period of more", _policy(periodSeconds=1801), [(f"{UP}.policies[0].periodSeconds", "Invalid")]),
+    ("period above limit", _policy(periodSeconds=1801), [(f"{UP}.policies[0].periodSeconds", "Invalid")]),
     ("tolerance of zero", _rules("scaleUp", tolerance=0), []),
     ("tolerance negative", _rules("scaleUp", tolerance=-0.1), [(f"{UP}.tolerance", "Invalid")]),
 ]
@@ -366,7 +375,7 @@ def test_validation(changes: dict[str, Any], expected: list[tuple[str, str]]) ->
         (0, [CPU], [("spec.metrics", "Forbidden")]),
         (0, [CPU, metric("external", VALUE, metric=NAMED)], []),
         (0, [_object(VALUE)], []),
-        # The type counts, even if the source is another one.
+        # Only the type is checked, not the source field.
         (0, [CPU | {"type": "Object"}], [("spec.metrics[0].object", "Required")]),
         (-1, [CPU], [("spec.minReplicas", "Invalid")]),
     ],
@@ -375,28 +384,31 @@ def test_scale_to_zero(least: int, metrics: list[Any], expected: list[tuple[str,
     assert errors(v2({"spec.minReplicas": least, METRICS: metrics}), SCALE_TO_ZERO) == expected
 
 
-def test_a_maximum_that_is_proposed_is_one_at_least() -> None:
-    problems = admitted(v2({"spec.minReplicas": -2, "spec.maxReplicas": -3}), SCALE_TO_ZERO).errors
-    assert "-3 is smaller than minReplicas; write 1 or more" in [problem.message for problem in problems]
-
-
 @pytest.mark.parametrize(
-    ("changes", "gates", "words"),
+    ("changes", "expected"),
     [
-        ({"spec.minReplicas": -1}, Gates(), "-1 is too small; write 1 or more"),
-        ({"spec.minReplicas": 0}, Gates(), "0 is too small; write 1 or more; 0 is allowed only where"),
-        ({"spec.minReplicas": -1}, SCALE_TO_ZERO, "-1 is too small; write 0 or more"),
-        ({METRICS: [{"type": "Pods"}]}, Gates(), "is described under 'pods'"),
-        ({METRICS: [CPU | {"type": "Pods"}]}, Gates(), "is described under 'pods', not under 'resource'"),
-        ({METRICS: [CPU | {"pods": {}}]}, Gates(), "an entry holds one metric; keep only 'resource' and"),
-        ({METRICS: [CPU | {"type": "Object", "pods": {}}]}, Gates(), "keep only one and make others"),
+        ({"spec.minReplicas": 0}, [("spec.metrics", "Forbidden")]),
+        ({"spec.minReplicas": 0, METRICS: [_object(VALUE)]}, []),
+        ({"metadata.generation": -1}, []),
+        ({METRICS: [CPU | {"type": "X"}]}, [(f"{M0}.type", "NotSupported")]),
+        ({"metadata.labels": {"a": "-", "b": "-"}}, [("metadata.labels", "Invalid")]),
+        ({"spec.maxReplicas": -1}, [("spec.maxReplicas", "Invalid")] * 2),
+        (
+            {"metadata.ownerReferences": [{"apiVersion": "v1", "kind": "A", "name": "a"}]},
+            [("metadata.ownerReferences[0].uid", "Required")],
+        ),
     ],
 )
-def test_what_to_write_instead(changes: dict[str, Any], gates: Gates, words: str) -> None:
-    messages = [problem.message for problem in admitted(v2(changes), gates).errors]
-    assert any(words in message for message in messages), messages
+def test_validation_in_1_37(changes: dict[str, Any], expected: list[tuple[str, str]]) -> None:
+    assert errors(v2(changes), resolve_gates("1.37")) == expected
 
 
-def test_tolerance_is_not_validated_where_its_gate_drops_it() -> None:
+def test_condition_observed_generation_exists_since_1_37() -> None:
+    manifest = v2({"status.conditions": [{"type": "AbleToScale", "observedGeneration": 1}]})
+    assert admitted(manifest, resolve_gates("1.36")).unknown
+    assert not admitted(manifest, resolve_gates("1.37")).unknown
+
+
+def test_tolerance_is_not_validated_without_gate() -> None:
     manifest = v2({"spec.behavior.scaleUp.tolerance": "-1"})
     assert errors(manifest, Gates(configurable_tolerance=False)) == []

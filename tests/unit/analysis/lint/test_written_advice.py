@@ -1,4 +1,4 @@
-"""Advice about how manifests are written: unknown fields, annotations, what belongs to the server."""
+"""Lint rules for unknown fields, annotations and server-managed fields."""
 
 from typing import Any
 
@@ -31,9 +31,9 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]], str]] = [
         "v1 field in v2",
         v2({"spec.targetCPUUtilizationPercentage": 1}),
         [("unknown-field", "spec.targetCPUUtilizationPercentage")],
-        "write a Resource metric",
+        "use a Resource metric",
     ),
-    ("v2 field in v1", v1({METRICS: []}), [("unknown-field", "spec.metrics")], "write apiVersion: autoscaling/v2"),
+    ("v2 field in v1", v1({METRICS: []}), [("unknown-field", "spec.metrics")], "use apiVersion: autoscaling/v2"),
     (
         "beta field",
         v2({METRICS: [CPU | {"resource": {"name": "cpu", "target": UTILIZATION, "targetAverageUtilization": 5}}]}),
@@ -44,13 +44,13 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]], str]] = [
         "selector of a beta",
         v2({METRICS: [metric("external", VALUE, metric={"name": "m"}, metricSelector={})]}),
         [("unknown-field", f"{M0}.external.metricSelector")],
-        "write metric: {name: …, selector: …}",
+        "use metric: {name: …, selector: …}",
     ),
     (
         "annotation",
         v2({"metadata.annotations": {f"{PREFIX}behavior": "{}"}}),
         [("annotation-ignored", f"metadata.annotations[{PREFIX}behavior]")],
-        "write spec.behavior instead",
+        "use spec.behavior instead",
     ),
     (
         "reserved annotation",
@@ -65,61 +65,57 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]], str]] = [
             metrics=[{"type": "Pods", "pods": {"metricName": "m", "targetAverageValue": 1}}],
         ),
         [("annotation-of-v1", f"metadata.annotations[{PREFIX}metrics]")],
-        "comes after those of the annotation",
+        "before the targetCPUUtilizationPercentage",
     ),
     (
         "annotation of v1 alone",
         v1(metrics=[{"type": "Pods", "pods": {"metricName": "m", "targetAverageValue": 1}}]),
         [("annotation-of-v1", f"metadata.annotations[{PREFIX}metrics]")],
-        "shows spec.metrics; write",
+        "spec.metrics; use",
     ),
     (
         "unreadable annotation",
         v1(behavior='{"ScaleUp": {"Policies": 5}}'),
         [("annotation-unreadable", f"metadata.annotations[{PREFIX}behavior]")],
-        "ScaleUp.Policies: a list is expected",
+        "ScaleUp.Policies: expected a list",
     ),
     (
         "owner",
         v2({"metadata.ownerReferences": [OWNER, OWNER | {"name": "other", "controller": False}, OWNER]}),
         [("owner-repeated", "metadata.ownerReferences[2]")],
-        "the same as metadata.ownerReferences[0]",
+        "metadata.ownerReferences[0]",
     ),
     ("status", v2({"status.currentReplicas": 3}), [("status-ignored", "status")], "remove it"),
     *(
         (name, v2({f"metadata.{name}": value}), [("server-field", f"metadata.{name}")], words)
         for name, value, words in (
-            ("resourceVersion", "7", "a later kubectl apply ends in a conflict"),
-            ("uid", "u-1", "a later kubectl apply fails, and --server-side the first one"),
-            (
-                "managedFields",
-                [{"manager": "kubectl"}],
-                "managedFields makes kubectl apply --server-side fail; remove it",
-            ),
-            ("deletionTimestamp", "2026-01-02T03:04:05Z", "a later kubectl apply fails, for it must not change"),
-            ("deletionGracePeriodSeconds", 0, "a later kubectl apply fails, for it must not change"),
+            ("resourceVersion", "7", "conflict"),
+            ("uid", "u-1", "--server-side"),
+            ("managedFields", [{"manager": "kubectl"}], "--server-side"),
+            ("deletionTimestamp", "2026-01-02T03:04:05Z", "immutable"),
+            ("deletionGracePeriodSeconds", 0, "immutable"),
         )
     ),
     (
-        "status and version, but of no object",
+        "status and resourceVersion without uid",
         v2({"metadata.resourceVersion": "7", "status.currentReplicas": 3}),
         [("server-field", "metadata.resourceVersion"), ("status-ignored", "status")],
         "the status of a manifest is ignored",
     ),
     (
-        "as the cluster prints it",
+        "kubectl get output",
         v2({"metadata.resourceVersion": "7", "metadata.uid": "u-1", "status.currentReplicas": 3}),
         [("server-field", "metadata.resourceVersion")],
-        "remove resourceVersion, uid and status before it is applied",
+        "remove resourceVersion, uid and status",
     ),
 ]
 
 
 @pytest.mark.parametrize(("manifest", "expected", "words"), [row[1:] for row in TABLE], ids=[row[0] for row in TABLE])
-def test_advice(manifest: dict[str, Any], expected: list[tuple[str, str]], words: str) -> None:
+def test_field_warning(manifest: dict[str, Any], expected: list[tuple[str, str]], words: str) -> None:
     check_advice(manifest, expected, words)
 
 
-def test_of_a_refused_manifest_only_what_may_explain_it_is_said() -> None:
+def test_invalid_manifest_gets_only_field_warnings() -> None:
     manifest = v2({"spec.maxReplica": 5, "spec.maxReplicas": 0, "spec.behavior.scaleUp.tolerance": 7})
     assert [advice.code for advice in check_manifest(admitted(manifest), Gates())] == ["unknown-field"]

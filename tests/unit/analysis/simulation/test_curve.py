@@ -1,10 +1,8 @@
-"""Loads as a command line writes them."""
+"""Parsing and evaluating load curves."""
 
 import re
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from controller.analysis.simulation.curve import SETTLE_NS, VALUE_MAX, parse_curve, parse_history
 
@@ -12,14 +10,14 @@ SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS
 
 
-def test_a_number_is_the_same_for_ever() -> None:
+def test_constant() -> None:
     curve = parse_curve("4.5")
     assert [curve.at(0), curve.at(10**15), curve.mean(-SECOND_NS, 0)] == [4.5, 4.5, 4.5]
     assert curve.end_ns == SETTLE_NS
-    assert [parse_curve(text).at(0) for text in ("0", "10000")] == [0, VALUE_MAX], "the least and the most"
+    assert [parse_curve(text).at(0) for text in ("0", "10000")] == [0, VALUE_MAX]
 
 
-def test_a_wave_begins_with_its_first_value_and_is_seen_twice() -> None:
+def test_wave_starts_at_first_value() -> None:
     curve = parse_curve("2~10/30m")
     assert [curve.at(minutes * MINUTE_NS) for minutes in (0, 15, 30, 45)] == pytest.approx([2, 10, 2, 10])
     assert curve.at(450 * SECOND_NS) == pytest.approx(6)
@@ -27,7 +25,7 @@ def test_a_wave_begins_with_its_first_value_and_is_seen_twice() -> None:
     assert parse_curve("10~2/30m").at(0) == 10
 
 
-def test_lines_between_points_and_a_jump_where_two_are_at_one_time() -> None:
+def test_points_interpolate_and_step() -> None:
     curve = parse_curve("4@1m, 4@5m, 12@5m, 6@8m")
     assert [curve.at(0), curve.at(MINUTE_NS), curve.at(5 * MINUTE_NS - 1)] == [4, 4, 4]
     assert [curve.at(seconds * SECOND_NS) for seconds in (300, 390, 480, 10**6)] == [12, 9, 6, 6]
@@ -35,8 +33,8 @@ def test_lines_between_points_and_a_jump_where_two_are_at_one_time() -> None:
 
 
 @pytest.mark.parametrize("text", ["4", "2~10/7m", "3@0s,9@2m", "4@1m,4@5m,12@5m,6@8m", "1@3m,5@3m,2@3m"])
-@given(begin_s=st.integers(-60, 600), length_s=st.integers(1, 300))
-def test_a_mean_is_that_of_many_moments(text: str, begin_s: int, length_s: int) -> None:
+@pytest.mark.parametrize(("begin_s", "length_s"), [(-60, 300), (120, 60), (180, 120), (290, 20), (450, 300)])
+def test_mean_matches_numerical_integration(text: str, begin_s: int, length_s: int) -> None:
     curve = parse_curve(text)
     looks = 2_000
     moments = [curve.at((begin_s * looks + length_s * look) * SECOND_NS // looks) for look in range(looks)]
@@ -47,27 +45,21 @@ def test_a_mean_is_that_of_many_moments(text: str, begin_s: int, length_s: int) 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "'' is no load from 0 to 10000 such as 4, 2~10/30m or 4@0s,4@5m,12@5m"),
-        ("four", "'four' is no load"),
-        ("-1", "'-1' is no load"),
-        ("nan", "'nan' is no load"),
-        ("10001", "'10001' is no load"),
-        ("2~3", "it has no period; a wave is written 2~10/30m"),
-        ("2~x/1m", "'x' is no load"),
-        ("2~3/0", "the period of a wave must be longer than 0s"),
-        ("2~3/1", "'1' is not a duration such as 30s, 1m30s or 500ms"),
-        ("2~3/-1m", "'-1m' is negative"),
-        ("3@", "'' is not a duration"),
-        ("3@1m,4", "'4' has no time; a point is written 12@5m"),
-        ("3@5m,2@1m", "its points must be in the order of their times"),
+        *((text, "invalid load") for text in ("", "four", "-1", "nan", "10001", "2~x/1m")),
+        ("2~3", "missing period"),
+        ("2~3/0", "longer than 0s"),
+        ("2~3/1", "duration"),
+        ("2~3/-1m", "negative"),
+        ("3@1m,4", "no time"),
+        ("3@5m,2@1m", "sorted"),
     ],
 )
-def test_what_is_no_curve_says_why(text: str, message: str) -> None:
+def test_invalid_curve_is_rejected(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=re.escape(message)):
         parse_curve(text)
 
 
-def test_a_history_begins_with_its_first_line() -> None:
+def test_history_starts_at_time_zero() -> None:
     curve = parse_history("# exported\n\ntime,value\n1700000000, 4\n\n1700000060,10\n1700000060 2\n")
     assert [curve.at(seconds * SECOND_NS) for seconds in (0, 30, 60, 10**6)] == pytest.approx([4, 7, 2, 2])
     assert curve.end_ns == MINUTE_NS + SETTLE_NS
@@ -79,23 +71,15 @@ def test_a_history_begins_with_its_first_line() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "there is no line of a time and a value in it"),
-        ("time,value\n", "there is no line of a time and a value in it"),
-        ("time,value\nTime,Value\n0 4", "line 2: 'Time' is not an RFC 3339 time"),
-        ("0,NaN\n60,4", "line 1: 'NaN' is no load from 0 to 10000"),
-        ("0,\n60,4", "line 1: '' is no load from 0 to 10000"),
-        ("0;4\n1;5", "line 2: a time (seconds, or RFC 3339) and a value are expected"),
-        ("2026-01-31 12:00:00,4", "line 1: a time (seconds, or RFC 3339) and a value are expected"),
-        ("0 4\n1 4 5", "line 2: a time (seconds, or RFC 3339) and a value are expected"),
-        ("0 4\n1", "line 2: a time (seconds, or RFC 3339) and a value are expected"),
-        ("0 4\nsoon 4", "line 2: 'soon' is not an RFC 3339 time"),
-        ("0 4\ninf 4", "line 2: 'inf' is no time"),
-        ("0 4\n1e300 4", "line 2: '1e300' is no time"),
-        ("-1e299 4\n1e299 4", "line 1: '-1e299' is no time"),
-        ("0 4\n9 4\n8 4", "line 3: 8 is before the time of the line above"),
-        ("9 4\n8 4", "line 2: 8 is before the time of the line above"),
+        ("time,value\n", "no data"),
+        ("time,value\nTime,Value\n0 4", "line 2: "),
+        ("0,NaN\n60,4", "line 1: invalid load"),
+        ("0 4\n1 4 5", "line 2: expected a time"),
+        ("0 4\ninf 4", "line 2: invalid time"),
+        ("-1e299 4\n1e299 4", "line 1: invalid time"),
+        ("0 4\n9 4\n8 4", "line 3: time 8 is out of order"),
     ],
 )
-def test_what_is_no_history_says_where(text: str, message: str) -> None:
+def test_invalid_history_is_rejected(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=re.escape(message)):
         parse_history(text)

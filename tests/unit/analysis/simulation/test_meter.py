@@ -1,4 +1,4 @@
-"""What metrics say of a load, each in the units of its own target."""
+"""Converting a simulated load to metric readings."""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -24,7 +24,7 @@ SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS
 GIBIBYTE_MILLI = 2**30 * 1_000
 
-# At the target, one replica's worth of load is a thousand of each.
+# A load of one pod produces 1,000 milli-units of each metric.
 KINDS: dict[str, MetricSpec] = {
     "cpu": cpu(average_milli=1_000),
     "memory": resource_metric("memory", average_milli=1_000),
@@ -37,31 +37,27 @@ each_kind = pytest.mark.parametrize("metric", KINDS.values(), ids=KINDS)
 
 
 def always(_: str) -> float:
-    """Noise in the middle of its range is none."""
     return 0.5
 
 
 def counting() -> Callable[[str], float]:
-    """Another number each time."""
     numbers: Iterator[int] = iter(range(100))
     return lambda _: next(numbers) / 100
 
 
 def planned(load: str, **fields: Any) -> WorkloadModel:
-    """A plan of one load for all metrics."""
     return WorkloadModel(loads={"": parse_curve(load)}, **fields)
 
 
 def measured(
     *metrics: MetricSpec, plan: WorkloadModel, at_ns: int = 0, uniform: Callable[[str], float] = always
 ) -> tuple[Reading, ...]:
-    """What they say of four pods."""
+    """Measure a workload of four ready pods."""
     meter = Meter(metrics, plan, 0, uniform)
     return meter.measure(Workload(meter.requests(), 4, plan.start_up_ns), at_ns)
 
 
 def total_milli(reading: Reading) -> int:
-    """All that is in it."""
     match reading:
         case ResourceReading(items=items):
             return sum(sum(container.usage_milli.values()) for item in items for container in item.containers)
@@ -72,7 +68,7 @@ def total_milli(reading: Reading) -> int:
         case ExternalReading(values_milli=values_milli):
             return sum(values_milli)
         case ReadFailure():
-            raise AssertionError(f"there is no number: {reading}")
+            raise AssertionError(reading)
 
 
 @pytest.mark.parametrize(
@@ -86,9 +82,7 @@ def total_milli(reading: Reading) -> int:
         (external_metric(average_milli=1_000, name="cpu"), 8_000),
     ],
 )
-def test_cpu_of_pods_is_the_mean_since_the_last_measurement_and_all_else_what_it_is(
-    metric: MetricSpec, expected_milli: int
-) -> None:
+def test_only_resource_cpu_is_averaged(metric: MetricSpec, expected_milli: int) -> None:
     plan = planned("4@0s,4@45s,8@45s", resolution_ns=MINUTE_NS)
     [reading] = measured(metric, plan=plan, at_ns=MINUTE_NS)
     assert total_milli(reading) == expected_milli
@@ -97,7 +91,7 @@ def test_cpu_of_pods_is_the_mean_since_the_last_measurement_and_all_else_what_it
 @pytest.mark.parametrize(
     ("kind", "name"), list(zip(KINDS, ("cpu", "memory", "cpu", "requests", "hits", "backlog"), strict=True))
 )
-def test_a_load_by_the_name_of_a_metric_is_that_metric_s(kind: str, name: str) -> None:
+def test_named_load_overrides_default(kind: str, name: str) -> None:
     metric = KINDS[kind]
     plan = WorkloadModel(loads={"": parse_curve("4"), name: parse_curve("8"), "other": parse_curve("12")})
     [reading] = measured(metric, plan=plan)
@@ -108,14 +102,12 @@ def test_a_load_by_the_name_of_a_metric_is_that_metric_s(kind: str, name: str) -
 
 @each_kind
 @pytest.mark.parametrize(("number", "expected_milli"), [(0.0, 3_000), (0.5, 4_000), (1.0, 5_000)])
-def test_noise_is_the_most_by_which_a_measurement_differs_either_way(
-    metric: MetricSpec, number: float, expected_milli: int
-) -> None:
+def test_noise_is_symmetric_and_bounded(metric: MetricSpec, number: float, expected_milli: int) -> None:
     [reading] = measured(metric, plan=planned("4", noise=0.25), uniform=lambda _: number)
     assert total_milli(reading) == expected_milli
 
 
-def test_metrics_of_other_types_or_names_have_noise_of_their_own() -> None:
+def test_each_metric_has_its_own_noise_stream() -> None:
     asked: list[str] = []
 
     def uniform(metric: str) -> float:
@@ -127,7 +119,7 @@ def test_metrics_of_other_types_or_names_have_noise_of_their_own() -> None:
     assert len(set(asked)) == 6
 
 
-def test_a_measurement_that_nobody_reads_leaves_the_noise_of_later_ones_as_it_is() -> None:
+def test_skip_consumes_noise() -> None:
     plan, metrics = planned("4", noise=0.5), tuple(KINDS.values())
     reading, passing_over = (Meter(metrics, plan, 0, counting()) for _ in range(2))
     workload = Workload(reading.requests(), 4, 0)
@@ -144,12 +136,12 @@ def test_a_measurement_that_nobody_reads_leaves_the_noise_of_later_ones_as_it_is
         (container_metric("app", 60), 600),
     ],
 )
-def test_at_a_target_in_percent_a_pod_uses_that_much_of_what_it_requests(metric: MetricSpec, each_milli: int) -> None:
+def test_utilization_is_relative_to_request(metric: MetricSpec, each_milli: int) -> None:
     [reading] = measured(metric, plan=planned("4"))
     assert total_milli(reading) == 4 * each_milli
 
 
-def test_containers_share_what_a_pod_uses() -> None:
+def test_pod_usage_is_split_across_containers() -> None:
     metrics = (cpu(60), container_metric("app", 60), container_metric("sidecar", 50), cpu(average_milli=900))
     meter = Meter(metrics, planned("4"), 0, always)
     containers = meter.requests().containers
@@ -164,12 +156,12 @@ def test_containers_share_what_a_pod_uses() -> None:
 
 
 def _used(reading: Reading) -> dict[str, int]:
-    """What the first pod's containers use of CPU."""
+    """Return the first pod's CPU usage by container."""
     assert isinstance(reading, ResourceReading)
     return {container.name: container.usage_milli["cpu"] for container in reading.items[0].containers}
 
 
-def test_what_starting_pods_use_is_no_more_than_a_pod_can() -> None:
+def test_startup_usage_is_capped_by_capacity() -> None:
     metric = resource_metric("memory", average_milli=1_000)
     meter = Meter((metric,), planned("2", start_up_usage=5.0, capacity=1.5), 0, always)
     workload = Workload(meter.requests(), 2, MINUTE_NS)
@@ -178,12 +170,12 @@ def test_what_starting_pods_use_is_no_more_than_a_pod_can() -> None:
     assert total_milli(reading) == 2 * 1_000 + 1_500
 
 
-def test_of_an_unknown_type_there_is_no_number() -> None:
+def test_unknown_metric_type_fails() -> None:
     [known, unknown] = measured(cpu(60), unknown_metric(), plan=planned("4"))
     assert isinstance(known, ResourceReading)
     assert isinstance(unknown, ReadFailure)
 
 
-def test_a_plan_ends_when_each_of_its_loads_has_been_seen() -> None:
+def test_default_duration_covers_longest_curve() -> None:
     plan = WorkloadModel(loads={"": parse_curve("4@0s,8@20m"), "cpu": parse_curve("4")})
     assert plan.end_ns == 20 * MINUTE_NS + SETTLE_NS

@@ -1,4 +1,4 @@
-"""Pods come, get ready after a while, and go."""
+"""The lifecycle of simulated pods."""
 
 from controller.analysis.simulation.curve import parse_curve
 from controller.analysis.simulation.meter import Meter, WorkloadModel
@@ -16,7 +16,7 @@ def test_pods_are_ready_after_their_start_up() -> None:
     assert workload.replicas == 5
 
 
-def test_those_that_are_there_at_first_have_been_ready_for_an_hour_however_long_they_take() -> None:
+def test_initial_pods_have_been_ready_for_an_hour() -> None:
     start_up_ns = 5_400 * SECOND_NS
     [pod] = Workload(REQUESTS, 1, start_up_ns).pods(0, start_ns=0)
     assert pod.ready is not None
@@ -24,7 +24,7 @@ def test_those_that_are_there_at_first_have_been_ready_for_an_hour_however_long_
     assert pod.started_ns == -3_600 * SECOND_NS - start_up_ns
 
 
-def test_those_that_are_not_ready_leave_first_then_the_youngest() -> None:
+def test_scale_down_removes_newest_pods() -> None:
     workload = Workload(REQUESTS, 2, 30 * SECOND_NS)
     workload.scale(4, 100 * SECOND_NS)
     workload.scale(5, 120 * SECOND_NS)
@@ -38,7 +38,7 @@ def test_those_that_are_not_ready_leave_first_then_the_youngest() -> None:
     assert [name for name, _ in workload.readiness(140 * SECOND_NS)][-1] == "pod-0000006", "a name is never used again"
 
 
-def test_pods_as_the_api_shows_them() -> None:
+def test_observed_pods_have_timestamps_and_requests() -> None:
     workload = Workload(REQUESTS, 1, 30 * SECOND_NS)
     workload.scale(2, 100 * SECOND_NS)
     start_ns = 1_000_000_000_000
