@@ -1,12 +1,13 @@
-"""Every flag of `run`, its meaning and its default.
+"""The flags of `hpa-controller run`.
 
-Flags that kube-controller-manager has keep its names, meanings and defaults (§1.1); the README lists the exceptions.
+Flags shared with kube-controller-manager keep its names. The worker count, the QPS limit and the Lease have different
+defaults.
 """
 
 import argparse
 
 from controller.analysis.recording import flags as recording_flags
-from controller.api.gates import GATES, parse_emulated_version
+from controller.api.gates import GATES, RELEASES, parse_emulated_version
 from controller.metrics.options import add_source_flags
 from controller.telemetry import log
 from controller.util.flags import (
@@ -27,68 +28,74 @@ from controller.util.flags import (
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """All flags of `run`, in groups, with help texts that name the default."""
+    """Add all flags of `run` to `parser`."""
     _add_algorithm_flags(parser)
     add_source_flags(parser)
     _add_cluster_flags(parser)
+    _add_coexistence_flags(parser)
     _add_lease_flags(parser)
-    _add_operation_flags(parser)
+    _add_monitoring_flags(parser)
     recording_flags.add_flags(parser)
     _add_history_flags(parser)
 
 
 def _add_algorithm_flags(parser: argparse.ArgumentParser) -> None:
-    algorithm = parser.add_argument_group("autoscaling (as kube-controller-manager)")
+    algorithm = parser.add_argument_group("autoscaling")
     add_flag(
         algorithm,
         "--horizontal-pod-autoscaler-sync-period",
         positive_duration,
         "15s",
-        "how often every HPA is evaluated",
+        "interval between syncs of each HPA",
     )
     add_flag(
         algorithm,
         "--horizontal-pod-autoscaler-downscale-stabilization",
         duration,
         "5m0s",
-        "how long a high recommendation holds the size of an HPA that sets no window of its own",
+        "scale-down stabilization window for HPAs that do not set one in spec.behavior",
     )
     add_flag(
         algorithm,
         "--horizontal-pod-autoscaler-tolerance",
         ratio,
         "0.1",
-        "how far the ratio of usage to target may be from 1 without a reaction",
+        "relative deviation of a metric from its target that does not trigger scaling",
     )
     add_flag(
         algorithm,
         "--horizontal-pod-autoscaler-cpu-initialization-period",
         duration,
         "5m0s",
-        "for how long after its start a pod's CPU counts only if the pod is ready and was measured since",
+        "time after pod start during which CPU samples count only if they were taken while the pod was ready",
     )
     add_flag(
         algorithm,
         "--horizontal-pod-autoscaler-initial-readiness-delay",
         duration,
         "30s",
-        "for how long after its start a pod that turns unready counts as not yet started",
+        "time after pod start during which a change to unready is treated as part of startup",
     )
     add_flag(
         algorithm,
         "--concurrent-horizontal-pod-autoscaler-syncs",
         positive_int,
         "64",
-        "how many HPAs are decided and scaled at once; those that wait for metrics are not counted, twelve status "
-        "writes as one",
+        "number of workers; an HPA that waits for slow metrics does not occupy a worker",
     )
-    algorithm.add_argument("--emulated-version", type=parse_emulated_version, metavar="VERSION", help="")
+    algorithm.add_argument(
+        "--emulated-version",
+        type=parse_emulated_version,
+        metavar="VERSION",
+        help=f"Kubernetes version whose HPA behavior to use: {' or '.join(RELEASES)} (default: follow the API server)",
+    )
     add_flag(
         algorithm,
         "--feature-gates",
         str,
         "",
-        f"known are {', '.join(GATES)}, AllAlpha and AllBeta; may be repeated",
+        f"feature gates that override the defaults of the emulated version (repeatable): {', '.join(GATES)}, AllAlpha,"
+        " AllBeta",
         "GATE=BOOL,…",
         AppendList,
     )
@@ -101,137 +108,151 @@ def _add_cluster_flags(parser: argparse.ArgumentParser) -> None:
         "--kubeconfig",
         str,
         "",
-        "kubeconfig file; else $KUBECONFIG, the service account of the pod, or ~/.kube/config",
+        "path to a kubeconfig file (default: $KUBECONFIG, then the pod's ServiceAccount, then  /.kube/config)",
         "FILE",
     )
-    add_flag(cluster, "--context", str, "", "context of the kubeconfig instead of its current one", "NAME")
-    add_flag(cluster, "--master", str, "", "address of the API server instead of the kubeconfig's", "URL")
+    add_flag(cluster, "--context", str, "", "kubeconfig context to use (default: the current context)", "NAME")
+    add_flag(cluster, "--master", str, "", "API server URL; overrides the kubeconfig", "URL")
     add_flag(
         cluster,
         "--kube-api-qps",
         non_negative_number,
         "0",
-        "requests per second for each kind of traffic (scales, status, events, each metrics API); 0: as many as the "
-        "server takes. Leases, lists, watches, discovery, reviews and kept histories are never limited",
+        "requests per second, limited separately for scale reads, scale writes, status writes, events and each "
+        "metrics API; 0 means no limit",
     )
-    add_flag(cluster, "--kube-api-burst", positive_int, "30", "requests at once beyond --kube-api-qps")
+    add_flag(cluster, "--kube-api-burst", positive_int, "30", "burst size for --kube-api-qps")
     add_flag(
         cluster,
         "--kube-api-content-type",
         json_only,
         "application/json",
-        "encoding of requests; only this one is known",
+        "content type of API requests; only JSON is supported",
     )
     cluster.add_argument(
         "--scale-reads",
         choices=("cache", "api"),
         default="cache",
-        help="read the scales of common kinds from watch caches, or each time from the API server, as "
-        "kube-controller-manager does (default cache)",
+        help="where to read the scale of built-in workloads: informer caches, or the API server on every sync like "
+        "kube-controller-manager (default cache)",
     )
     add_flag(
         cluster,
         "--namespaces",
         namespaces,
         "",
-        "the namespaces whose HPAs are scaled, separated by commas; else those of the whole cluster, which takes "
-        "permissions in all of it; may be repeated",
+        "comma-separated namespaces to watch (repeatable; default: all, which needs cluster-wide RBAC permissions)",
         action=AppendList,
     )
-    _add_company_flags(parser)
 
 
 def _add_lease_flags(parser: argparse.ArgumentParser) -> None:
-    lease = parser.add_argument_group("leader election (as kube-controller-manager)")
+    lease = parser.add_argument_group("leader election")
     add_switch(
         lease,
         "--leader-elect",
-        "contend for a Lease before writing anything, so that several replicas can stand by",
+        "acquire a Lease before writing, so that additional replicas can run as standbys",
         default=True,
     )
-    add_flag(lease, "--leader-elect-lease-duration", positive_duration, "15s", "how long others wait for a leader")
+    add_flag(
+        lease,
+        "--leader-elect-lease-duration",
+        positive_duration,
+        "15s",
+        "time that standbys wait after the leader's last renewal before they take over",
+    )
     add_flag(
         lease,
         "--leader-elect-renew-deadline",
         positive_duration,
         "10s",
-        "how long a leader may go on writing after its last renewal",
+        "time after its last renewal at which the leader stops writing",
     )
-    add_flag(lease, "--leader-elect-retry-period", positive_duration, "2s", "how often it is renewed or tried for")
-    add_flag(lease, "--leader-elect-resource-lock", leases_only, "leases", "kind of the lock; only this one is known")
+    add_flag(
+        lease,
+        "--leader-elect-retry-period",
+        positive_duration,
+        "2s",
+        "interval between attempts to acquire or renew the Lease",
+    )
+    add_flag(lease, "--leader-elect-resource-lock", leases_only, "leases", "lock type; only leases is supported")
     add_flag(lease, "--leader-elect-resource-name", str, "hpa-controller", "name of the Lease", "NAME")
     add_flag(
         lease,
         "--leader-elect-resource-namespace",
         str,
         "",
-        "namespace of the Lease; else the controller's own, outside a pod that of the kubeconfig's context",
+        "namespace of the Lease (default: the namespace of the pod or the kubeconfig context)",
         "NAMESPACE",
     )
 
 
-def _add_company_flags(parser: argparse.ArgumentParser) -> None:
-    company = parser.add_argument_group("beside another controller")
+def _add_coexistence_flags(parser: argparse.ArgumentParser) -> None:
+    coexistence = parser.add_argument_group("running alongside another HPA controller")
     add_switch(
-        company,
+        coexistence,
         "--shadow",
-        "write nothing; compare every decision of the controller at work with what this one would have decided",
+        "write nothing, and compare this controller's decisions with those of the active HPA controller",
         default=False,
     )
     add_flag(
-        company,
+        coexistence,
         "--foreign-writer-silence-periods",
         count,
         "8",
-        "for how many sync periods an HPA that another controller wrote is left to it; 0: other writers are not looked "
-        "for",
+        "number of sync periods to skip an HPA after another controller updates it; 0 disables the check",
     )
 
     add_flag(
-        company,
+        coexistence,
         "--modes-configmap",
         str,
         "",
-        "name of a ConfigMap in the Lease's namespace that says what is written (keys mode and mode.NAMESPACE: write, "
-        "shadow or freeze) and is obeyed at once; `promote`, `demote` and `freeze` change it",
+        "ConfigMap in the Lease's namespace that sets the mode (write, shadow or freeze) in the keys mode and "
+        "mode.NAMESPACE; edit it with `promote`, `demote` and `freeze`, without a restart",
         "NAME",
     )
 
 
-def _add_operation_flags(parser: argparse.ArgumentParser) -> None:
-    operation = parser.add_argument_group("operation")
-    add_flag(operation, "--metrics-bind-address", bind_address, ":8080", "address of /metrics; 0 for none")
-    _add_secure_flags(operation)
-    health = "address of /healthz, /livez and /readyz; 0 for none"
-    add_flag(operation, "--health-probe-bind-address", bind_address, ":8081", health)
+def _add_monitoring_flags(parser: argparse.ArgumentParser) -> None:
+    monitoring = parser.add_argument_group("monitoring")
+    add_flag(monitoring, "--metrics-bind-address", bind_address, ":8080", "listen address for /metrics; 0 disables it")
+    _add_secure_flags(monitoring)
     add_flag(
-        operation,
+        monitoring,
+        "--health-probe-bind-address",
+        bind_address,
+        ":8081",
+        "listen address for /healthz, /livez and /readyz; 0 disables it",
+    )
+    add_flag(
+        monitoring,
         "--introspection-bind-address",
         bind_address,
         "127.0.0.1:8082",
-        "address of /explain, /top, /shadow and /record, which anybody who reaches it may read; 0 for none",
+        "listen address for /explain, /top, /shadow and /record, which have no authentication; 0 disables it",
     )
-    operation.add_argument(
+    monitoring.add_argument(
         "--log-level",
         choices=tuple(log.LEVELS),
         default="info",
-        help="least important lines to write (default info)",
+        help="minimum log level (default info)",
     )
-    operation.add_argument(
+    monitoring.add_argument(
         "--log-format",
         choices=log.FORMATS,
         default="json",
-        help="lines for machines or for people (default json)",
+        help="log output format (default json)",
     )
 
 
 def _add_history_flags(parser: argparse.ArgumentParser) -> None:
-    history = parser.add_argument_group("history")
+    history = parser.add_argument_group("checkpoints")
     add_switch(
         history,
         "--keep-history",
-        "keep recommendations and rescales in ConfigMaps beside the Lease, so that stabilization windows and "
-        "policies hold across restarts; kube-controller-manager forgets them",
+        "checkpoint recommendations and scale events to ConfigMaps in the Lease's namespace, so that stabilization "
+        "windows and scaling policies survive restarts",
         default=False,
     )
     add_flag(
@@ -239,15 +260,17 @@ def _add_history_flags(parser: argparse.ArgumentParser) -> None:
         "--keep-history-interval",
         positive_duration,
         "10s",
-        "how often each of these ConfigMaps, of which there is one per 320 HPAs, is saved at most",
+        "minimum interval between writes of each checkpoint ConfigMap (one per 320 HPAs)",
     )
 
 
-def _add_secure_flags(operation: argparse._ArgumentGroup) -> None:
+def _add_secure_flags(monitoring: argparse._ArgumentGroup) -> None:
     add_switch(
-        operation,
+        monitoring,
         "--metrics-secure",
-        "serve /metrics over TLS, to those whose bearer token may `get` the non-resource URL /metrics",
+        "serve /metrics over TLS and require a bearer token with permission to get the non-resource URL /metrics",
         default=False,
     )
-    add_flag(operation, "--metrics-cert-dir", str, "", "folder with tls.crt and tls.key for --metrics-secure", "DIR")
+    add_flag(
+        monitoring, "--metrics-cert-dir", str, "", "directory with tls.crt and tls.key for --metrics-secure", "DIR"
+    )

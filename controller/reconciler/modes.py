@@ -1,6 +1,6 @@
-"""Whether HPAs are written at all, by namespace: said by operators in a ConfigMap, changed without a restart.
+"""Per-namespace modes (write, shadow or freeze), which operators set in a ConfigMap without a restart.
 
-Where it is not known what operators want, nothing is written.
+The modes fail closed: nothing is written before the ConfigMap has been read, and an invalid entry means freeze.
 """
 
 import asyncio
@@ -23,185 +23,174 @@ Mode = Literal["write", "shadow", "freeze"]
 MODES: Final[tuple[str, ...]] = get_args(Mode)
 
 MODE_KEY: Final = "mode"
-"""The ConfigMap's key for all namespaces; `mode.NAMESPACE` is that of one."""
+"""The ConfigMap key for the default mode. `mode.NAMESPACE` sets the mode of one namespace."""
 
 MODES_ANNOTATION: Final = "hpa-controller.io/modes-configmap"
-"""An annotation of the Lease: the ConfigMap of the modes that its holder obeys, beside the Lease; empty: none."""
+"""The Lease annotation that names the leader's modes ConfigMap. It is empty if the leader has none."""
 
 WARNING_INTERVAL_S: Final = 60.0
 
-_SHADOW: Final = BlockReason(
-    "shadow",
-    "only looked at, as the modes say: `hpa-controller promote NAMESPACE`, or --all, makes the controller write",
-)
-_THAW: Final = "`hpa-controller promote NAMESPACE` makes the controller write again"
-_THAW_ALL: Final = "`hpa-controller promote --all` makes the controller write again"
-_FROZEN: Final = BlockReason("frozen", f"frozen by an operator: {_THAW}")
-_ALL_FROZEN: Final = BlockReason("frozen", f"frozen by an operator, as all namespaces are: {_THAW_ALL}")
-_UNKNOWN: Final = BlockReason("frozen", "nothing is written until the ConfigMap of the modes has been read")
-_UNREADABLE: Final = BlockReason(
-    "frozen", "the ConfigMap of the modes names no mode, or no namespace: nothing is written"
-)
+_RESUME_HINT: Final = "run `hpa-controller promote NAMESPACE` to enable writes"
+_RESUME_ALL_HINT: Final = "run `hpa-controller promote --all` to enable writes"
+_SHADOW: Final = BlockReason("shadow", f"the namespace is in shadow mode: {_RESUME_HINT}")
+_FROZEN: Final = BlockReason("frozen", f"the namespace is frozen: {_RESUME_HINT}")
+_ALL_FROZEN: Final = BlockReason("frozen", f"all namespaces are frozen: {_RESUME_ALL_HINT}")
+_NOT_LOADED: Final = BlockReason("frozen", "writes are disabled until the modes ConfigMap has been read")
+_INVALID: Final = BlockReason("frozen", "the modes ConfigMap has an invalid entry: correct it to enable writes")
 
 _log = structlog.get_logger(__name__)
 
 
 class Modes(msgspec.Struct, frozen=True):
-    """What operators want. `problems` name entries that are no modes, by namespace (all: empty), which are frozen."""
+    """The contents of the modes ConfigMap.
+
+    Attributes:
+        default: The mode of namespaces without their own entry.
+        by_namespace: The modes of individual namespaces.
+        problems: An error message for each invalid entry, by namespace. The key "" stands for all namespaces.
+    """
 
     default: Mode = "write"
     by_namespace: Mapping[str, Mode] = {}
     problems: Mapping[str, str] = {}
 
     def mode_for(self, namespace: str) -> Mode:
-        """The mode of a namespace: a freeze of everything stands above what is said of single ones."""
+        """Return the mode of a namespace. A default of freeze overrides every namespace's own mode."""
         return "freeze" if self.default == "freeze" else self.by_namespace.get(namespace, self.default)
 
     @property
     def frozen(self) -> tuple[str, ...]:
-        """What is frozen, in words."""
+        """The frozen namespaces, for display."""
         if self.default == "freeze":
             return ("all namespaces",)
         return tuple(sorted(name for name, mode in self.by_namespace.items() if mode == "freeze"))
 
 
 def parse_modes(data: Mapping[str, str]) -> Modes:
-    """The modes that a ConfigMap's data say; other keys than those of modes are passed over."""
-    everywhere: Mode = "write"
+    """Parse the data of the modes ConfigMap. Unrelated keys are ignored."""
+    default: Mode = "write"
     by_namespace: dict[str, Mode] = {}
     problems: dict[str, str] = {}
-    for key, text in data.items():
-        name, separator, namespace = key.partition(".")
-        if name != MODE_KEY:
+    for key, value in data.items():
+        prefix, separator, namespace = key.partition(".")
+        if prefix != MODE_KEY:
             continue
-        word, named, problem = text.strip(), is_namespace(namespace), ""
-        if separator and not named:
-            problem = f"{namespace!r} is no name of a namespace" if namespace else "no namespace follows the dot"
-        elif word not in MODES:
-            problem = f"{text!r} is none of {', '.join(MODES)}"
-        if problem:
-            problems[namespace if named else ""] = f"{key}: {problem}"
-        mode = "freeze" if problem else cast("Mode", word)
-        if named:
+        if separator and not is_namespace(namespace):
+            # The entry may be a mistyped freeze of any namespace, so freeze them all.
+            problems[""] = f"{key}: invalid namespace name {namespace!r}"
+            continue
+        mode = cast("Mode", value.strip())
+        if mode not in MODES:
+            problems[namespace] = f"{key}: invalid mode {value!r}: expected write, shadow or freeze"
+            mode = "freeze"
+        if namespace:
             by_namespace[namespace] = mode
         else:
-            everywhere = mode
-    # Whatever else is said of all: for whom something was meant is not known.
-    return Modes("freeze" if "" in problems else everywhere, by_namespace, problems)
-
-
-def unreadable(why: str) -> Modes:
-    """Where it is not known what operators want: everything is frozen."""
-    return Modes("freeze", problems={"": why})
+            default = mode
+    return Modes("freeze" if "" in problems else default, by_namespace, problems)
 
 
 class ModeStore:
-    """The modes in force: the Store of the watch of one ConfigMap, or fixed ones."""
+    """The current modes. It also serves as the store of the modes ConfigMap's informer."""
 
     def __init__(self, modes: Modes | None) -> None:
-        """`modes` None: not known until the ConfigMap has been read, which withholds everything."""
+        """Create the store. Pass None to block all writes until the informer has listed the ConfigMap."""
         self._modes = modes
 
     @property
     def modes(self) -> Modes | None:
-        """None while they are not known."""
+        """The current modes, or None before the first list."""
         return self._modes
 
     def block_reason(self, namespace: str) -> BlockReason | None:
-        """Why nothing may be written in a namespace, or None."""
+        """Return why writes are disabled in a namespace, or None if they are enabled."""
         if self._modes is None:
-            return _UNKNOWN
+            return _NOT_LOADED
         match self._modes.mode_for(namespace):
             case "write":
                 return None
             case "shadow":
                 return _SHADOW
             case "freeze":
-                everywhere = self._modes.default == "freeze"
-                if ("" if everywhere else namespace) in self._modes.problems:
-                    return _UNREADABLE
-                return _ALL_FROZEN if everywhere else _FROZEN
-
-    # --- see cache.Store ---
+                is_global = self._modes.default == "freeze"
+                if ("" if is_global else namespace) in self._modes.problems:
+                    return _INVALID
+                return _ALL_FROZEN if is_global else _FROZEN
 
     def begin_replace(self) -> StagedReplace[Modes]:
-        """See cache.Store."""
-        return _OrdersListed(self)
+        """Begin a relist, which takes effect when it is committed."""
+        return _StagedModes(self)
 
     def put(self, item: Modes) -> None:
-        """See cache.Store."""
-        self._set(item)
+        """Apply new modes and log the change."""
+        previous, self._modes = self._modes, item
+        if item == previous:
+            return
+        log = _log.bind(default=item.default, namespaces=dict(sorted(item.by_namespace.items())))
+        if previous is None:
+            log.info("modes loaded")
+        else:
+            log.warning("the modes have changed")
+        self._warn()
 
-    def remove(self, key: str) -> None:  # noqa: ARG002 - the protocol's
-        """See cache.Store. Without the ConfigMap everything is written."""
-        self._set(Modes())
-
-    def _set(self, modes: Modes) -> None:
-        before, self._modes = self._modes, modes
-        if before != modes:
-            namespaces = dict(sorted(modes.by_namespace.items()))
-            if before is None:
-                _log.info("modes", everywhere=modes.default, namespaces=namespaces)
-            else:
-                _log.warning("the modes have changed", everywhere=modes.default, namespaces=namespaces)
-            self._remind()
-
-    # --- loud while it lasts ---
+    def remove(self, key: str) -> None:  # noqa: ARG002 - required by ReflectorStore
+        """Handle the deletion of the ConfigMap, which enables writes in all namespaces."""
+        self.put(Modes())
 
     async def warn_periodically(self) -> None:
-        """Say every minute that something is frozen."""
+        """Log frozen namespaces and invalid entries every minute, until cancelled."""
         while True:
             await asyncio.sleep(WARNING_INTERVAL_S)
-            self._remind()
+            self._warn()
 
     def lines(self) -> list[str]:
-        """What people should know when they ask how the controller is."""
+        """Return the lines for `/readyz?verbose` about invalid entries and namespaces that are not written."""
         if self._modes is None:
-            return [f"[!]modes: {_UNKNOWN.message}"]
+            return [f"[!]modes: {_NOT_LOADED.message}"]
         shadowed = sorted(name for name, mode in self._modes.by_namespace.items() if mode == "shadow")
         scopes = ["all namespaces"] if self._modes.default == "shadow" else shadowed
-        thaw = _THAW_ALL if self._modes.default == "freeze" else _THAW
+        hint = _RESUME_ALL_HINT if self._modes.default == "freeze" else _RESUME_HINT
         return [
-            *(f"[!]modes: {problem}; what it is about is frozen" for problem in self._modes.problems.values()),
-            *(f"[!]frozen: {scope}; {thaw}" for scope in self._modes.frozen),
+            *(f"[!]modes: {problem}; treated as freeze" for problem in self._modes.problems.values()),
+            *(f"[!]frozen: {scope}; {hint}" for scope in self._modes.frozen),
             *(f"[i]shadow: {scope}" for scope in scopes),
         ]
 
-    def _remind(self) -> None:
+    def _warn(self) -> None:
         if self._modes is None:
             return
         for problem in self._modes.problems.values():
-            _log.error("a mode cannot be understood: what it is about is frozen", problem=problem)
+            _log.error("invalid entry in the modes ConfigMap is treated as freeze", problem=problem)
         if self._modes.frozen:
-            _log.warning("frozen: nothing is written until somebody promotes", namespaces=list(self._modes.frozen))
+            _log.warning("frozen: run `hpa-controller promote` to resume scaling", namespaces=list(self._modes.frozen))
 
 
-class _OrdersListed:
-    """A Listing of one ConfigMap or none."""
+class _StagedModes:
+    """A relist in progress. It contains at most one ConfigMap."""
 
-    def __init__(self, orders: ModeStore) -> None:
-        self._orders = orders
+    def __init__(self, store: ModeStore) -> None:
+        self._store = store
         self._modes = Modes()
 
     def put(self, item: Modes) -> None:
         self._modes = item
 
-    def remove(self, key: str) -> None:  # noqa: ARG002 - the protocol's
+    def remove(self, key: str) -> None:  # noqa: ARG002 - required by StagedReplace
         self._modes = Modes()
 
     def commit(self) -> None:
-        self._orders.put(self._modes)
+        self._store.put(self._modes)
 
 
 def decode_modes(body: bytes) -> tuple[Modes, str]:
-    """The modes that a ConfigMap says; one that is malformed freezes everything.
+    """Decode the modes and resourceVersion from a ConfigMap's JSON. Malformed data freezes all namespaces.
 
     Raises:
-        DecodeError: it does not even have a name.
+        DecodeError: The object's metadata is invalid.
     """
     try:
         config_map = decode_config_map(body)
     except DecodeError as error:
         identity = decode_identity(body)
-        return unreadable(str(error)), identity.resource_version
+        return Modes("freeze", problems={"": str(error)}), identity.resource_version
     return parse_modes(config_map.data or {}), config_map.metadata.resource_version

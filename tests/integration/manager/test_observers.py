@@ -1,4 +1,4 @@
-"""What is kept of an HPA goes with it, whenever it goes."""
+"""Observers must not keep state for deleted HPAs."""
 
 import msgspec
 import pytest
@@ -18,7 +18,7 @@ def series_of(families: list[Metric], name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("made_anew", [False, True])
-async def test_a_sync_that_ends_after_its_hpa_was_deleted_leaves_no_series(*, made_anew: bool) -> None:
+async def test_sync_that_outlives_its_hpa_leaves_no_series(*, made_anew: bool) -> None:
     parser = Parser(allow_abbrev=False)
     add_flags(parser)
     stage, last = Stage(), sync(using(3, 200), bounds=(1, 3))

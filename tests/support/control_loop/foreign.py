@@ -1,4 +1,4 @@
-"""Another controller at work on an HPA of a stage."""
+"""Helpers for tests in which another controller updates the same HPA."""
 
 from typing import Any
 
@@ -9,11 +9,11 @@ from tests.support.control_loop.objects import KEY, autoscaler, scale
 from tests.support.control_loop.stage import PERIOD_S, Stage
 
 SILENCE_S = 4 * PERIOD_S
-"""For how long a stage's company leaves an HPA to another controller."""
+"""How long a foreign write blocks an HPA in these tests."""
 
 
 def another_writes(stage: Stage, manager: str = "kube-controller-manager", **status: Any) -> None:
-    """A status write of another controller reaches the cache."""
+    """Deliver another controller's status write to the HPA cache."""
     cached = stage.autoscalers.get(KEY)
     assert cached is not None
     time = f"2026-01-01T00:00:{len(cached.foreign_writes) + int(cached.version):02}Z"
@@ -29,7 +29,7 @@ def another_writes(stage: Stage, manager: str = "kube-controller-manager", **sta
 
 
 def overloaded(**options: Any) -> Stage:
-    """Two replicas that use twice their target."""
+    """Return a fixture with one HPA whose two pods use twice their CPU target."""
     stage = Stage(**options)
     stage.add(autoscaler(), scale(2))
     stage.uses(200, 200)

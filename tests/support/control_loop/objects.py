@@ -1,4 +1,4 @@
-"""Values for tests of the spine, so that a test states only what it is about."""
+"""Builders of decoded objects with defaults, for control loop tests."""
 
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeVar
@@ -46,7 +46,7 @@ def autoscaler(
     uid: str = "",
     problem: str | None = None,
 ) -> HorizontalPodAutoscaler:
-    """An HPA of the Deployment of its own name; without metrics it has one on CPU: 100 milli-units per pod."""
+    """Build an HPA that targets the Deployment of the same name. The default metric is 100m CPU per pod."""
     target = target or Reference("Deployment", name, "apps/v1")
     return HorizontalPodAutoscaler(
         namespace,
@@ -60,12 +60,12 @@ def autoscaler(
 
 
 def scale(replicas: int, *, status: int | None = None, selector: str = "app=web", uid: str = "uid") -> Scale:
-    """A scale whose status has caught up with its spec, if nothing else is said."""
+    """Build a scale. `status` is status.replicas and defaults to `replicas`."""
     return Scale(replicas, replicas if status is None else status, selector, uid)
 
 
 def pod(name: str, labels: Mapping[str, str] | None = None, *, phase: str = "Running") -> Pod:
-    """A pod that has been ready for ever."""
+    """Build a pod that has been ready since the Unix epoch."""
     return Pod(
         name, {"app": "web"} if labels is None else labels, phase, REQUESTS, started_ns=0, ready=Readiness("True", 0)
     )
@@ -74,17 +74,17 @@ def pod(name: str, labels: Mapping[str, str] | None = None, *, phase: str = "Run
 def watched_pod(
     name: str, labels: Mapping[str, str] | None = None, *, namespace: str = NAMESPACE, phase: str = "Running"
 ) -> WatchedPod:
-    """The same, in a namespace."""
+    """Build a ready pod as the informer delivers it."""
     return WatchedPod(namespace, pod(name, labels, phase=phase))
 
 
 def pods_of(name: str, count: int) -> list[WatchedPod]:
-    """So many ready pods of the Deployment of that name."""
+    """Build `count` ready pods of the Deployment `name`."""
     return [watched_pod(f"{name}-{number}", {"app": name}) for number in range(count)]
 
 
 def usage(*milli: int, name: str = "web") -> ResourceReading:
-    """What metrics.k8s.io says about the pods of a Deployment, in their order: CPU in milli-units."""
+    """Build a resource metrics response with the CPU usage of each pod of a Deployment, in millicores."""
     return ResourceReading(
         tuple(
             PodUsage(f"{name}-{number}", 0, 30_000_000_000, (ContainerUsage("app", {"cpu": value}),))
@@ -94,7 +94,7 @@ def usage(*milli: int, name: str = "web") -> ResourceReading:
 
 
 def list_anew(store: ReflectorStore[T], items: Iterable[T]) -> None:
-    """Have a store take a new list."""
+    """Replace the contents of a store, as a relist does."""
     listing = store.begin_replace()
     for item in items:
         listing.put(item)

@@ -1,4 +1,4 @@
-"""One controller after another on the same world: ended properly or killed in the middle of whatever it does."""
+"""A sequence of controller processes on one fake cluster, for restart and failover tests."""
 
 import asyncio
 import math
@@ -29,10 +29,9 @@ EXACT: Final = Settings(tolerance=0.0)
 
 
 class MemoryHistories:
-    """The port `HistoryStore`: objects with versions.
+    """An in-memory checkpoint store with resourceVersion checks.
 
-    `faults` are met by the next requests, in order; those that are `unreadable` are not given out, and those that are
-    `unwritable` not replaced.
+    The next requests raise the errors in `faults`, in order. Chunks in `unreadable` and `unwritable` return 403.
     """
 
     def __init__(self) -> None:
@@ -67,7 +66,7 @@ class MemoryHistories:
         return self.put(number, body)
 
     def put(self, number: int, body: bytes) -> str:
-        """Let somebody else write an object."""
+        """Write a chunk unconditionally, as another process would, and return its version."""
         self._version += 1
         self.objects[number] = (body, self._version)
         return str(self._version)
@@ -83,7 +82,7 @@ def unavailable() -> ApiError:
 
 
 class ProcessClock:
-    """The port `Clock` of one machine: all have the same wall time, up to `ahead_s`."""
+    """The clock of one host, with its own monotonic origin and a wall clock skew of `ahead_s`."""
 
     def __init__(self, booted_ns: int, ahead_s: float = 0.0) -> None:
         self._booted_ns = booted_ns
@@ -95,7 +94,7 @@ class ProcessClock:
 
 
 class Demand(MemoryMetrics):
-    """The port `Metrics`: an external metric by name, as it is at the moment of reading."""
+    """A metrics client whose external metrics are functions of time."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -108,7 +107,7 @@ class Demand(MemoryMetrics):
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """What the metrics of an HPA asked for, in a sync of whichever controller."""
+    """The replica count that the metrics proposed in one sync, before stabilization."""
 
     at_s: float
     name: str
@@ -116,7 +115,7 @@ class Asked(msgspec.Struct, frozen=True):
 
 
 class Succession:
-    """The world, and at most one controller at work in it. With `keep` histories are handed on."""
+    """A fake cluster with at most one running controller. `keep` enables checkpoints."""
 
     def __init__(self, *, keep: bool, settings: Settings = EXACT) -> None:
         self.stage = Stage(settings)
@@ -134,12 +133,12 @@ class Succession:
         self._stopping = asyncio.Event()
 
     def add(self, watched: HorizontalPodAutoscaler, replicas: int, curve: Callable[[float], int]) -> None:
-        """An HPA on the external metric of its own name."""
+        """Create an HPA and its target. `curve` gives the external metric that has the HPA's name."""
         self.stage.add(watched, scale(replicas, selector=f"app={watched.name}"))
         self.demand.curves[watched.name] = curve
 
     def start(self, first_s: float = PERIOD_S, ahead_s: float = 0.0) -> None:
-        """A new controller, which makes its first syncs after a while."""
+        """Start a new controller. It syncs every HPA after `first_s` seconds, and then exactly once per period."""
         self.tenure += 1
         self.election = Election()
         self.election.tenure = self.tenure
@@ -170,7 +169,7 @@ class Succession:
             self._tasks.append(asyncio.create_task(keeper.run()))
 
     async def stop(self) -> None:
-        """SIGTERM: finish what is in hand, save, end."""
+        """Stop gracefully: finish the current syncs and flush the checkpoints."""
         self._stopping.set()
         count = len(self._tasks) - (self.keeper is not None)
         await asyncio.gather(*self._tasks[:count])
@@ -179,7 +178,7 @@ class Succession:
         await self.kill()
 
     async def kill(self) -> None:
-        """SIGKILL, wherever it is."""
+        """Stop immediately, like SIGKILL."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -203,7 +202,7 @@ class Succession:
 
 
 def waves(middle: int, height: int, period_s: float, gusts: tuple[float, ...]) -> Callable[[float], int]:
-    """A load that rises and falls, with gusts that come and go every 20 s."""
+    """Return a sine-shaped load curve with an offset that changes every 20 s."""
 
     def at(time_s: float) -> int:
         gust = gusts[int(time_s / 20) % len(gusts)]

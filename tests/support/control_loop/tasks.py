@@ -1,4 +1,4 @@
-"""Tasks that end with their test, and waiting in virtual time."""
+"""Helpers for background tasks and virtual time."""
 
 import asyncio
 import gc
@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import Any, Final
 
 MOMENT_S: Final = 1e-4
-"""So short that nothing is due in between, and long enough that everything that can run has run."""
+"""A virtual delay that is shorter than any timer in the code under test."""
 
 
 @asynccontextmanager
 async def running(*coroutines: Coroutine[Any, Any, None]) -> AsyncIterator[list[asyncio.Task[None]]]:
-    """Run these beside the block; they are cancelled at its end. What one of them has raised is raised there."""
+    """Run coroutines during the block, then cancel them and re-raise their first error."""
     tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
     try:
         yield tasks
@@ -28,7 +28,7 @@ async def running(*coroutines: Coroutine[Any, Any, None]) -> AsyncIterator[list[
 
 @contextmanager
 def leaving_none(*kinds: type) -> Iterator[None]:
-    """Of no kind may there be more objects after the block than before, though nothing is collected in it."""
+    """Assert that the block leaks no objects of these types while the garbage collector is disabled."""
     gc.collect()
     before = _there_are(kinds)
     gc.disable()
@@ -45,22 +45,22 @@ def _there_are(kinds: tuple[type, ...]) -> Counter[str]:
 
 
 async def settle() -> None:
-    """Let everything run that need not wait for time."""
+    """Run all tasks until they block."""
     await asyncio.sleep(MOMENT_S)
 
 
 def now_s() -> float:
-    """The loop's time."""
+    """Return the event loop's time."""
     return asyncio.get_running_loop().time()
 
 
 def others() -> set[asyncio.Task[Any]]:
-    """All tasks but the caller's."""
+    """Return all tasks except the current one."""
     return asyncio.all_tasks() - {asyncio.current_task()}
 
 
 class LoopIterations:
-    """Counts the iterations of the loop while it is looked at."""
+    """Counts event loop iterations until it is stopped."""
 
     def __init__(self) -> None:
         self.number = 0

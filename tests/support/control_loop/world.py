@@ -1,8 +1,4 @@
-"""What the spine needs of the world, in memory: time, leadership, scales, statuses, events, metrics, numbers.
-
-Every fake implements a protocol of controller.ports. Things that must happen in a certain order leave a line in one
-`Journal`.
-"""
+"""In-memory fakes of the control loop's dependencies. A shared `Journal` records the order of their writes."""
 
 import asyncio
 from collections import Counter, deque
@@ -27,14 +23,14 @@ WALL_NS: Final = 1_750_000_000 * NANOSECONDS
 MONOTONIC_NS: Final = 5_000_000 * NANOSECONDS
 
 Hook = Callable[[], None]
-"""Something that happens in the world while a request is under way."""
+"""A callback that changes the cluster while a request is in flight."""
 
 Gate = Callable[[], AbstractAsyncContextManager[None]]
-"""What a request to an API server passes on its way out."""
+"""A context that each request enters before it is sent, like a client-side rate limit."""
 
 
 class LoopClock:
-    """The port `Clock`: both clocks follow the loop's virtual time."""
+    """A `Clock` that follows the event loop's virtual time."""
 
     def now(self) -> Now:
         passed_ns = round(now_s() * NANOSECONDS)
@@ -42,7 +38,7 @@ class LoopClock:
 
 
 class Election:
-    """The port `Leadership`, won and lost on command."""
+    """A `Leadership` that the test controls."""
 
     def __init__(self) -> None:
         self.term = 1
@@ -62,7 +58,7 @@ class Election:
 
 
 class Journal:
-    """What was accepted by the world, in order: `scale 5`, `status 3→5`, `event SuccessfulRescale`."""
+    """The accepted writes in order, such as `scale 5`, `status 3→5` and `event SuccessfulRescale`."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -72,7 +68,7 @@ class Journal:
 
 
 class Accepted(msgspec.Struct, frozen=True):
-    """A write of a scale that the server has accepted; `before` is the replicas it replaced."""
+    """An accepted scale write. `before` is the replica count that it replaced."""
 
     at_s: float
     name: str
@@ -81,7 +77,7 @@ class Accepted(msgspec.Struct, frozen=True):
 
 
 def slow(wait_s: float) -> Gate:
-    """A gate at which everybody waits so long."""
+    """Return a gate that delays every request."""
 
     @asynccontextmanager
     async def gate() -> AsyncIterator[None]:
@@ -92,7 +88,7 @@ def slow(wait_s: float) -> Gate:
 
 
 class MemoryScales:
-    """The port `Scales`: an API server's scales, and what a watch cache has seen of them."""
+    """A fake scale client with resourceVersion checks and a cache that the test updates."""
 
     def __init__(self, election: Election, journal: Journal) -> None:
         self.journal = journal
@@ -112,24 +108,24 @@ class MemoryScales:
         self._version = 100
 
     def put(self, namespace: str, name: str, scale: Scale) -> None:
-        """Set a target's scale, as its owner does; the server gives it a new version."""
+        """Store a target's scale under a new resourceVersion."""
         self._version += 1
         self._scales[namespace, name] = msgspec.structs.replace(scale, version=str(self._version))
 
     def by_hand(self, namespace: str, name: str, replicas: int) -> None:
-        """`kubectl scale`."""
+        """Set the replica count, like `kubectl scale`."""
         self.put(namespace, name, msgspec.structs.replace(self._scales[namespace, name], replicas=replicas))
 
     def delete(self, namespace: str, name: str) -> None:
-        """The target is gone."""
+        """Delete a target without updating the cache."""
         del self._scales[namespace, name]
 
     def replicas(self, namespace: str, name: str) -> int:
-        """What the server has now."""
+        """Return the replica count on the server."""
         return self._scales[namespace, name].replicas
 
     def cache(self, namespace: str, name: str) -> None:
-        """Let the watch cache see the scale as it is now; reads that may come from it do from now on."""
+        """Copy the server's current scale into the cache."""
         self._cached[namespace, name] = self._scales[namespace, name]
 
     async def read(self, namespace: str, target: Reference, *, live: bool) -> ScaleReading:
@@ -178,7 +174,7 @@ class MemoryScales:
 
 
 class MemoryStatuses:
-    """The port `StatusWriter`; `stored` has the last accepted status by key."""
+    """A fake status writer. `stored` holds the last accepted status of each HPA."""
 
     def __init__(self, election: Election, journal: Journal) -> None:
         self.stored: dict[str, Status] = {}
@@ -209,7 +205,7 @@ class MemoryStatuses:
 
 
 class MemorySink:
-    """The port `EventSink`."""
+    """A fake event recorder."""
 
     def __init__(self, journal: Journal) -> None:
         self.events: list[tuple[str, Event]] = []
@@ -224,7 +220,7 @@ class MemorySink:
 
 
 class MemoryMetrics:
-    """The port `Metrics`: answers by question, each after `read_s`; a question without an answer fails."""
+    """A fake metrics client with a response and a delay per query. Unknown queries fail by default."""
 
     def __init__(self) -> None:
         self.answers: dict[MetricQuery, Reading] = {}
@@ -254,7 +250,7 @@ class MemoryMetrics:
 
 
 class Numbers:
-    """The port `Instruments`: everything that was observed."""
+    """A `Monitor` that stores its observations."""
 
     def __init__(self) -> None:
         self.reconciliations: list[tuple[Action, Cause]] = []
@@ -294,10 +290,10 @@ class Numbers:
 
 
 def conflict() -> Conflict:
-    """What the API server says to a write for a version that is no longer there."""
+    """Build a 409 Conflict error."""
     return Conflict("the object has been modified", 409)
 
 
 def api_error(message: str = "the server is on fire", status: int = 500) -> ApiError:
-    """A failure of no particular kind."""
+    """Build a generic API error."""
     return ApiError(message, status)
