@@ -39,29 +39,29 @@ WORKING = status(
 )
 
 
-def patient(
-    name: str, *metrics: MetricSpec, seen: Status = WORKING, least: int = 1, kind: str = "Deployment"
+def make_hpa(
+    name: str, *metrics: MetricSpec, hpa_status: Status = WORKING, minimum: int = 1, kind: str = "Deployment"
 ) -> CheckedHPA:
-    asked = Spec(Reference(kind, name, "apps/v1"), 10, least, metrics or (cpu(60),))
-    return CheckedHPA("shop", name, asked, seen)
+    config = Spec(Reference(kind, name, "apps/v1"), 10, minimum, metrics or (cpu(60),))
+    return CheckedHPA("shop", name, config, hpa_status)
 
 
-def target(app: str, *, of: str = "") -> Target:
-    selector = selectors.parse(f"app={of or app}")
+def target(app: str, *, selects: str = "") -> Target:
+    selector = selectors.parse(f"app={selects or app}")
     return Target(exists=True, scalable=True, selector=selector, labels={"app": app}, requests=requests())
 
 
-def cluster(*patients: CheckedHPA, targets: dict[TargetKey, Target] | None = None) -> ClusterSnapshot:
+def cluster(*hpas: CheckedHPA, targets: dict[TargetKey, Target] | None = None) -> ClusterSnapshot:
     """Build a healthy snapshot for these HPAs, with optional overrides for their targets."""
-    found = {one.target: target(one.name) for one in patients} | (targets or {})
+    all_targets = {item.target: target(item.name) for item in hpas} | (targets or {})
     rows = {
-        one.key: Row("shop", one.name, 3, 3, "CPU", "60%", "60%", 1.0, synced_s=3, data_age_s=20) for one in patients
+        item.key: Row("shop", item.name, 3, 3, "CPU", "60%", "60%", 1.0, synced_s=3, data_age_s=20) for item in hpas
     }
-    return ClusterSnapshot(patients, found, SERVED, {}, rows, Gates())
+    return ClusterSnapshot(hpas, all_targets, SERVED, {}, rows, Gates())
 
 
-WEB, API = patient("web"), patient("api")
-HEALTHY = cluster(WEB, API, patient("queue", external_metric(average_milli=1000)))
+WEB, API = make_hpa("web"), make_hpa("api")
+HEALTHY = cluster(WEB, API, make_hpa("queue", external_metric(average_milli=1000)))
 
 
 def with_target(target: Target) -> ClusterSnapshot:
@@ -73,7 +73,7 @@ def with_row(**fields: object) -> ClusterSnapshot:
     return replace(cluster(WEB), rows={key: replace(row, **fields)})
 
 
-def spec_of(**fields: object) -> CheckedHPA:
+def with_spec(**fields: object) -> CheckedHPA:
     return replace(WEB, spec=replace(WEB.spec, **fields))
 
 
@@ -82,27 +82,27 @@ _UNREQUESTED = requests(container("app", {}), container("proxy", {"cpu": 100}))
 _PINNED = status(condition("ScalingLimited", reason="TooManyReplicas", since_s=-3600), current=10, desired=10)
 _FAILING = status(condition("ScalingActive", "False", reason="FailedGetResourceMetric", message="no answer"))
 _BOTH = ResourceMetric("cpu", MetricTarget("AverageValue", average_value_milli=500, average_utilization=60))
-_NEW = ContainerResourceMetric("cpu", "ap", MetricTarget("Utilization", average_utilization=60))
+_CONTAINER_METRIC = ContainerResourceMetric("cpu", "ap", MetricTarget("Utilization", average_utilization=60))
 
 BROKEN = {
     "request-missing": with_target(replace(target("web"), requests=_UNREQUESTED)),
-    "container-missing": cluster(replace(WEB, spec=replace(WEB.spec, metrics=(_NEW,)))),
+    "container-missing": cluster(replace(WEB, spec=replace(WEB.spec, metrics=(_CONTAINER_METRIC,)))),
     "same-target": cluster(WEB, replace(WEB, name="web-too")),
-    "selectors-overlap": cluster(WEB, API, targets={API.target: target("api", of="web")}),
+    "selectors-overlap": cluster(WEB, API, targets={API.target: target("api", selects="web")}),
     "replicas-set": with_target(replace(target("web"), replicas_from="the manifest that argocd applies")),
     "target-missing": with_target(Target(exists=False, scalable=True)),
     "target-not-scalable": with_target(Target(scalable=False)),
     "api-missing": replace(cluster(WEB), served=frozenset(("apps/v1",))),
     "api-unavailable": replace(cluster(WEB), unavailable={"metrics.k8s.io/v1beta1": "MissingEndpoints: none"}),
     "metrics-stale": with_row(data_age_s=1000.0),
-    "zero-without-signal": replace(cluster(patient("web", least=0)), gates=Gates(scale_to_zero=True)),
+    "zero-without-signal": replace(cluster(make_hpa("web", minimum=0)), gates=Gates(scale_to_zero=True)),
     "pinned-at-max": cluster(replace(WEB, status=_PINNED)),
     "foreign-writer": with_row(not_written="foreign-writer"),
     "frozen": with_row(not_written="frozen"),
     "shadow": with_row(not_written="shadow"),
     "twin-writer": with_row(twin=True),
     "metric-failing": with_row(error="invalid metrics (1 invalid out of 2), first error is: no answer"),
-    "gate-differs": replace(cluster(spec_of(behavior=_TOLERANT)), gates=Gates(configurable_tolerance=False)),
+    "gate-differs": replace(cluster(with_spec(behavior=_TOLERANT)), gates=Gates(configurable_tolerance=False)),
     "not-understood": cluster(replace(WEB, problem="spec.metrics[0].type is missing")),
     "scaling-inactive": cluster(replace(WEB, status=_FAILING)),
 }
@@ -118,43 +118,45 @@ _UNKNOWN_LABELS = {
 _WITHOUT_EXTERNAL = SERVED - {"external.metrics.k8s.io/v1beta1"}
 
 
-def found(facts: ClusterSnapshot) -> tuple[Finding, ...]:
-    return run_checks(facts, now().wall_ns)
+def check(snapshot: ClusterSnapshot) -> tuple[Finding, ...]:
+    return run_checks(snapshot, now().wall_ns)
 
 
 @pytest.mark.parametrize("code", BROKEN)
 def test_each_fault_is_reported_with_a_fix(code: str) -> None:
-    findings = found(BROKEN[code])
+    findings = check(BROKEN[code])
     assert {finding.code for finding in findings} == {code}
     assert all(finding.text and finding.remedy and finding.about for finding in findings)
 
 
 @pytest.mark.parametrize(
-    "facts",
+    "snapshot",
     [
         HEALTHY,
         ClusterSnapshot(()),
         replace(HEALTHY, rows=None, gates=None, served=None),
         ClusterSnapshot((WEB,)),
         cluster(
-            patient("web", resource_metric("cpu", average_milli=500)),
+            make_hpa("web", resource_metric("cpu", average_milli=500)),
             targets={WEB.target: replace(target("web"), requests=_UNREQUESTED)},
         ),
-        cluster(spec_of(metrics=(_BOTH,)), targets={WEB.target: replace(target("web"), requests=_UNREQUESTED)}),
+        cluster(with_spec(metrics=(_BOTH,)), targets={WEB.target: replace(target("web"), requests=_UNREQUESTED)}),
         with_target(replace(target("web"), requests=requests(container("app", {}), pod_level_milli={"cpu": 500}))),
         cluster(WEB, replace(WEB, namespace="other")),
         cluster(
             replace(WEB, status=status(condition("ScalingLimited", reason="TooManyReplicas", since_s=-60), current=10))
         ),
         cluster(replace(WEB, status=status(condition("ScalingActive", "False", reason="ScalingDisabled")))),
-        replace(cluster(patient("web", external_metric(average_milli=1), least=0)), gates=Gates(scale_to_zero=True)),
+        replace(cluster(make_hpa("web", external_metric(average_milli=1), minimum=0)), gates=Gates(scale_to_zero=True)),
         replace(
-            cluster(patient("web", cpu(60), external_metric(average_milli=1), least=0)),
+            cluster(make_hpa("web", cpu(60), external_metric(average_milli=1), minimum=0)),
             gates=Gates(scale_to_zero=True),
         ),
-        cluster(spec_of(behavior=_TOLERANT)),
-        replace(cluster(spec_of(behavior=behavior()), API), gates=Gates(configurable_tolerance=False)),
-        cluster(spec_of(metrics=(_NEW,)), targets={WEB.target: replace(target("web"), requests=_MESHED)}),
+        cluster(with_spec(behavior=_TOLERANT)),
+        replace(cluster(with_spec(behavior=behavior()), API), gates=Gates(configurable_tolerance=False)),
+        cluster(
+            with_spec(metrics=(_CONTAINER_METRIC,)), targets={WEB.target: replace(target("web"), requests=_MESHED)}
+        ),
         cluster(WEB, API, targets=_UNKNOWN_LABELS),
         cluster(replace(WEB, status=replace(_PINNED, replicas_current=9))),
         cluster(replace(WEB, status=status(_UNDATED, current=10))),
@@ -164,54 +166,56 @@ def test_each_fault_is_reported_with_a_fix(code: str) -> None:
         ),
     ],
 )
-def test_healthy_cluster_has_no_findings(facts: ClusterSnapshot) -> None:
-    assert found(facts) == ()
+def test_healthy_cluster_has_no_findings(snapshot: ClusterSnapshot) -> None:
+    assert check(snapshot) == ()
 
 
 @pytest.mark.parametrize(
-    ("facts", "said"),
+    ("snapshot", "message"),
     [
         (cluster(replace(WEB, status=_UNWRITABLE)), "FailedUpdateScale: forbidden"),
         (with_row(error="no pods", limited_by="error"), "no pods"),
     ],
 )
-def test_inactive_hpa_is_reported_with_cause(facts: ClusterSnapshot, said: str) -> None:
-    [finding] = found(facts)
+def test_inactive_hpa_is_reported_with_cause(snapshot: ClusterSnapshot, message: str) -> None:
+    [finding] = check(snapshot)
     assert finding.code == "scaling-inactive"
-    assert said in finding.text
+    assert message in finding.text
 
 
 def test_api_is_not_required_if_status_has_the_metric() -> None:
-    for seen, codes in ((_READ, []), (_ONLY_CPU, ["api-missing"]), (WORKING, ["api-missing"])):
-        facts = cluster(patient("queue", cpu(60), external_metric(average_milli=1000), seen=seen))
-        assert [finding.code for finding in found(replace(facts, served=_WITHOUT_EXTERNAL))] == codes
+    for hpa_status, codes in ((_READ, []), (_ONLY_CPU, ["api-missing"]), (WORKING, ["api-missing"])):
+        snapshot = cluster(make_hpa("queue", cpu(60), external_metric(average_milli=1000), hpa_status=hpa_status))
+        assert [finding.code for finding in check(replace(snapshot, served=_WITHOUT_EXTERNAL))] == codes
 
 
 def test_api_is_not_required_if_controller_uses_another_source() -> None:
-    queue = patient("queue", cpu(60), external_metric(average_milli=1000), seen=_FAILING)
-    facts = replace(cluster(queue), served=_WITHOUT_EXTERNAL)
+    queue = make_hpa("queue", cpu(60), external_metric(average_milli=1000), hpa_status=_FAILING)
+    snapshot = replace(cluster(queue), served=_WITHOUT_EXTERNAL)
     for families, codes in ((("resource", "custom"), []), (("external",), ["api-missing"]), (None, ["api-missing"])):
-        findings = found(replace(facts, from_apis=families))
-        assert [one.code for one in findings if one.code != "scaling-inactive"] == codes
+        findings = check(replace(snapshot, from_apis=families))
+        assert [item.code for item in findings if item.code != "scaling-inactive"] == codes
 
 
 def test_undecodable_hpas_do_not_share_a_target() -> None:
-    lost = [replace(WEB, name=name, spec=Spec(Reference("", "", ""), 1), problem="broken") for name in ("a", "b")]
-    assert {finding.code for finding in found(ClusterSnapshot(tuple(lost)))} == {"not-understood"}
+    invalid = [replace(WEB, name=name, spec=Spec(Reference("", "", ""), 1), problem="broken") for name in ("a", "b")]
+    assert {finding.code for finding in check(ClusterSnapshot(tuple(invalid)))} == {"not-understood"}
 
 
 def test_undecodable_hpa_skips_other_checks() -> None:
-    lost = replace(patient("web", least=0), problem="spec.metrics[1].type is missing")
-    findings = found(replace(cluster(lost), gates=Gates(scale_to_zero=True)))
+    invalid = replace(make_hpa("web", minimum=0), problem="spec.metrics[1].type is missing")
+    findings = check(replace(cluster(invalid), gates=Gates(scale_to_zero=True)))
     assert [finding.code for finding in findings] == ["not-understood"]
-    findings = found(cluster(lost, targets={lost.target: Target(exists=False, scalable=True)}))
+    findings = check(cluster(invalid, targets={invalid.target: Target(exists=False, scalable=True)}))
     assert "target-missing" not in {finding.code for finding in findings}
 
 
 def test_init_container_cannot_be_measured() -> None:
     pods = replace(requests(container("app", {"cpu": 100})), init_containers=(container("ap", {"cpu": 100}),))
-    facts = cluster(spec_of(metrics=(_NEW,)), targets={WEB.target: replace(target("web"), requests=pods)})
-    [finding] = found(facts)
+    snapshot = cluster(
+        with_spec(metrics=(_CONTAINER_METRIC,)), targets={WEB.target: replace(target("web"), requests=pods)}
+    )
+    [finding] = check(snapshot)
     assert finding.code == "container-missing"
     assert finding.remedy.endswith(": app")
 
@@ -241,36 +245,38 @@ def test_container_metric_needs_only_its_own_request() -> None:
 
 @pytest.mark.parametrize(("age_s", "codes"), [(300.0, []), (300.1, ["metrics-stale"])])
 def test_metrics_are_stale_after_five_minutes(age_s: float, codes: list[str]) -> None:
-    assert [finding.code for finding in found(with_row(data_age_s=age_s, synced_s=0.0))] == codes
+    assert [finding.code for finding in check(with_row(data_age_s=age_s, synced_s=0.0))] == codes
 
 
 @pytest.mark.parametrize(("since_s", "codes"), [(-899.9, []), (-900.0, ["pinned-at-max"])])
 def test_hpa_is_pinned_after_15_minutes_at_max(since_s: float, codes: list[str]) -> None:
     limited = condition("ScalingLimited", reason="TooManyReplicas", since_s=since_s)
-    facts = cluster(replace(WEB, status=status(limited, current=10, desired=10)))
-    assert [finding.code for finding in found(facts)] == codes
+    snapshot = cluster(replace(WEB, status=status(limited, current=10, desired=10)))
+    assert [finding.code for finding in check(snapshot)] == codes
 
 
 def test_tolerance_in_either_direction_needs_gate() -> None:
-    for asked in (_TOLERANT, behavior(down=Rules(0, (), tolerance=0.05))):
-        facts = replace(cluster(spec_of(behavior=asked)), gates=Gates(configurable_tolerance=False))
-        assert [finding.code for finding in found(facts)] == ["gate-differs"]
+    for config in (_TOLERANT, behavior(down=Rules(0, (), tolerance=0.05))):
+        snapshot = replace(cluster(with_spec(behavior=config)), gates=Gates(configurable_tolerance=False))
+        assert [finding.code for finding in check(snapshot)] == ["gate-differs"]
 
 
 def test_disabled_gate_lists_affected_hpas() -> None:
-    facts = cluster(API, patient("queue", external_metric(average_milli=1000), least=0))
-    [finding] = found(facts)
+    snapshot = cluster(API, make_hpa("queue", external_metric(average_milli=1000), minimum=0))
+    [finding] = check(snapshot)
     assert (finding.code, finding.about, finding.hpas) == ("gate-differs", "HPAScaleToZero", ("shop/queue",))
     assert "--feature-gates=HPAScaleToZero=true" in finding.remedy
-    assert found(replace(facts, gates=None)) == ()
+    assert check(replace(snapshot, gates=None)) == ()
 
 
 def test_unrelated_findings_do_not_hide_inactive_hpa() -> None:
-    advised = cluster(failing("web", "no answer"), targets={WEB.target: replace(target("web"), replicas_from="argocd")})
-    assert [one.code for one in found(advised)] == ["scaling-inactive", "replicas-set"]
-    unheard = cluster(failing("web", "the server is currently unable to handle the request"))
+    with_warning = cluster(
+        failing("web", "no answer"), targets={WEB.target: replace(target("web"), replicas_from="argocd")}
+    )
+    assert [item.code for item in check(with_warning)] == ["scaling-inactive", "replicas-set"]
+    unavailable = cluster(failing("web", "the server is currently unable to handle the request"))
     frozen = {"shop/web": Row("shop", "web", not_written="frozen")}
-    assert [one.code for one in found(replace(unheard, rows=frozen))] == ["frozen", "scaling-inactive"]
+    assert [item.code for item in check(replace(unavailable, rows=frozen))] == ["frozen", "scaling-inactive"]
 
 
 def test_format_hpas_names_first_three() -> None:
@@ -279,90 +285,95 @@ def test_format_hpas_names_first_three() -> None:
 
 
 def test_sync_lag_does_not_count_as_stale_metrics() -> None:
-    assert found(with_row(data_age_s=420.0, synced_s=400.0)) == ()
-    [finding] = found(with_row(data_age_s=1000.0, synced_s=40.0))
+    assert check(with_row(data_age_s=420.0, synced_s=400.0)) == ()
+    [finding] = check(with_row(data_age_s=1000.0, synced_s=40.0))
     assert "16 min" in finding.text
 
 
 def test_missing_request_names_containers() -> None:
-    [finding] = found(BROKEN["request-missing"])
+    [finding] = check(BROKEN["request-missing"])
     assert "container app of Deployment web" in finding.text
     both = replace(target("web"), requests=requests(container("app", {}), container("proxy", {})))
-    assert "containers app, proxy" in found(with_target(both))[0].text
+    assert "containers app, proxy" in check(with_target(both))[0].text
 
 
 def test_missing_api_lists_only_hpas_that_use_it() -> None:
-    facts = cluster(WEB, patient("api", pods_metric(1000)), patient("mail", pods_metric(1000)))
-    [finding] = found(replace(facts, served=frozenset(("apps/v1", "metrics.k8s.io/v1beta1"))))
+    snapshot = cluster(WEB, make_hpa("api", pods_metric(1000)), make_hpa("mail", pods_metric(1000)))
+    [finding] = check(replace(snapshot, served=frozenset(("apps/v1", "metrics.k8s.io/v1beta1"))))
     assert finding.about == "custom.metrics.k8s.io"
     assert finding.hpas == ("shop/api", "shop/mail")
 
 
 def failing(name: str, message: str) -> CheckedHPA:
     broken = condition("ScalingActive", "False", reason="FailedGetResourceMetric", message=message)
-    return patient(name, seen=status(broken))
+    return make_hpa(name, hpa_status=status(broken))
 
 
 def test_unavailable_api_is_reported_once() -> None:
-    said = "unable to fetch metrics from resource metrics API: the server is currently unable to handle the request"
-    patients = [failing("web", said), failing("api", said), failing("mail", "no metrics known for pod")]
-    facts = replace(cluster(*patients), unavailable={"metrics.k8s.io/v1beta1": "no endpoints"})
-    api, other = found(facts)
+    message = "unable to fetch metrics from resource metrics API: the server is currently unable to handle the request"
+    hpas = [failing("web", message), failing("api", message), failing("mail", "no metrics known for pod")]
+    snapshot = replace(cluster(*hpas), unavailable={"metrics.k8s.io/v1beta1": "no endpoints"})
+    api, other = check(snapshot)
     assert (api.code, api.hpas) == ("api-unavailable", ("shop/web", "shop/api", "shop/mail"))
     assert (other.code, other.about) == ("scaling-inactive", "shop/mail")
-    facts = replace(cluster(*(failing(name, "it says: no endpoints") for name in "ab")), unavailable=facts.unavailable)
-    assert [one.code for one in found(facts)] == ["api-unavailable"]
+    snapshot = replace(
+        cluster(*(failing(name, "it says: no endpoints") for name in "ab")), unavailable=snapshot.unavailable
+    )
+    assert [item.code for item in check(snapshot)] == ["api-unavailable"]
 
 
 def test_hpas_with_same_cause_are_grouped() -> None:
-    patients = [failing(f"web-{number}", "no answer") for number in range(5)]
-    [finding] = found(cluster(*patients))
+    hpas = [failing(f"web-{number}", "no answer") for number in range(5)]
+    [finding] = check(cluster(*hpas))
     assert finding.code == "scaling-inactive"
-    assert finding.hpas == tuple(one.key for one in patients)
+    assert finding.hpas == tuple(item.key for item in hpas)
     assert "`hpa-controller explain shop/web-0`" in finding.remedy
 
 
 def test_time_at_max_starts_at_last_scale() -> None:
     limited = condition("ScalingLimited", reason="TooManyReplicas", since_s=-36_000)
-    patients = [
+    hpas = [
         replace(WEB, status=status(limited, current=10, desired=10, last_scale_s=at_s)) for at_s in (-60.0, -3600.0)
     ]
-    assert found(cluster(patients[0])) == ()
-    [finding] = found(cluster(patients[1]))
+    assert check(cluster(hpas[0])) == ()
+    [finding] = check(cluster(hpas[1]))
     assert finding.text.endswith("1 h")
 
 
 def test_problems_sort_before_warnings() -> None:
-    facts = cluster(replace(API, status=_PINNED), WEB, targets={WEB.target: Target(exists=False, scalable=True)})
-    assert [(one.severity, one.about) for one in found(facts)] == [("problem", "shop/web"), ("advice", "shop/api")]
+    snapshot = cluster(replace(API, status=_PINNED), WEB, targets={WEB.target: Target(exists=False, scalable=True)})
+    assert [(item.severity, item.about) for item in check(snapshot)] == [
+        ("problem", "shop/web"),
+        ("advice", "shop/api"),
+    ]
 
 
 def test_overlap_is_reported_for_both_hpas() -> None:
     ambiguous = status(condition("ScalingActive", "False", reason="AmbiguousSelector", message="several"))
-    findings = found(cluster(WEB, replace(API, status=ambiguous), targets={API.target: target("api", of="web")}))
-    assert [(one.about, one.code) for one in findings] == [
+    findings = check(cluster(WEB, replace(API, status=ambiguous), targets={API.target: target("api", selects="web")}))
+    assert [(item.about, item.code) for item in findings] == [
         ("shop/api", "selectors-overlap"),
         ("shop/web", "selectors-overlap"),
     ]
 
 
 def test_overlap_is_reported_once_per_hpa() -> None:
-    patients = [patient(f"web-{index}") for index in range(5)]
-    findings = found(cluster(*patients, targets={one.target: target("web") for one in patients}))
-    assert [(one.about, one.code) for one in findings] == [(one.key, "selectors-overlap") for one in patients]
+    hpas = [make_hpa(f"web-{index}") for index in range(5)]
+    findings = check(cluster(*hpas, targets={item.target: target("web") for item in hpas}))
+    assert [(item.about, item.code) for item in findings] == [(item.key, "selectors-overlap") for item in hpas]
     assert "4 HPAs" in findings[0].text
 
 
 def test_wide_selector_affects_every_matched_hpa() -> None:
     wide = Target(exists=True, scalable=True, selector=selectors.parse("app"), labels={}, requests=requests())
-    patients = [WEB, API, patient("all")]
-    findings = found(cluster(*patients, targets={patients[2].target: wide}))
-    assert [one.about for one in findings] == ["shop/all", "shop/api", "shop/web"]
+    hpas = [WEB, API, make_hpa("all")]
+    findings = check(cluster(*hpas, targets={hpas[2].target: wide}))
+    assert [item.about for item in findings] == ["shop/all", "shop/api", "shop/web"]
 
 
 def test_lowercase_kind_is_same_target() -> None:
     written = replace(WEB, name="web-too", spec=replace(WEB.spec, target=Reference("deployment", "web", "apps/v1")))
-    assert {(one.about, one.code) for one in found(cluster(WEB, written))} == {
+    assert {(item.about, item.code) for item in check(cluster(WEB, written))} == {
         ("shop/web", "same-target"),
         ("shop/web-too", "same-target"),
     }
@@ -372,15 +383,15 @@ def test_lowercase_kind_is_same_target() -> None:
 
 def test_freeze_is_reported_once() -> None:
     names = ("web", "api", "mail", "queue", "feed", "chat", "shop")
-    patients = [replace(patient(name), namespace=name) for name in names]
-    rows = {one.key: Row(one.namespace, one.name, not_written="frozen") for one in patients}
-    [finding] = found(replace(cluster(*patients), rows=rows))
+    hpas = [replace(make_hpa(name), namespace=name) for name in names]
+    rows = {item.key: Row(item.namespace, item.name, not_written="frozen") for item in hpas}
+    [finding] = check(replace(cluster(*hpas), rows=rows))
     assert (finding.severity, finding.code, finding.about) == ("problem", "frozen", "hpa-controller")
     assert "7 HPAs in 7 namespaces (api, chat, feed, mail, queue and 2 more)" in finding.text
     assert "hpa-controller promote" in finding.remedy
 
 
 def test_shadow_mode_is_a_warning() -> None:
-    [finding] = found(BROKEN["shadow"])
+    [finding] = check(BROKEN["shadow"])
     assert (finding.severity, finding.about) == ("advice", "hpa-controller")
     assert "1 HPA in 1 namespace (shop)" in finding.text

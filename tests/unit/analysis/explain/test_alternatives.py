@@ -52,48 +52,48 @@ from tests.support.builders import (
 from tests.unit.algorithm.orderly import BEHAVIORS, HISTORIES, orderly_worlds
 from tests.unit.algorithm.strategies import World, profile, wild_worlds
 
-REMEMBERED = history((3, -15))
+HISTORY = history((3, -15))
 
 
-def found(autoscaler: Autoscaler, seen: Observation, past: History = REMEMBERED) -> list[str]:
-    moment = SyncInputs(autoscaler, seen, past, now())
-    return [one.description for one in find_alternatives(moment, moment.decide()).found]
+def describe(autoscaler: Autoscaler, observed: Observation, past: History = HISTORY) -> list[str]:
+    inputs = SyncInputs(autoscaler, observed, past, now())
+    return [item.description for item in find_alternatives(inputs, inputs.decide()).found]
 
 
-def check(moment: SyncInputs) -> list[Alternative]:
+def check(inputs: SyncInputs) -> list[Alternative]:
     """Verify each alternative with `decide` and return them all."""
-    decision = moment.decide()
-    result = find_alternatives(moment, decision).found
-    for one in result:
-        other = apply_changes(moment, one.changes)
+    decision = inputs.decide()
+    result = find_alternatives(inputs, decision).found
+    for item in result:
+        other = apply_changes(inputs, item.changes)
         decided = decide(other.autoscaler, other.observation, other.history, other.now)
-        if one.desired is None:
+        if item.desired is None:
             unmeasured = (Path.PAUSED, Path.ABOVE_MAX, Path.BELOW_MIN)
-            assert decision.path in unmeasured, one
-            assert decided.path not in unmeasured, one
+            assert decision.path in unmeasured, item
+            assert decided.path not in unmeasured, item
             continue
-        assert decided.desired == one.desired, one
-        assert one.desired != decision.desired, one
-        last = one.changes[-1]
-        assert bool(one.unless) == (
+        assert decided.desired == item.desired, item
+        assert item.desired != decision.desired, item
+        last = item.changes[-1]
+        assert bool(item.unless) == (
             isinstance(last, SetMetricTotal) or (isinstance(last, AdvanceTime) and last.by_ns > 0)
         )
-        assert (one.unchanged is None) == (not one.unless), one
-        if one.unless:
-            nearly = apply_changes(moment, one.unless)
+        assert (item.unchanged is None) == (not item.unless), item
+        if item.unless:
+            nearly = apply_changes(inputs, item.unless)
             short = decide(nearly.autoscaler, nearly.observation, nearly.history, nearly.now)
-            assert short.desired == one.unchanged != one.desired, one
+            assert short.desired == item.unchanged != item.desired, item
     return list(result)
 
 
 def test_steady_metric_has_upper_and_lower_threshold() -> None:
-    assert found(hpa(cpu(60)), observation(scale(3), usage(600, 600, 600))) == [
+    assert describe(hpa(cpu(60)), observation(scale(3), usage(600, 600, 600))) == [
         "1 more replica (3 → 4) if average CPU rises above 66%",
         "1 fewer replica (3 → 2) if average CPU stays below 41% for 5 min",
     ]
 
 
-EDGES: Final[dict[str, tuple[MetricSpec, Reading, str, str, str]]] = {
+THRESHOLDS: Final[dict[str, tuple[MetricSpec, Reading, str, str, str]]] = {
     "average": (pods_metric(700), samples(700, 700, 700), "average requests per pod", "0.77", "0.467"),
     "average of a resource": (cpu(average_milli=500), usage(500, 500, 500), "average CPU", "550m", "334m"),
     "total of an object": (object_metric(value_milli=2000), value(2000), "hits of Service front", "2.2", "1.334"),
@@ -103,9 +103,9 @@ EDGES: Final[dict[str, tuple[MetricSpec, Reading, str, str, str]]] = {
 }
 
 
-@pytest.mark.parametrize(("metric", "reading", "name", "over", "under"), EDGES.values(), ids=EDGES)
+@pytest.mark.parametrize(("metric", "reading", "name", "over", "under"), THRESHOLDS.values(), ids=THRESHOLDS)
 def test_thresholds_use_metric_unit(metric: MetricSpec, reading: Reading, name: str, over: str, under: str) -> None:
-    assert found(hpa(metric), observation(scale(3), reading)) == [
+    assert describe(hpa(metric), observation(scale(3), reading)) == [
         f"1 more replica (3 → 4) if {name} rises above {over}",
         f"1 fewer replica (3 → 2) if {name} stays below {under} for 5 min",
     ]
@@ -113,8 +113,8 @@ def test_thresholds_use_metric_unit(metric: MetricSpec, reading: Reading, name: 
 
 def test_metrics_are_varied_one_at_a_time() -> None:
     both = hpa(external_metric(average_milli=1000), cpu(60), external_metric(average_milli=500, name="mail"))
-    seen = observation(scale(3), series(3000), usage(400, 400, 400), series(1000))
-    assert found(both, seen) == [
+    observed = observation(scale(3), series(3000), usage(400, 400, 400), series(1000))
+    assert describe(both, observed) == [
         "1 more replica (3 → 4) if external backlog rises above 3.3",
         "1 fewer replica (3 → 2) if external backlog stays below 2.001 for 5 min",
         "1 more replica (3 → 4) if average CPU rises above 66%",
@@ -123,8 +123,8 @@ def test_metrics_are_varied_one_at_a_time() -> None:
 
 
 def test_scale_down_is_immediate_without_window() -> None:
-    asked = hpa(cpu(60), settings=settings(downscale_stabilization_s=0))
-    assert found(asked, observation(scale(3), usage(600, 600, 600))) == [
+    autoscaler = hpa(cpu(60), settings=settings(downscale_stabilization_s=0))
+    assert describe(autoscaler, observation(scale(3), usage(600, 600, 600))) == [
         "1 more replica (3 → 4) if average CPU rises above 66%",
         "1 fewer replica (3 → 2) if average CPU falls below 41%",
     ]
@@ -132,25 +132,25 @@ def test_scale_down_is_immediate_without_window() -> None:
 
 def test_thresholds_near_zero() -> None:
     past = history((1, -15))
-    assert found(hpa(cpu(60)), observation(scale(1), usage(0)), past) == [
+    assert describe(hpa(cpu(60)), observation(scale(1), usage(0)), past) == [
         "1 more replica (1 → 2) if average CPU rises above 66%"
     ]
     last = hpa(external_metric(average_milli=1000), replicas_min=0, settings=settings(scale_to_zero=True))
-    assert "1 fewer replica (1 → 0) if external backlog stays below 0.001 for 5 min" in found(
+    assert "1 fewer replica (1 → 0) if external backlog stays below 0.001 for 5 min" in describe(
         last, observation(scale(1), series(500)), past
     )
 
 
 def test_threshold_accounts_for_missing_pods() -> None:
-    seen = observation(scale(10), usage(600), pods=pods(10))
-    assert found(hpa(cpu(60), replicas_max=20), seen, history((10, -15)))[0] == (
+    observed = observation(scale(10), usage(600), pods=pods(10))
+    assert describe(hpa(cpu(60), replicas_max=20), observed, history((10, -15)))[0] == (
         "2 more replicas (10 → 12) if average CPU rises above 669%"
     )
 
 
 def test_window_expiry_is_predicted() -> None:
     past = history((9, -290), (7, -200), (4, -15))
-    assert found(hpa(cpu(60)), observation(scale(9), usage(*[300] * 9)), past)[:2] == [
+    assert describe(hpa(cpu(60)), observation(scale(9), usage(*[300] * 9)), past)[:2] == [
         "2 fewer replicas (9 → 7) at 12:00:11Z, if nothing else changes",
         "then 2 fewer replicas (7 → 5) at 12:01:41Z, if nothing else changes",
     ]
@@ -158,23 +158,27 @@ def test_window_expiry_is_predicted() -> None:
 
 def test_newest_equal_recommendation_determines_expiry() -> None:
     past = history((9, -15), (9, -290))
-    assert found(hpa(cpu(60)), observation(scale(9), usage(*[300] * 9)), past)[0] == (
+    assert describe(hpa(cpu(60)), observation(scale(9), usage(*[300] * 9)), past)[0] == (
         "4 fewer replicas (9 → 5) at 12:04:46Z, if nothing else changes"
     )
 
 
 def test_end_of_cpu_initialization_is_predicted() -> None:
-    listed = (*pods(2), pod("web-2", started_s=-100, ready_since_s=-20), pod("web-3", started_s=None, phase="Pending"))
-    seen = observation(scale(4), usage(1200, 1200, 1200), pods=listed)
-    assert found(hpa(cpu(60)), seen, history((4, -15)))[0] == (
+    target_pods = (
+        *pods(2),
+        pod("web-2", started_s=-100, ready_since_s=-20),
+        pod("web-3", started_s=None, phase="Pending"),
+    )
+    observed = observation(scale(4), usage(1200, 1200, 1200), pods=target_pods)
+    assert describe(hpa(cpu(60)), observed, history((4, -15)))[0] == (
         "2 more replicas (4 → 6) at 12:03:20Z, if nothing else changes"
     )
 
 
 def test_second_step_waits_for_policy_used_by_first() -> None:
-    asked = hpa(cpu(60), behavior=behavior(down=rules(by_pods(2, 120), window_s=60)))
+    autoscaler = hpa(cpu(60), behavior=behavior(down=rules(by_pods(2, 120), window_s=60)))
     past = history((9, -50), (4, -15))
-    assert found(asked, observation(scale(9), usage(*[300] * 9)), past)[:2] == [
+    assert describe(autoscaler, observation(scale(9), usage(*[300] * 9)), past)[:2] == [
         "2 fewer replicas (9 → 7) at 12:00:10Z, if nothing else changes",
         "then 2 fewer replicas (7 → 5) at 12:02:10Z, if nothing else changes",
     ]
@@ -184,37 +188,37 @@ def test_prediction_includes_current_recommendation() -> None:
     steady = observation(scale(9), usage(*[600] * 9))
     slow = hpa(cpu(60), behavior=behavior(down=rules(by_pods(9), window_s=60)))
     down = "1 fewer replica (9 → 8) if average CPU stays below 54% for 1 min"
-    assert down in found(slow, steady, history((5, -45), (5, -30), (5, -15)))
+    assert down in describe(slow, steady, history((5, -45), (5, -30), (5, -15)))
     careful = hpa(cpu(60), replicas_max=20, behavior=behavior(up=rules(by_pods(9), window_s=60)))
     up = "2 more replicas (9 → 11) if average CPU stays above 66% for 1 min"
-    assert up in found(careful, steady, history((12, -15)))
+    assert up in describe(careful, steady, history((12, -15)))
 
 
 def test_policy_expiry_is_predicted() -> None:
-    asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2))))
+    autoscaler = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2))))
     busy = observation(scale(3), usage(1600, 1600, 1600))
-    first, *others = found(asked, busy)
+    first, *others = describe(autoscaler, busy)
     assert first == "2 more replicas (5 → 7) at 12:01:00Z, if nothing else changes"
-    assert not any("then" in says for says in others), "the usage of new pods is unknown"
+    assert not any("then" in description for description in others), "the usage of new pods is unknown"
     spent = history((3, -15), ups=(event(2, -45),))
-    assert found(asked, busy, spent)[0] == "2 more replicas (3 → 5) at 12:00:15Z, if nothing else changes"
+    assert describe(autoscaler, busy, spent)[0] == "2 more replicas (3 → 5) at 12:00:15Z, if nothing else changes"
 
 
 def test_prediction_updates_status_replicas() -> None:
-    asked = hpa(external_metric(average_milli=1_000), replicas_max=20)
+    autoscaler = hpa(external_metric(average_milli=1_000), replicas_max=20)
     remembered = history((12, -290), (11, -200), (10, -15))
-    first, *others = found(asked, observation(scale(12), series(10_000)), remembered)
+    first, *others = describe(autoscaler, observation(scale(12), series(10_000)), remembered)
     assert first.startswith("1 fewer replica (12 → 11) at ")
-    assert not any(says.startswith("then ") for says in others), "10 of 11 is within the tolerance"
+    assert not any(description.startswith("then ") for description in others), "10 of 11 is within the tolerance"
 
 
 def test_default_limit_allows_more_at_next_sync() -> None:
     busy = observation(scale(3), usage(1600, 1600, 1600))
-    assert found(hpa(cpu(60)), busy)[0] == "2 more replicas (6 → 8) at the next sync, if nothing else changes"
+    assert describe(hpa(cpu(60)), busy)[0] == "2 more replicas (6 → 8) at the next sync, if nothing else changes"
 
 
 def test_rescale_reports_hypothetical_thresholds() -> None:
-    assert found(hpa(cpu(60)), observation(scale(3), usage(900, 900, 900)))[-2:] == [
+    assert describe(hpa(cpu(60)), observation(scale(3), usage(900, 900, 900)))[-2:] == [
         "6 instead of 5 if average CPU had been above 100%",
         "4 instead of 5 if average CPU had been below 81%",
     ]
@@ -222,16 +226,16 @@ def test_rescale_reports_hypothetical_thresholds() -> None:
 
 def test_wider_bounds_are_suggested() -> None:
     queue = hpa(external_metric(average_milli=1000), replicas_max=6)
-    assert "6 more replicas (6 → 12) with maxReplicas 14 (currently 6)" in found(
+    assert "6 more replicas (6 → 12) with maxReplicas 14 (currently 6)" in describe(
         queue, observation(scale(6), series(14_000))
     )
     least = hpa(external_metric(average_milli=1000), replicas_min=4)
     past = history((2, -15))
-    assert "2 fewer replicas (4 → 2) with minReplicas 2 (currently 4)" in found(
+    assert "2 fewer replicas (4 → 2) with minReplicas 2 (currently 4)" in describe(
         least, observation(scale(4), series(2000)), past
     )
-    nothing = found(least, observation(scale(4), series(0)), history((0, -15)))
-    assert not any("minReplicas" in says for says in nothing)
+    nothing = describe(least, observation(scale(4), series(0)), history((0, -15)))
+    assert not any("minReplicas" in description for description in nothing)
 
 
 @pytest.mark.parametrize(
@@ -248,73 +252,77 @@ def test_wider_bounds_are_suggested() -> None:
     ],
 )
 def test_suggested_tolerance_has_fewest_digits(total_milli: int, tolerance: str) -> None:
-    asked = hpa(external_metric(value_milli=1_000_000), replicas_max=20)
-    assert found(asked, observation(scale(10), series(total_milli)), history((10, -15)))[-1] == (
+    autoscaler = hpa(external_metric(value_milli=1_000_000), replicas_max=20)
+    assert describe(autoscaler, observation(scale(10), series(total_milli)), history((10, -15)))[-1] == (
         f"1 more replica (10 → 11) with a tolerance of {tolerance} (currently 0.1)"
     )
 
 
 def test_only_one_tolerance_is_suggested() -> None:
     both = hpa(cpu(60), external_metric(value_milli=1000), replicas_max=20)
-    seen = observation(scale(10), usage(*[720] * 9), series(1080), pods=pods(10))
-    said = [says for says in found(both, seen, history((10, -15))) if "tolerance" in says]
-    assert said == ["1 more replica (10 → 11) with a tolerance of 0.06 (currently 0.1)"]
+    observed = observation(scale(10), usage(*[720] * 9), series(1080), pods=pods(10))
+    expected = [
+        description for description in describe(both, observed, history((10, -15))) if "tolerance" in description
+    ]
+    assert expected == ["1 more replica (10 → 11) with a tolerance of 0.06 (currently 0.1)"]
 
 
 def test_global_tolerance_is_suggested_without_gate() -> None:
-    asked = hpa(
+    autoscaler = hpa(
         cpu(60),
         behavior=behavior(up=rules(by_pods(4), tolerance=0.2)),
         settings=settings(configurable_tolerance=False),
         replicas_max=20,
     )
-    assert "1 more replica (10 → 11) with a tolerance of 0.08 (currently 0.1)" in found(
-        asked, observation(scale(10), usage(*[650] * 10)), history((10, -15))
+    assert "1 more replica (10 → 11) with a tolerance of 0.08 (currently 0.1)" in describe(
+        autoscaler, observation(scale(10), usage(*[650] * 10)), history((10, -15))
     )
 
 
 def test_per_hpa_tolerance_names_direction() -> None:
     loose = hpa(cpu(60), behavior=behavior(up=rules(by_pods(4), tolerance=0.2)), replicas_max=20)
-    assert "1 more replica (10 → 11) with a tolerance of 0.08 for scaleUp (currently 0.2)" in found(
+    assert "1 more replica (10 → 11) with a tolerance of 0.08 for scaleUp (currently 0.2)" in describe(
         loose, observation(scale(10), usage(*[650] * 10))
     )
     calm = hpa(cpu(60), behavior=behavior(up=rules(by_pods(4), tolerance=0.3), down=rules(by_pods(4), tolerance=0.2)))
-    assert "1 fewer replica (10 → 9) with a tolerance of 0.14 for scaleDown (currently 0.2)" in found(
+    assert "1 fewer replica (10 → 9) with a tolerance of 0.14 for scaleDown (currently 0.2)" in describe(
         calm, observation(scale(10), usage(*[510] * 10)), history((9, -15))
     )
 
 
 def test_count_is_not_predicted_without_metrics() -> None:
-    assert found(hpa(replicas_max=5), observation(scale(9), pods=())) == [
+    assert describe(hpa(replicas_max=5), observation(scale(9), pods=())) == [
         "metrics would apply with maxReplicas 9 (currently 5)"
     ]
-    assert found(hpa(replicas_min=3), observation(scale(2), pods=())) == [
+    assert describe(hpa(replicas_min=3), observation(scale(2), pods=())) == [
         "metrics would apply with minReplicas 2 (currently 3)"
     ]
-    assert found(hpa(replicas_min=2), observation(scale(0), pods=())) == [
+    assert describe(hpa(replicas_min=2), observation(scale(0), pods=())) == [
         "autoscaling resumes if you scale the target to 2 replicas"
     ]
 
 
 def test_removing_failed_metric_is_suggested() -> None:
-    asked = hpa(cpu(60), external_metric(average_milli=1000))
-    seen = observation(scale(8), usage(*[300] * 8), series())
-    assert found(asked, seen, history((4, -15))) == ["4 replicas if external backlog were removed from the HPA"]
-    other_way_round = hpa(*reversed(asked.metrics))
-    seen = replace(seen, readings=tuple(reversed(seen.readings)))
-    assert found(other_way_round, seen, history((4, -15))) == [
+    autoscaler = hpa(cpu(60), external_metric(average_milli=1000))
+    observed = observation(scale(8), usage(*[300] * 8), series())
+    assert describe(autoscaler, observed, history((4, -15))) == [
+        "4 replicas if external backlog were removed from the HPA"
+    ]
+    other_way_round = hpa(*reversed(autoscaler.metrics))
+    observed = replace(observed, readings=tuple(reversed(observed.readings)))
+    assert describe(other_way_round, observed, history((4, -15))) == [
         "4 replicas if external backlog were removed from the HPA"
     ]
 
 
 def test_enabling_disabled_direction_is_suggested() -> None:
-    asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), select="Disabled")))
-    assert "2 more replicas (3 → 5) with selectPolicy Max for scaleUp (currently Disabled)" in found(
-        asked, observation(scale(3), usage(1600, 1600, 1600))
+    autoscaler = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), select="Disabled")))
+    assert "2 more replicas (3 → 5) with selectPolicy Max for scaleUp (currently Disabled)" in describe(
+        autoscaler, observation(scale(3), usage(1600, 1600, 1600))
     )
-    asked = hpa(cpu(60), behavior=behavior(down=rules(by_pods(2), select="Disabled")))
-    assert "2 fewer replicas (9 → 7) with selectPolicy Max for scaleDown (currently Disabled)" in found(
-        asked, observation(scale(9), usage(*[300] * 9)), history((5, -15))
+    autoscaler = hpa(cpu(60), behavior=behavior(down=rules(by_pods(2), select="Disabled")))
+    assert "2 fewer replicas (9 → 7) with selectPolicy Max for scaleDown (currently Disabled)" in describe(
+        autoscaler, observation(scale(9), usage(*[300] * 9)), history((5, -15))
     )
 
 
@@ -330,58 +338,58 @@ def test_enabling_disabled_direction_is_suggested() -> None:
     ],
 )
 def test_inapplicable_change_is_skipped(change: Change) -> None:
-    moment = SyncInputs(hpa(cpu(60), cpu(70)), observation(scale(3), usage(600, 600, 600)), REMEMBERED, now())
-    assert apply_changes(moment, (change,)) == moment
-    unread = replace(moment, observation=observation(ScaleFailure("no such target")))
+    inputs = SyncInputs(hpa(cpu(60), cpu(70)), observation(scale(3), usage(600, 600, 600)), HISTORY, now())
+    assert apply_changes(inputs, (change,)) == inputs
+    unread = replace(inputs, observation=observation(ScaleFailure("no such target")))
     assert apply_changes(unread, (ScaleTarget(5), SetMetricTotal(0, 1000))) == unread
 
 
 def test_long_history_does_not_truncate_search() -> None:
-    asked = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), by_pods(1, 1800)), down=rules(by_pods(1, 900))))
+    autoscaler = hpa(cpu(60), behavior=behavior(up=rules(by_pods(2), by_pods(1, 1800)), down=rules(by_pods(1, 900))))
     spent = history((3, -15), ups=tuple(event(1, -7 * number - 0.5) for number in range(120)))
-    moment = SyncInputs(asked, observation(scale(3), usage(1600, 1600, 1600)), spent, now())
-    assert find_alternatives(moment, moment.decide()).complete
+    inputs = SyncInputs(autoscaler, observation(scale(3), usage(1600, 1600, 1600)), spent, now())
+    assert find_alternatives(inputs, inputs.decide()).complete
 
 
-def goes_on(moment: SyncInputs, *, after_s: float) -> SyncInputs:
+def next_sync(inputs: SyncInputs, *, after_s: float) -> SyncInputs:
     """Return the inputs of the next sync, after applying this sync's writes."""
-    decision = moment.decide()
+    decision = inputs.decide()
     write = Written() if decision.rescales else None
-    concluded = conclude(moment.autoscaler, moment.observation.status, decision, write, moment.now)
-    seen = replace(moment.observation, status=concluded.status)
-    if isinstance(seen.scale, Scale) and concluded.scaled_to is not None:
+    concluded = conclude(inputs.autoscaler, inputs.observation.status, decision, write, inputs.now)
+    observed = replace(inputs.observation, status=concluded.status)
+    if isinstance(observed.scale, Scale) and concluded.scaled_to is not None:
         has = concluded.scaled_to
-        seen = replace(seen, scale=replace(seen.scale, replicas=has, status_replicas=has))
-    at = Now(*(clock_ns + round(after_s * NANOSECONDS) for clock_ns in (moment.now.wall_ns, moment.now.monotonic_ns)))
-    return SyncInputs(moment.autoscaler, seen, concluded.history, at)
+        observed = replace(observed, scale=replace(observed.scale, replicas=has, status_replicas=has))
+    at = Now(*(clock_ns + round(after_s * NANOSECONDS) for clock_ns in (inputs.now.wall_ns, inputs.now.monotonic_ns)))
+    return SyncInputs(inputs.autoscaler, observed, concluded.history, at)
 
 
-def check_as_life_goes_on(moment: SyncInputs) -> None:
+def check_predictions(inputs: SyncInputs) -> None:
     """Compare the predictions with a sequence of real syncs."""
-    decision = moment.decide()
-    soon = goes_on(moment, after_s=1e-9)
+    decision = inputs.decide()
+    soon = next_sync(inputs, after_s=1e-9)
     steady = soon.decide().desired == decision.desired
     when_ns: int | None = None
-    for one in find_alternatives(moment, decision).found:
-        kinds, first, last = [type(change) for change in one.changes], one.changes[0], one.changes[-1]
+    for item in find_alternatives(inputs, decision).found:
+        kinds, first, last = [type(change) for change in item.changes], item.changes[0], item.changes[-1]
         if not decision.rescales and isinstance(first, AdvanceTime) and kinds == [AdvanceTime, SetMetricTotal]:
             # A sustained value starts at the next sync and takes effect when the window ends.
             moved = apply_changes(soon, (last,))
             if first.by_ns > 1:
-                assert moved.decide().desired == decision.desired, one
-                moved = goes_on(moved, after_s=first.by_ns / NANOSECONDS)
-            assert moved.decide().desired == one.desired, one
-            assert apply_changes(soon, one.unless[1:]).decide().desired == decision.desired, one
+                assert moved.decide().desired == decision.desired, item
+                moved = next_sync(moved, after_s=first.by_ns / NANOSECONDS)
+            assert moved.decide().desired == item.desired, item
+            assert apply_changes(soon, item.unless[1:]).decide().desired == decision.desired, item
         elif when_ns is None and isinstance(last, AdvanceTime) and kinds in ([AdvanceTime], [ScaleTarget, AdvanceTime]):
             when_ns = last.by_ns
     if decision.path is not Path.METRICS or not steady:
         return
     # The count must not change earlier than predicted.
     for _ in range(80):
-        if when_ns is not None and soon.now.wall_ns - moment.now.wall_ns >= when_ns:
+        if when_ns is not None and soon.now.wall_ns - inputs.now.wall_ns >= when_ns:
             break
-        assert soon.decide().desired == decision.desired, (when_ns, soon.now.wall_ns - moment.now.wall_ns)
-        soon = goes_on(soon, after_s=15)
+        assert soon.decide().desired == decision.desired, (when_ns, soon.now.wall_ns - inputs.now.wall_ns)
+        soon = next_sync(soon, after_s=15)
 
 
 # --- properties ----------------------------------------------------------------------------------
@@ -409,7 +417,7 @@ _PODS = st.builds(
 def busy_worlds(draw: st.DrawFn) -> World:
     """Generate HPAs with mixed pod states, metric types and histories."""
     count = draw(st.integers(1, 8))
-    listed: tuple[Pod, ...] = tuple(pod(f"web-{index}", **draw(_PODS)) for index in range(count))
+    target_pods: tuple[Pod, ...] = tuple(pod(f"web-{index}", **draw(_PODS)) for index in range(count))
     metrics: list[MetricSpec] = draw(st.lists(_METRICS, min_size=1, max_size=2))
     readings: list[Reading] = []
     for metric in metrics:
@@ -430,15 +438,15 @@ def busy_worlds(draw: st.DrawFn) -> World:
         behavior=draw(st.none() | BEHAVIORS),
         settings=settings(tolerance=draw(st.sampled_from((0.0, 0.1, 0.3)))),
     )
-    return World(autoscaler, observation(scale(count), *readings, pods=listed, status=status()), draw(HISTORIES))
+    return World(autoscaler, observation(scale(count), *readings, pods=target_pods, status=status()), draw(HISTORIES))
 
 
 @profile(120)
 @given(busy_worlds() | orderly_worlds())
 def test_alternatives_match_real_syncs(world: World) -> None:
-    moment = SyncInputs(world.autoscaler, world.observation, world.history, now())
-    check(moment)
-    check_as_life_goes_on(moment)
+    inputs = SyncInputs(world.autoscaler, world.observation, world.history, now())
+    check(inputs)
+    check_predictions(inputs)
 
 
 @profile(30)
@@ -450,10 +458,10 @@ def test_alternatives_hold_for_extreme_inputs(world: World) -> None:
 @profile(20)
 @given(busy_worlds())
 def test_verify_rejects_wrong_outcome(world: World) -> None:
-    moment = SyncInputs(world.autoscaler, world.observation, world.history, now())
-    for one in find_alternatives(moment, moment.decide()).found:
-        assert verify(moment, one)
-        if one.desired is not None:
-            assert not verify(moment, replace(one, desired=one.desired + 1))
-        if one.unless:
-            assert not verify(moment, replace(one, unless=one.changes))
+    inputs = SyncInputs(world.autoscaler, world.observation, world.history, now())
+    for item in find_alternatives(inputs, inputs.decide()).found:
+        assert verify(inputs, item)
+        if item.desired is not None:
+            assert not verify(inputs, replace(item, desired=item.desired + 1))
+        if item.unless:
+            assert not verify(inputs, replace(item, unless=item.changes))

@@ -26,14 +26,14 @@ from tests.support.builders import (
     usage_item,
 )
 
-REMEMBERED = history((3, -15))
+HISTORY = history((3, -15))
 WITH_PROXY = pods(3, requests=requests(container(), container("proxy")))
 AMONG_OTHERS = usage_item("web-0", {"agent": {"cpu": 5000}, "app": {"cpu": 600}, "proxy": {"memory": 5000}})
 WITH_OTHERS = pods(3, requests=requests(container("agent"), container(), container("proxy")))
 
 
 @pytest.mark.parametrize(
-    ("asked", "seen"),
+    ("metric", "observed"),
     [
         (cpu(60), observation(scale(3), usage(600, 600, 600, others={"gone": 900}), pods=pods(3))),
         (cpu(60), observation(scale(3), usage(600, 600, 600, containers=("app", "proxy")), pods=WITH_PROXY)),
@@ -48,10 +48,10 @@ WITH_OTHERS = pods(3, requests=requests(container("agent"), container(), contain
     ],
     ids=["deleted pod", "several containers", "container metric"],
 )
-def test_thresholds_use_only_counted_samples(asked: MetricSpec, seen: Observation) -> None:
-    name = "average CPU of container app" if isinstance(asked, ContainerResourceMetric) else "average CPU"
-    moment = SyncInputs(hpa(asked), seen, REMEMBERED, now())
-    assert [one.description for one in find_alternatives(moment, moment.decide()).found] == [
+def test_thresholds_use_only_counted_samples(metric: MetricSpec, observed: Observation) -> None:
+    name = "average CPU of container app" if isinstance(metric, ContainerResourceMetric) else "average CPU"
+    inputs = SyncInputs(hpa(metric), observed, HISTORY, now())
+    assert [item.description for item in find_alternatives(inputs, inputs.decide()).found] == [
         f"1 more replica (3 → 4) if {name} rises above 66%",
         f"1 fewer replica (3 → 2) if {name} stays below 41% for 5 min",
     ]
@@ -60,17 +60,17 @@ def test_thresholds_use_only_counted_samples(asked: MetricSpec, seen: Observatio
 def test_pod_with_incomplete_sample_is_missing() -> None:
     in_part = usage_item("web-3", {"app": {"cpu": 9000}, "proxy": {"memory": 1}})
     reading = ResourceReading((*usage(600, 600, 600, containers=("app", "proxy")).items, in_part))
-    listed = pods(4, requests=requests(container(), container("proxy")))
-    moment = SyncInputs(hpa(cpu(60)), observation(scale(4), reading, pods=listed), history((4, -15)), now())
-    assert [one.description for one in find_alternatives(moment, moment.decide()).found] == [
+    target_pods = pods(4, requests=requests(container(), container("proxy")))
+    inputs = SyncInputs(hpa(cpu(60)), observation(scale(4), reading, pods=target_pods), history((4, -15)), now())
+    assert [item.description for item in find_alternatives(inputs, inputs.decide()).found] == [
         "1 more replica (4 → 5) if average CPU rises above 89%",
         "1 fewer replica (4 → 3) if average CPU stays below 28% for 5 min",
     ]
 
 
 def test_raw_average_includes_unknown_pods() -> None:
-    seen = observation(scale(3), samples(700, 700, 700, others={"gone": 700}), pods=pods(3))
-    other = apply_changes(SyncInputs(hpa(pods_metric(700)), seen, REMEMBERED, now()), (SetMetricTotal(0, 4000),))
+    observed = observation(scale(3), samples(700, 700, 700, others={"gone": 700}), pods=pods(3))
+    other = apply_changes(SyncInputs(hpa(pods_metric(700)), observed, HISTORY, now()), (SetMetricTotal(0, 4000),))
     assert values(other.observation.readings[0]) == {"web-0": 1000, "web-1": 1000, "web-2": 1000, "gone": 1000}
 
 
@@ -88,7 +88,7 @@ def values(reading: Reading) -> dict[str, int]:
 
 
 @pytest.mark.parametrize(
-    ("asked", "reading", "spread"),
+    ("metric", "reading", "spread"),
     [
         (pods_metric(700), samples(700, 700, 700, 500), (334, 333, 333)),
         (pods_metric(700), samples(300, 600, 900, 500), (167, 333, 500)),
@@ -98,9 +98,9 @@ def values(reading: Reading) -> dict[str, int]:
     ],
     ids=["equal", "proportional", "zero", "negative", "several containers"],
 )
-def test_total_is_distributed_exactly(asked: MetricSpec, reading: Reading, spread: tuple[int, ...]) -> None:
+def test_total_is_distributed_exactly(metric: MetricSpec, reading: Reading, spread: tuple[int, ...]) -> None:
     failed = pod("web-3", phase="Failed", requests=WITH_PROXY[0].requests)
-    seen = observation(scale(4), reading, pods=(*WITH_PROXY, failed))
-    other = apply_changes(SyncInputs(hpa(asked), seen, REMEMBERED, now()), (SetMetricTotal(0, 1000),))
+    observed = observation(scale(4), reading, pods=(*WITH_PROXY, failed))
+    other = apply_changes(SyncInputs(hpa(metric), observed, HISTORY, now()), (SetMetricTotal(0, 1000),))
     names = ("web-0", "web-1", "web-2", "web-3")
     assert values(other.observation.readings[0]) == dict(zip(names, (*spread, 500), strict=True))

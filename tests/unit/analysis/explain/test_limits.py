@@ -52,33 +52,33 @@ CASES: Final[dict[str, tuple[Autoscaler, Observation, History, tuple[str, ...]]]
 }
 
 
-@pytest.mark.parametrize(("autoscaler", "seen", "past", "said"), CASES.values(), ids=CASES)
+@pytest.mark.parametrize(("autoscaler", "observed", "past", "expected"), CASES.values(), ids=CASES)
 def test_windows_policies_and_bounds(
-    autoscaler: Autoscaler, seen: Observation, past: History, said: tuple[str, ...]
+    autoscaler: Autoscaler, observed: Observation, past: History, expected: tuple[str, ...]
 ) -> None:
-    lines = explain_sync(SyncInputs(autoscaler, seen, past, now()), None, search=False).windows
-    for fragment, line in zip(said, lines, strict=True):
+    lines = explain_sync(SyncInputs(autoscaler, observed, past, now()), None, search=False).windows
+    for fragment, line in zip(expected, lines, strict=True):
         assert fragment in line
 
 
 @pytest.mark.parametrize(
-    ("backlog_milli", "said"),
+    ("backlog_milli", "expected"),
     [(1000, "raised to minReplicas 3"), (3000, "3 is within range"), (9000, "9 becomes 4")],
 )
-def test_bounds_when_scaling_from_zero(backlog_milli: int, said: str) -> None:
+def test_bounds_when_scaling_from_zero(backlog_milli: int, expected: str) -> None:
     raised = hpa(
         external_metric(average_milli=1000),
         replicas_min=3,
         behavior=behavior(up=rules(by_pods(4))),
         settings=settings(scale_to_zero=True),
     )
-    seen = observation(scale(0), series(backlog_milli), status=status(condition("ScaledToZero")))
-    told = explain_sync(SyncInputs(raised, seen, history((0, -15)), now()), None, search=False).windows
-    assert said in told[-1]
+    observed = observation(scale(0), series(backlog_milli), status=status(condition("ScaledToZero")))
+    lines = explain_sync(SyncInputs(raised, observed, history((0, -15)), now()), None, search=False).windows
+    assert expected in lines[-1]
 
 
 @pytest.mark.parametrize(
-    ("autoscaler", "seen", "said"),
+    ("autoscaler", "observed", "expected"),
     [
         (
             hpa(cpu(60), behavior=behavior(up=rules(by_pods(2)), down=rules(by_pods(2), select="Disabled"))),
@@ -107,6 +107,6 @@ def test_bounds_when_scaling_from_zero(backlog_milli: int, said: str) -> None:
         ),
     ],
 )
-def test_summary_names_active_limit(autoscaler: Autoscaler, seen: Observation, said: str) -> None:
-    past = history((3 if seen is BUSY else 5, -15))
-    assert said in explain_sync(SyncInputs(autoscaler, seen, past, now()), Written(), search=False).summary
+def test_summary_names_active_limit(autoscaler: Autoscaler, observed: Observation, expected: str) -> None:
+    past = history((3 if observed is BUSY else 5, -15))
+    assert expected in explain_sync(SyncInputs(autoscaler, observed, past, now()), Written(), search=False).summary

@@ -46,14 +46,14 @@ CASES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
 }
 
 
-@pytest.mark.parametrize(("metric", "reading", "pods", "said"), CASES.values(), ids=CASES)
-def test_suggested_fix(metric: MetricSpec, reading: Reading, pods: tuple[Pod, ...], said: str) -> None:
-    moment = SyncInputs(hpa(metric), observation(scale(1), reading, pods=pods), history((1, -15)), now())
-    [told] = explain_sync(moment, None, search=False).metrics
-    assert told.error
-    assert said in told.remedy if said else not told.remedy
+@pytest.mark.parametrize(("metric", "reading", "pods", "expected"), CASES.values(), ids=CASES)
+def test_suggested_fix(metric: MetricSpec, reading: Reading, pods: tuple[Pod, ...], expected: str) -> None:
+    inputs = SyncInputs(hpa(metric), observation(scale(1), reading, pods=pods), history((1, -15)), now())
+    [explanation] = explain_sync(inputs, None, search=False).metrics
+    assert explanation.error
+    assert expected in explanation.remedy if expected else not explanation.remedy
 
 
 def test_healthy_metric_has_no_fix() -> None:
-    moment = SyncInputs(hpa(cpu(60)), observation(scale(1), usage(300)), history((1, -15)), now())
-    assert explain_sync(moment, None, search=False).metrics[0].remedy == ""
+    inputs = SyncInputs(hpa(cpu(60)), observation(scale(1), usage(300)), history((1, -15)), now())
+    assert explain_sync(inputs, None, search=False).metrics[0].remedy == ""

@@ -26,13 +26,13 @@ _TEXTS = ("labels", "annotations", "matchLabels")
 SCALE_TO_ZERO = Gates(scale_to_zero=True)
 
 
-class Gone(enum.Enum):
+class Sentinel(enum.Enum):
     """A change that removes a field."""
 
-    GONE = enum.auto()
+    REMOVE = enum.auto()
 
 
-GONE = Gone.GONE
+REMOVE = Sentinel.REMOVE
 
 
 def v2(changes: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -43,7 +43,7 @@ def v2(changes: Mapping[str, Any] | None = None) -> dict[str, Any]:
         target = manifest
         for parent in parents:
             target = target.setdefault(parent, {})
-        if value is GONE:
+        if value is REMOVE:
             target.pop(last, None)
         else:
             target[last] = copy.deepcopy(value)
@@ -66,32 +66,32 @@ def metric(source: str, target: Mapping[str, Any], **fields: Any) -> dict[str, A
     return {"type": source[0].upper() + source[1:], source: {**fields, "target": dict(target)}}
 
 
-def loaded(manifest: Any) -> Document:
+def parse(manifest: Any) -> Document:
     (document,) = parse_documents("web.json", json.dumps(manifest).encode())
     assert isinstance(document, Document)
     return document
 
 
-def outcome(manifest: Any, gates: Gates | None = None) -> Admission | DecodeFailure:
-    return admit(loaded(manifest), gates or Gates())
+def try_admit(manifest: Any, gates: Gates | None = None) -> Admission | DecodeFailure:
+    return admit(parse(manifest), gates or Gates())
 
 
-def admitted(manifest: Any, gates: Gates | None = None) -> Admission:
+def admit_manifest(manifest: Any, gates: Gates | None = None) -> Admission:
     """Admit a manifest that must be decodable."""
-    found = outcome(manifest, gates)
+    found = try_admit(manifest, gates)
     assert isinstance(found, Admission), found
     return found
 
 
 def errors(manifest: Any, gates: Gates | None = None) -> list[tuple[str, str]]:
     """Return the sorted (field, error type) pairs, without the `FieldValue` prefix."""
-    problems = admitted(manifest, gates).errors
+    problems = admit_manifest(manifest, gates).errors
     return sorted((format_path(problem.path), problem.kind.removeprefix("FieldValue")) for problem in problems)
 
 
 def as_stored(manifest: Any, gates: Gates | None = None) -> dict[str, Any]:
     """Return the stored form of a manifest that must be valid."""
-    found = admitted(manifest, gates)
+    found = admit_manifest(manifest, gates)
     assert not found.errors, found.errors
     return found.stored
 
@@ -109,9 +109,9 @@ def without_empty(value: Any) -> Any:
     return value
 
 
-def check_advice(manifest: dict[str, Any], expected: list[tuple[str, str]], fragment: str = "") -> None:
+def assert_warnings(manifest: dict[str, Any], expected: list[tuple[str, str]], fragment: str = "") -> None:
     """Assert that a valid manifest gets exactly these (code, field) warnings, and that one contains `fragment`."""
     assert errors(manifest) == []
-    warnings = check_manifest(admitted(manifest), Gates())
+    warnings = check_manifest(admit_manifest(manifest), Gates())
     assert sorted((warning.code, format_path(warning.path)) for warning in warnings) == sorted(expected)
     assert fragment in "\n".join(warning.message for warning in warnings)

@@ -9,7 +9,7 @@ from controller.analysis.lint.convert import ANNOTATIONS
 from controller.analysis.lint.load import Document, parse_documents
 from controller.analysis.lint.tree import format_path
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import admitted, as_stored, errors, metric, outcome, v1, v2
+from tests.unit.analysis.lint.manifests import admit_manifest, as_stored, errors, metric, try_admit, v1, v2
 
 CPU_80 = metric("resource", {"type": "Utilization", "averageUtilization": 80}, name="cpu")
 DOUBLE = {"type": "Percent", "value": 100, "periodSeconds": 15}
@@ -122,7 +122,7 @@ def test_missing_v1_target_is_invalid_zero(annotated: dict[str, Any], expected: 
 
 
 def test_v1_errors_have_v2_paths_and_v1_lines() -> None:
-    admission = admitted(v1({"spec.targetCPUUtilizationPercentage": 0}))
+    admission = admit_manifest(v1({"spec.targetCPUUtilizationPercentage": 0}))
     (problem,) = admission.errors
     assert format_path(problem.path) == "spec.metrics[0].resource.target.averageUtilization"
     (document,) = parse_documents(
@@ -141,9 +141,9 @@ spec:
 """,
     )
     assert isinstance(document, Document)
-    of_everything = admit(document, Gates())
-    assert isinstance(of_everything, Admission)
-    assert {(format_path(problem.path), of_everything.line(problem.path)) for problem in of_everything.errors} == {
+    result = admit(document, Gates())
+    assert isinstance(result, Admission)
+    assert {(format_path(problem.path), result.line(problem.path)) for problem in result.errors} == {
         ("spec.maxReplicas", 11),
         ("spec.metrics[0].pods", 7),
         ("spec.metrics[1].resource.target.averageUtilization", 7),
@@ -183,7 +183,7 @@ def test_identical_owner_references_are_deduplicated() -> None:
 def test_invalid_metrics_annotation_is_ignored(text: str) -> None:
     manifest = v1({"spec.targetCPUUtilizationPercentage": 80}, metrics=text)
     assert as_stored(manifest)["spec"]["metrics"] == [CPU_80]
-    conversion = admitted(manifest).conversion
+    conversion = admit_manifest(manifest).conversion
     assert conversion is not None
     assert list(conversion.ignored) == ["autoscaling.alpha.kubernetes.io/metrics"]
 
@@ -281,7 +281,7 @@ def test_integral_float_is_accepted_as_integer() -> None:
 
 
 @pytest.mark.parametrize(
-    ("changes", "path", "words"),
+    ("changes", "path", "fragment"),
     [
         ({"spec.maxReplicas": "5"}, "spec.maxReplicas", "remove the quotes"),
         ({"spec.maxReplicas": 5.5}, "spec.maxReplicas", "fraction"),
@@ -308,18 +308,18 @@ def test_integral_float_is_accepted_as_integer() -> None:
         ({"kind": "HorizontalPodAutoScaler"}, "kind", "use HorizontalPodAutoscaler"),
     ],
 )
-def test_undecodable(changes: dict[str, Any], path: str, words: str) -> None:
-    refused = outcome(v2(changes))
-    assert isinstance(refused, DecodeFailure)
-    (mismatch,) = refused.mismatches
+def test_undecodable(changes: dict[str, Any], path: str, fragment: str) -> None:
+    failure = try_admit(v2(changes))
+    assert isinstance(failure, DecodeFailure)
+    (mismatch,) = failure.mismatches
     assert format_path(mismatch.path) == path
-    assert words in mismatch.message
+    assert fragment in mismatch.message
 
 
 def test_all_mismatches_are_reported() -> None:
-    refused = outcome(v2({"spec.maxReplicas": "5", "spec.minReplicas": [], "metadata": []}))
-    assert isinstance(refused, DecodeFailure)
-    assert [format_path(mismatch.path) for mismatch in refused.mismatches] == [
+    failure = try_admit(v2({"spec.maxReplicas": "5", "spec.minReplicas": [], "metadata": []}))
+    assert isinstance(failure, DecodeFailure)
+    assert [format_path(mismatch.path) for mismatch in failure.mismatches] == [
         "metadata",
         "spec.minReplicas",
         "spec.maxReplicas",
@@ -327,7 +327,7 @@ def test_all_mismatches_are_reported() -> None:
 
 
 def test_keys_are_case_sensitive() -> None:
-    admission = admitted(v2({"spec.MinReplicas": 5, "metadata.Labels": 5}))
+    admission = admit_manifest(v2({"spec.MinReplicas": 5, "metadata.Labels": 5}))
     assert admission.stored["spec"]["minReplicas"] == 2
     assert [format_path(field.path) for field in admission.unknown] == ["metadata.Labels", "spec.MinReplicas"]
 
@@ -335,6 +335,6 @@ def test_keys_are_case_sensitive() -> None:
 def test_replica_counts_are_int32() -> None:
     for field in ("minReplicas", "maxReplicas"):
         for fitting in (2**31 - 1, -(2**31)):
-            assert isinstance(outcome(v2({f"spec.{field}": fitting})), Admission)
+            assert isinstance(try_admit(v2({f"spec.{field}": fitting})), Admission)
         for beyond in (2**31, -(2**31) - 1):
-            assert isinstance(outcome(v2({f"spec.{field}": beyond})), DecodeFailure)
+            assert isinstance(try_admit(v2({f"spec.{field}": beyond})), DecodeFailure)

@@ -9,7 +9,7 @@ from controller.analysis.lint import render
 from controller.analysis.lint.lint import LintResult, has_errors, lint
 from controller.analysis.lint.load import parse_documents
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import GONE, as_stored, v2
+from tests.unit.analysis.lint.manifests import REMOVE, as_stored, v2
 
 TEXT = """\
 apiVersion: apps/v1
@@ -77,7 +77,7 @@ def test_json_output() -> None:
     assert [detail["line"] for detail in invalid["details"]] == [16, 16, 13]
     assert (invalid["file"], invalid["line"], invalid["name"]) == ("web.yaml", 6, "shop/web")
     assert invalid["defaulted"] is None
-    assert [advice["kind"] for advice in invalid["advice"]] == ["unknown-field"]
+    assert [warning["kind"] for warning in invalid["advice"]] == ["unknown-field"]
     assert "message" not in invalid
     for undecodable in (broken, typed, without_kind):
         assert undecodable["errors"] == [["", "Undecodable"]]
@@ -158,16 +158,16 @@ def test_duplicate_key_warns_and_last_value_wins() -> None:
 
 
 def test_unknown_autoscaling_kind_is_an_error() -> None:
-    for kind, words in (
+    for kind, fragment in (
         ("HPA", "correct the apiVersion for HPA"),
         ("horizontalpodautoscaler", "use HorizontalPodAutoscaler"),
         ("HorizontalPodAutoscalerList", "needs a list of items"),
     ):
         (result,) = _lint(json.dumps(v2({"kind": kind})))
         assert result.undecodable
-        assert result.errors[0].message.endswith(words)
+        assert result.errors[0].message.endswith(fragment)
     assert _lint(json.dumps(v2({"kind": "Scale"}))) == []
-    (result,) = _lint(json.dumps(v2({"kind": GONE})))
+    (result,) = _lint(json.dumps(v2({"kind": REMOVE})))
     assert "kind is missing" in result.errors[0].message
 
 

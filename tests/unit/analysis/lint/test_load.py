@@ -18,12 +18,12 @@ from controller.analysis.lint.load import (
 from controller.analysis.lint.tree import find, nearest_line
 
 
-def _shown(text: str | bytes) -> list[tuple[str, int]]:
+def _parse(text: str | bytes) -> list[tuple[str, int]]:
     """Return the kind or error message of each document, with its line."""
-    return [_show(item) for item in parse_documents("file", text.encode() if isinstance(text, str) else text)]
+    return [_describe(item) for item in parse_documents("file", text.encode() if isinstance(text, str) else text)]
 
 
-def _show(item: Loaded) -> tuple[str, int]:
+def _describe(item: Loaded) -> tuple[str, int]:
     return (item.kind, item.line) if isinstance(item, Document) else (item.message, item.line)
 
 
@@ -55,14 +55,14 @@ def _show(item: Loaded) -> tuple[str, int]:
     ],
 )
 def test_documents(text: str, expected: list[tuple[str, int]]) -> None:
-    assert _shown(text) == expected
+    assert _parse(text) == expected
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
 def test_utf16_with_bom(encoding: str) -> None:
     yaml = "kind: Ä\r\nb: 1\r\n---\r\nkind: B\r\n"
-    assert _shown(f"\ufeff{yaml}".encode(encoding)) == [("Ä", 1), ("B", 4)]
-    assert _shown('\ufeff{"kind": "A"}\n{"kind": "B"}'.encode(encoding)) == [("A", 1), ("B", 2)]
+    assert _parse(f"\ufeff{yaml}".encode(encoding)) == [("Ä", 1), ("B", 4)]
+    assert _parse('\ufeff{"kind": "A"}\n{"kind": "B"}'.encode(encoding)) == [("A", 1), ("B", 2)]
 
 
 @pytest.mark.parametrize(
@@ -76,8 +76,8 @@ def test_utf16_with_bom(encoding: str) -> None:
     ],
 )
 def test_bom_in_concatenated_files_is_skipped(before: str, line: int) -> None:
-    assert _shown(f"{before}\ufeffkind: B\nb: 1\n") == [("A", 1), ("B", line)]
-    assert _shown(f"{before}\ufeff---\nkind: B\nb: 1\n") == [("A", 1), ("B", line + 1)]
+    assert _parse(f"{before}\ufeffkind: B\nb: 1\n") == [("A", 1), ("B", line)]
+    assert _parse(f"{before}\ufeff---\nkind: B\nb: 1\n") == [("A", 1), ("B", line + 1)]
 
 
 def test_lists_are_expanded() -> None:
@@ -92,7 +92,7 @@ items:
 ---
 {kind: List}
 """
-    assert [kind for kind, _ in _shown(text)] == [
+    assert [kind for kind, _ in _parse(text)] == [
         "A",
         "expected an object with apiVersion and kind, found null",
         "HorizontalPodAutoscaler",
@@ -105,7 +105,7 @@ items:
 
 
 @pytest.mark.parametrize(
-    ("of_list", "item", "api_version", "kind"),
+    ("list_kind", "item", "api_version", "kind"),
     [
         ("HorizontalPodAutoscalerList", "{a: b}", "autoscaling/v2", "HorizontalPodAutoscaler"),
         ("HorizontalPodAutoscalerList", "{apiVersion: v1}", "v1", "HorizontalPodAutoscaler"),
@@ -113,14 +113,14 @@ items:
         ("List", "{a: b}", "", ""),
     ],
 )
-def test_items_inherit_kind_from_typed_list(of_list: str, item: str, api_version: str, kind: str) -> None:
-    (found,) = parse_documents("file", f"{{apiVersion: autoscaling/v2, kind: {of_list}, items: [{item}]}}".encode())
+def test_items_inherit_kind_from_typed_list(list_kind: str, item: str, api_version: str, kind: str) -> None:
+    (found,) = parse_documents("file", f"{{apiVersion: autoscaling/v2, kind: {list_kind}, items: [{item}]}}".encode())
     assert isinstance(found, Document)
     assert (found.api_version, found.kind) == (api_version, kind)
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "words"),
+    ("text", "line", "fragment"),
     [
         ('{"kind": "A"}\n---\n{"b": [}\n', 3, "invalid YAML: did not find expected node content"),
         ('{"kind": "A"}\nb: [}\n', 2, "invalid YAML: did not find expected node content"),
@@ -128,14 +128,14 @@ def test_items_inherit_kind_from_typed_list(of_list: str, item: str, api_version
         ("kind: A\n---\n{b: [}\n", 3, "invalid YAML: did not find expected node content"),
     ],
 )
-def test_json_error_is_reported_only_for_json_input(text: str, line: int, words: str) -> None:
-    first, second = _shown(text)
+def test_json_error_is_reported_only_for_json_input(text: str, line: int, fragment: str) -> None:
+    first, second = _parse(text)
     assert first == ("A", 1)
-    assert (second[0][: len(words)], second[1]) == (words, line)
+    assert (second[0][: len(fragment)], second[1]) == (fragment, line)
 
 
 @pytest.mark.parametrize(
-    ("api_version", "kind", "words"),
+    ("api_version", "kind", "fragment"),
     [
         ("", "List", "apiVersion is null"),
         ("v2", "List", "v2 has no kind List"),
@@ -151,16 +151,16 @@ def test_json_error_is_reported_only_for_json_input(text: str, line: int, words:
         ("example.com/v1", "FooList", ""),
     ],
 )
-def test_list_kind_must_exist(api_version: str, kind: str, words: str) -> None:
+def test_list_kind_must_exist(api_version: str, kind: str, fragment: str) -> None:
     text = f"\napiVersion: {api_version}\nkind: {kind}\nitems:\n- kind: A\n"
-    (found,) = _shown(text)
-    assert words in found[0]
-    assert found == ("A", 5) or words
+    (found,) = _parse(text)
+    assert fragment in found[0]
+    assert found == ("A", 5) or fragment
 
 
 def test_nested_list_is_rejected() -> None:
     nested = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscalerList, items: []}"
-    found = _shown(
+    found = _parse(
         f"apiVersion: v1\nkind: List\nitems:\n- kind: A\n- {nested}\n"
         "- {kind: B, items: []}\n- kind: BList\n- {kind: CList, items: }\n"
     )
@@ -170,7 +170,7 @@ def test_nested_list_is_rejected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "words"),
+    ("text", "line", "fragment"),
     [
         ("a:\n\tb: 1\n", 2, "indent with spaces"),
         ("a: b\n\t\n", 2, "indent with spaces"),
@@ -206,9 +206,9 @@ def test_nested_list_is_rejected() -> None:
     ],
     ids=lambda value: str(value)[:30],
 )
-def test_undecodable(text: str, line: int, words: str) -> None:
+def test_undecodable(text: str, line: int, fragment: str) -> None:
     first = next(item for item in parse_documents("file", text.encode()) if isinstance(item, Undecodable))
-    assert words in first.message
+    assert fragment in first.message
     assert (first.file, first.line) == ("file", line)
     # Later documents are still parsed, except in a JSON stream.
     *_, last = parse_documents("file", f"{text}\n---\nkind: Z\n".encode())
@@ -217,12 +217,12 @@ def test_undecodable(text: str, line: int, words: str) -> None:
 
 
 def test_invalid_utf8_affects_only_its_document() -> None:
-    assert _shown(b"kind: A\n---\n# \xff\nkind: B\n---\nkind: C\n") == [
+    assert _parse(b"kind: A\n---\n# \xff\nkind: B\n---\nkind: C\n") == [
         ("A", 1),
         ("invalid UTF-8 byte 0xff; save the file as UTF-8", 3),
         ("C", 6),
     ]
-    assert _shown(b'{"kind": "A"}\n{"kind": "\xe4"}\n{"kind": "C"}') == [
+    assert _parse(b'{"kind": "A"}\n{"kind": "\xe4"}\n{"kind": "C"}') == [
         ("A", 1),
         ("invalid UTF-8 byte 0xe4; save the file as UTF-8", 2),
         ("C", 3),
@@ -255,7 +255,7 @@ def nested(levels: int, inner: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("lines", "refused"),
+    ("lines", "failure"),
     [
         ((f"&a {nested(100, '1')}", nested(99, "*a")), None),
         ((f"&a {nested(100, '1')}", nested(100, "*a")), 3),
@@ -267,9 +267,9 @@ def nested(levels: int, inner: str) -> str:
         ((nested(199, "&a 1"), nested(199, "*a")), None),
     ],
 )
-def test_aliases_count_towards_depth_limit(lines: tuple[str, ...], refused: int | None) -> None:
-    found = _shown("kind: A\n" + "".join(f"x{number}: {line}\n" for number, line in enumerate(lines)))
-    assert found == [("A", 1) if refused is None else ("invalid YAML: nested more than 200 levels deep", refused)]
+def test_aliases_count_towards_depth_limit(lines: tuple[str, ...], failure: int | None) -> None:
+    found = _parse("kind: A\n" + "".join(f"x{number}: {line}\n" for number, line in enumerate(lines)))
+    assert found == [("A", 1) if failure is None else ("invalid YAML: nested more than 200 levels deep", failure)]
 
 
 def test_siblings_do_not_count_towards_depth_limit() -> None:
@@ -302,7 +302,7 @@ def test_load_files_directories_and_stdin(tmp_path: Path) -> None:
     (tmp_path / "c.yml").write_text("kind: C")
     (tmp_path / "notes.txt").write_text("kind: D")
     found = load([str(tmp_path), "-", str(tmp_path / "notes.txt")], io.BytesIO(b"kind: E"))
-    assert [_show(item)[0] for item in found] == ["A", "B", "C", "E", "D"]
+    assert [_describe(item)[0] for item in found] == ["A", "B", "C", "E", "D"]
     assert [item.file for item in found][3] == "stdin"
 
 
@@ -339,14 +339,14 @@ def test_unreadable_path_is_named(tmp_path: Path) -> None:
     huge = tmp_path / "huge.yaml"
     with huge.open("wb") as file:
         file.truncate(FILE_BYTES_MAX + 1)
-    for path, words in (
+    for path, fragment in (
         (tmp_path / "none.yaml", "no such file"),
         (tmp_path / "empty", "no manifests"),
         (huge, "16 MiB"),
         (tmp_path / ("long" * 1000), "too long"),
         (tmp_path / "led" / "astray.yaml", "no such file"),
     ):
-        with pytest.raises(LoadError, match=words) as caught:
+        with pytest.raises(LoadError, match=fragment) as caught:
             load([str(path)], io.BytesIO())
         assert str(caught.value).startswith(f"{path}: ")
 

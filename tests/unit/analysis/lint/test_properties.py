@@ -25,7 +25,7 @@ from controller.analysis.lint.schema import (
 from controller.analysis.lint.tree import Node, Number
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import admitted, as_stored
+from tests.unit.analysis.lint.manifests import admit_manifest, as_stored
 
 BOUNDED = settings(
     max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
@@ -54,13 +54,13 @@ JSON = st.recursive(
 )
 
 
-def _fitting(kind: Kind) -> SearchStrategy[Any]:
+def _matching(kind: Kind) -> SearchStrategy[Any]:
     """Generate values that match a schema type."""
     match kind:
         case Record():
             return _record(kind)
         case ListOf():
-            return st.lists(_nearly(kind.item), max_size=3)
+            return st.lists(_mostly_matching(kind.item), max_size=3)
         case StringMap():
             return st.dictionaries(WORDS, WORDS, max_size=2)
         case Scalar.STRING | Scalar.TIME:
@@ -78,14 +78,14 @@ def _fitting(kind: Kind) -> SearchStrategy[Any]:
 def _record(kind: Record) -> SearchStrategy[Any]:
     needed = {name: field for name, field in kind.fields.items() if field.presence is Presence.ALWAYS}
     return st.fixed_dictionaries(
-        {name: _nearly(field.kind) for name, field in needed.items()},
-        optional={name: _nearly(field.kind) for name, field in kind.fields.items() if name not in needed},
+        {name: _mostly_matching(field.kind) for name, field in needed.items()},
+        optional={name: _mostly_matching(field.kind) for name, field in kind.fields.items() if name not in needed},
     )
 
 
-def _nearly(kind: Kind) -> SearchStrategy[Any]:
+def _mostly_matching(kind: Kind) -> SearchStrategy[Any]:
     """Generate mostly matching values, and occasionally arbitrary JSON."""
-    matching = _fitting(kind)
+    matching = _matching(kind)
     return st.integers(0, 60).flatmap(lambda roll: JSON if roll == 0 else matching)
 
 
@@ -106,7 +106,7 @@ def _autoscalers(version: str) -> SearchStrategy[Any]:
 
 
 PLAUSIBLE = _autoscalers(V2) | st.builds(
-    _annotated, _autoscalers(V1), _nearly(METRICS_V1), _nearly(AUTOSCALERS[V2].fields["spec"].kind)
+    _annotated, _autoscalers(V1), _mostly_matching(METRICS_V1), _mostly_matching(AUTOSCALERS[V2].fields["spec"].kind)
 )
 
 
@@ -182,7 +182,7 @@ def test_defaulting_is_idempotent(manifest: dict[str, Any], gates: Gates) -> Non
     _check([manifest, manifest], gates)
     stored = as_stored(manifest, gates)
     parse_spec(stored["spec"])
-    assert admitted(stored, gates).unknown == ()
+    assert admit_manifest(stored, gates).unknown == ()
     assert as_stored(stored, gates) == stored
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from controller.analysis.lint.rules.spec import check_manifest
 from controller.api.annotations import ANNOTATION, TEXT_MAX, Queries, get_queries, read_queries
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import admitted, metric, v2
+from tests.unit.analysis.lint.manifests import admit_manifest, metric, v2
 
 AVERAGE = {"type": "AverageValue", "averageValue": "10"}
 
@@ -68,7 +68,7 @@ def test_any_metric_name_round_trips(queries: dict[str, str]) -> None:
 
 def _json(text: str) -> str:
     """Quote a YAML string, escaping everything except ASCII letters and digits."""
-    return '"' + "".join(one if one.isascii() and one.isalnum() else f"\\U{ord(one):08x}" for one in text) + '"'
+    return '"' + "".join(item if item.isascii() and item.isalnum() else f"\\U{ord(item):08x}" for item in text) + '"'
 
 
 def test_get_queries_from_metadata() -> None:
@@ -96,8 +96,8 @@ def test_query_warnings(text: str, selector: dict[str, object] | None, expected:
     manifest = v2(
         {"metadata.annotations": {ANNOTATION: text}, "spec.metrics": [metric("pods", AVERAGE, metric=identifier)]}
     )
-    found = [one for one in check_manifest(admitted(manifest), Gates()) if one.path[-1] == ANNOTATION]
-    assert [one.code for one in found] == expected
+    found = [item for item in check_manifest(admit_manifest(manifest), Gates()) if item.path[-1] == ANNOTATION]
+    assert [item.code for item in found] == expected
 
 
 def test_object_and_external_queries_count_as_used() -> None:
@@ -112,4 +112,4 @@ def test_object_and_external_queries_count_as_used() -> None:
             ],
         }
     )
-    assert check_manifest(admitted(manifest), Gates()) == []
+    assert check_manifest(admit_manifest(manifest), Gates()) == []

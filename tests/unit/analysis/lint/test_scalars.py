@@ -44,7 +44,7 @@ def test_scalar(text: str) -> None:
     assert _plain(node) == {"value": _numbers(TABLE[text])}
 
 
-SENT = {
+NORMALIZED = {
     "3.0": "3", "1e1": "10", "0.3E+1": "3", "1.5": "1.5", "-0": "0", "1e20": "100000000000000000000", "1e21": "1e+21",
     "9223372036854775807": "9223372036854775807", "9223372036854775808": "9223372036854776000",
     "-9223372036854775808": "-9223372036854775808", "-9223372036854775809": "-9223372036854776000",
@@ -52,9 +52,9 @@ SENT = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("text", SENT, ids=lambda text: text[:30])
+@pytest.mark.parametrize("text", NORMALIZED, ids=lambda text: text[:30])
 def test_json_numbers_are_normalized_except_in_annotations(text: str) -> None:
-    assert _plain(json_reader.Reader(text).value()) == Number(SENT[text])
+    assert _plain(json_reader.Reader(text).value()) == Number(NORMALIZED[text])
     assert _plain(json_reader.read(text)) == Number(text)
 
 

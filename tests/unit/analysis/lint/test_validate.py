@@ -6,7 +6,7 @@ import pytest
 
 from controller.api.gates import resolve_gates
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import GONE, SCALE_TO_ZERO, admitted, errors, metric, v2
+from tests.unit.analysis.lint.manifests import REMOVE, SCALE_TO_ZERO, admit_manifest, errors, metric, v2
 
 METRICS = "spec.metrics"
 UTILIZATION = {"type": "Utilization", "averageUtilization": 80}
@@ -41,7 +41,7 @@ LONG_GROUP = ".".join(["a" * 61] * 4)
 TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     # metadata
     ("no name", {"metadata": {}}, [("metadata.name", "Required")]),
-    ("no metadata", {"metadata": GONE}, [("metadata.name", "Required")]),
+    ("no metadata", {"metadata": REMOVE}, [("metadata.name", "Required")]),
     ("name not a subdomain", {"metadata.name": "a_b"}, [("metadata.name", "Invalid")]),
     ("name with a dash at its end", {"metadata.name": "web-"}, [("metadata.name", "Invalid")]),
     ("name with 253 characters", {"metadata.name": "a" * 253}, []),
@@ -118,14 +118,14 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         [("metadata.ownerReferences", "Invalid")] * 2,
     ),
     # replicas
-    ("min absent", {"spec.minReplicas": GONE}, []),
+    ("min absent", {"spec.minReplicas": REMOVE}, []),
     ("min zero", {"spec.minReplicas": 0}, [("spec.metrics", "Forbidden"), ("spec.minReplicas", "Invalid")]),
     (
         "min zero, external",
         {"spec.minReplicas": 0, METRICS: [metric("external", VALUE, metric=NAMED)]},
         [("spec.minReplicas", "Invalid")],
     ),
-    ("max absent", {"spec.maxReplicas": GONE}, [("spec.maxReplicas", "Invalid"), ("spec.maxReplicas", "Required")]),
+    ("max absent", {"spec.maxReplicas": REMOVE}, [("spec.maxReplicas", "Invalid"), ("spec.maxReplicas", "Required")]),
     ("max negative", {"spec.maxReplicas": -1}, [("spec.maxReplicas", "Invalid")] * 2),
     ("max below min", {"spec.maxReplicas": 1}, [("spec.maxReplicas", "Invalid")]),
     (
@@ -135,7 +135,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ),
     (
         "spec absent",
-        {"spec": GONE},
+        {"spec": REMOVE},
         [
             ("spec.maxReplicas", "Invalid"),
             ("spec.maxReplicas", "Required"),
@@ -405,8 +405,8 @@ def test_validation_in_1_37(changes: dict[str, Any], expected: list[tuple[str, s
 
 def test_condition_observed_generation_exists_since_1_37() -> None:
     manifest = v2({"status.conditions": [{"type": "AbleToScale", "observedGeneration": 1}]})
-    assert admitted(manifest, resolve_gates("1.36")).unknown
-    assert not admitted(manifest, resolve_gates("1.37")).unknown
+    assert admit_manifest(manifest, resolve_gates("1.36")).unknown
+    assert not admit_manifest(manifest, resolve_gates("1.37")).unknown
 
 
 def test_tolerance_is_not_validated_without_gate() -> None:

@@ -36,10 +36,10 @@ def test_points_interpolate_and_step() -> None:
 @pytest.mark.parametrize(("begin_s", "length_s"), [(-60, 300), (120, 60), (180, 120), (290, 20), (450, 300)])
 def test_mean_matches_numerical_integration(text: str, begin_s: int, length_s: int) -> None:
     curve = parse_curve(text)
-    looks = 2_000
-    moments = [curve.at((begin_s * looks + length_s * look) * SECOND_NS // looks) for look in range(looks)]
+    count = 2_000
+    values = [curve.at((begin_s * count + length_s * index) * SECOND_NS // count) for index in range(count)]
     mean = curve.mean(begin_s * SECOND_NS, (begin_s + length_s) * SECOND_NS)
-    assert mean == pytest.approx(sum(moments) / looks, abs=0.05)
+    assert mean == pytest.approx(sum(values) / count, abs=0.05)
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ KINDS: dict[str, MetricSpec] = {
 each_kind = pytest.mark.parametrize("metric", KINDS.values(), ids=KINDS)
 
 
-def always(_: str) -> float:
+def no_noise(_: str) -> float:
     return 0.5
 
 
@@ -45,16 +45,16 @@ def counting() -> Callable[[str], float]:
     return lambda _: next(numbers) / 100
 
 
-def planned(load: str, **fields: Any) -> WorkloadModel:
+def make_model(load: str, **fields: Any) -> WorkloadModel:
     return WorkloadModel(loads={"": parse_curve(load)}, **fields)
 
 
-def measured(
-    *metrics: MetricSpec, plan: WorkloadModel, at_ns: int = 0, uniform: Callable[[str], float] = always
+def measure(
+    *metrics: MetricSpec, model: WorkloadModel, at_ns: int = 0, uniform: Callable[[str], float] = no_noise
 ) -> tuple[Reading, ...]:
     """Measure a workload of four ready pods."""
-    meter = Meter(metrics, plan, 0, uniform)
-    return meter.measure(Workload(meter.requests(), 4, plan.start_up_ns), at_ns)
+    meter = Meter(metrics, model, 0, uniform)
+    return meter.measure(Workload(meter.requests(), 4, model.start_up_ns), at_ns)
 
 
 def total_milli(reading: Reading) -> int:
@@ -83,8 +83,8 @@ def total_milli(reading: Reading) -> int:
     ],
 )
 def test_only_resource_cpu_is_averaged(metric: MetricSpec, expected_milli: int) -> None:
-    plan = planned("4@0s,4@45s,8@45s", resolution_ns=MINUTE_NS)
-    [reading] = measured(metric, plan=plan, at_ns=MINUTE_NS)
+    model = make_model("4@0s,4@45s,8@45s", resolution_ns=MINUTE_NS)
+    [reading] = measure(metric, model=model, at_ns=MINUTE_NS)
     assert total_milli(reading) == expected_milli
 
 
@@ -93,39 +93,39 @@ def test_only_resource_cpu_is_averaged(metric: MetricSpec, expected_milli: int) 
 )
 def test_named_load_overrides_default(kind: str, name: str) -> None:
     metric = KINDS[kind]
-    plan = WorkloadModel(loads={"": parse_curve("4"), name: parse_curve("8"), "other": parse_curve("12")})
-    [reading] = measured(metric, plan=plan)
+    model = WorkloadModel(loads={"": parse_curve("4"), name: parse_curve("8"), "other": parse_curve("12")})
+    [reading] = measure(metric, model=model)
     assert total_milli(reading) == 8_000
-    [reading] = measured(metric, plan=planned("4"))
+    [reading] = measure(metric, model=make_model("4"))
     assert total_milli(reading) == 4_000
 
 
 @each_kind
 @pytest.mark.parametrize(("number", "expected_milli"), [(0.0, 3_000), (0.5, 4_000), (1.0, 5_000)])
 def test_noise_is_symmetric_and_bounded(metric: MetricSpec, number: float, expected_milli: int) -> None:
-    [reading] = measured(metric, plan=planned("4", noise=0.25), uniform=lambda _: number)
+    [reading] = measure(metric, model=make_model("4", noise=0.25), uniform=lambda _: number)
     assert total_milli(reading) == expected_milli
 
 
 def test_each_metric_has_its_own_noise_stream() -> None:
-    asked: list[str] = []
+    keys: list[str] = []
 
     def uniform(metric: str) -> float:
-        asked.append(metric)
+        keys.append(metric)
         return 0.5
 
     metrics = (cpu(60), resource_metric("memory", 60), container_metric("app", 60), *KINDS.values(), pods_metric(1))
-    measured(*metrics, plan=planned("4"), uniform=uniform)
-    assert len(set(asked)) == 6
+    measure(*metrics, model=make_model("4"), uniform=uniform)
+    assert len(set(keys)) == 6
 
 
 def test_skip_consumes_noise() -> None:
-    plan, metrics = planned("4", noise=0.5), tuple(KINDS.values())
-    reading, passing_over = (Meter(metrics, plan, 0, counting()) for _ in range(2))
+    model, metrics = make_model("4", noise=0.5), tuple(KINDS.values())
+    reading, skipping = (Meter(metrics, model, 0, counting()) for _ in range(2))
     workload = Workload(reading.requests(), 4, 0)
     first = reading.measure(workload, 0)
-    passing_over.skip()
-    assert reading.measure(workload, 0) == passing_over.measure(workload, 0) != first
+    skipping.skip()
+    assert reading.measure(workload, 0) == skipping.measure(workload, 0) != first
 
 
 @pytest.mark.parametrize(
@@ -137,19 +137,19 @@ def test_skip_consumes_noise() -> None:
     ],
 )
 def test_utilization_is_relative_to_request(metric: MetricSpec, each_milli: int) -> None:
-    [reading] = measured(metric, plan=planned("4"))
+    [reading] = measure(metric, model=make_model("4"))
     assert total_milli(reading) == 4 * each_milli
 
 
 def test_pod_usage_is_split_across_containers() -> None:
     metrics = (cpu(60), container_metric("app", 60), container_metric("sidecar", 50), cpu(average_milli=900))
-    meter = Meter(metrics, planned("4"), 0, always)
+    meter = Meter(metrics, make_model("4"), 0, no_noise)
     containers = meter.requests().containers
     assert [(each.name, dict(each.requests_nano)) for each in containers] == [
         ("app", {"cpu": 10**9}),
         ("sidecar", {"cpu": 10**9}),
     ]
-    in_percent, app, sidecar, by_value = measured(*metrics, plan=planned("4"))
+    in_percent, app, sidecar, by_value = measure(*metrics, model=make_model("4"))
     assert _used(in_percent) == {"app": 600, "sidecar": 600}
     assert (_used(app), _used(sidecar)) == ({"app": 600}, {"sidecar": 500})
     assert _used(by_value) == {"app": 450, "sidecar": 450}
@@ -163,7 +163,7 @@ def _used(reading: Reading) -> dict[str, int]:
 
 def test_startup_usage_is_capped_by_capacity() -> None:
     metric = resource_metric("memory", average_milli=1_000)
-    meter = Meter((metric,), planned("2", start_up_usage=5.0, capacity=1.5), 0, always)
+    meter = Meter((metric,), make_model("2", start_up_usage=5.0, capacity=1.5), 0, no_noise)
     workload = Workload(meter.requests(), 2, MINUTE_NS)
     workload.scale(3, 0)
     [reading] = meter.measure(workload, SECOND_NS)
@@ -171,11 +171,11 @@ def test_startup_usage_is_capped_by_capacity() -> None:
 
 
 def test_unknown_metric_type_fails() -> None:
-    [known, unknown] = measured(cpu(60), unknown_metric(), plan=planned("4"))
+    [known, unknown] = measure(cpu(60), unknown_metric(), model=make_model("4"))
     assert isinstance(known, ResourceReading)
     assert isinstance(unknown, ReadFailure)
 
 
 def test_default_duration_covers_longest_curve() -> None:
-    plan = WorkloadModel(loads={"": parse_curve("4@0s,8@20m"), "cpu": parse_curve("4")})
-    assert plan.end_ns == 20 * MINUTE_NS + SETTLE_NS
+    model = WorkloadModel(loads={"": parse_curve("4@0s,8@20m"), "cpu": parse_curve("4")})
+    assert model.end_ns == 20 * MINUTE_NS + SETTLE_NS

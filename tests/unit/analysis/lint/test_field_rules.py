@@ -6,7 +6,7 @@ import pytest
 
 from controller.analysis.lint.rules.spec import check_manifest
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import admitted, check_advice, metric, v1, v2
+from tests.unit.analysis.lint.manifests import admit_manifest, assert_warnings, metric, v1, v2
 
 METRICS = "spec.metrics"
 M0 = "spec.metrics[0]"
@@ -87,8 +87,8 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]], str]] = [
     ),
     ("status", v2({"status.currentReplicas": 3}), [("status-ignored", "status")], "remove it"),
     *(
-        (name, v2({f"metadata.{name}": value}), [("server-field", f"metadata.{name}")], words)
-        for name, value, words in (
+        (name, v2({f"metadata.{name}": value}), [("server-field", f"metadata.{name}")], fragment)
+        for name, value, fragment in (
             ("resourceVersion", "7", "conflict"),
             ("uid", "u-1", "--server-side"),
             ("managedFields", [{"manager": "kubectl"}], "--server-side"),
@@ -111,11 +111,13 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]], str]] = [
 ]
 
 
-@pytest.mark.parametrize(("manifest", "expected", "words"), [row[1:] for row in TABLE], ids=[row[0] for row in TABLE])
-def test_field_warning(manifest: dict[str, Any], expected: list[tuple[str, str]], words: str) -> None:
-    check_advice(manifest, expected, words)
+@pytest.mark.parametrize(
+    ("manifest", "expected", "fragment"), [row[1:] for row in TABLE], ids=[row[0] for row in TABLE]
+)
+def test_field_warning(manifest: dict[str, Any], expected: list[tuple[str, str]], fragment: str) -> None:
+    assert_warnings(manifest, expected, fragment)
 
 
 def test_invalid_manifest_gets_only_field_warnings() -> None:
     manifest = v2({"spec.maxReplica": 5, "spec.maxReplicas": 0, "spec.behavior.scaleUp.tolerance": 7})
-    assert [advice.code for advice in check_manifest(admitted(manifest), Gates())] == ["unknown-field"]
+    assert [warning.code for warning in check_manifest(admit_manifest(manifest), Gates())] == ["unknown-field"]

@@ -116,13 +116,15 @@ def test_invalid_hpa_skips_request_checks() -> None:
 
 
 @pytest.mark.parametrize(
-    ("of_workload", "of_autoscaler", "found"),
+    ("workload_namespace", "hpa_namespace", "found"),
     [(None, None, True), ("a", "a", True), ("a", None, True), (None, "a", True), ("a", "b", False)],
 )
-def test_omitted_namespace_matches_any(of_workload: str | None, of_autoscaler: str | None, *, found: bool) -> None:
+def test_omitted_namespace_matches_any(
+    workload_namespace: str | None, hpa_namespace: str | None, *, found: bool
+) -> None:
     workload = _deployment(_container("app"))
-    workload["metadata"]["namespace"] = of_workload
-    assert _codes(workload, v2({"metadata.namespace": of_autoscaler})) == [["request-missing"] * found]
+    workload["metadata"]["namespace"] = workload_namespace
+    assert _codes(workload, v2({"metadata.namespace": hpa_namespace})) == [["request-missing"] * found]
 
 
 def test_workload_in_same_namespace_is_preferred() -> None:

@@ -7,7 +7,7 @@ import pytest
 from controller.analysis.lint.rules.spec import check_manifest
 from controller.analysis.lint.tree import format_path
 from controller.api.spec import Gates
-from tests.unit.analysis.lint.manifests import SCALE_TO_ZERO, admitted, check_advice, errors, metric, v1, v2
+from tests.unit.analysis.lint.manifests import SCALE_TO_ZERO, admit_manifest, assert_warnings, errors, metric, v1, v2
 
 METRICS = "spec.metrics"
 UTILIZATION = {"type": "Utilization", "averageUtilization": 80}
@@ -99,7 +99,7 @@ GOOD: dict[str, dict[str, Any]] = {
 @pytest.mark.parametrize("manifest", GOOD.values(), ids=list(GOOD))
 def test_correct_manifest_has_no_warnings(manifest: dict[str, Any]) -> None:
     assert errors(manifest) == []
-    assert check_manifest(admitted(manifest), Gates()) == []
+    assert check_manifest(admit_manifest(manifest), Gates()) == []
 
 
 @pytest.mark.parametrize(
@@ -117,17 +117,17 @@ def test_correct_manifest_has_no_warnings(manifest: dict[str, Any]) -> None:
     ],
 )
 def test_spec_warning(field: str, value: object, code: str, fix: str) -> None:
-    check_advice(v2({field: value}), [(code, field)], fix)
+    assert_warnings(v2({field: value}), [(code, field)], fix)
 
 
 def test_removed_api_group_suggests_apps() -> None:
     manifest = v2({"spec.scaleTargetRef.apiVersion": "extensions/v1beta1"})
-    check_advice(manifest, [("target-not-scalable", "spec.scaleTargetRef.kind")], "apiVersion: apps/v1")
+    assert_warnings(manifest, [("target-not-scalable", "spec.scaleTargetRef.kind")], "apiVersion: apps/v1")
 
 
 def test_policy_period_below_sync_period() -> None:
     manifest = v2({f"{UP}.policies": [PODS, PODS | {"periodSeconds": 5}]})
-    check_advice(manifest, [("period-short", f"{UP}.policies[1].periodSeconds")], "periodSeconds: 15")
+    assert_warnings(manifest, [("period-short", f"{UP}.policies[1].periodSeconds")], "periodSeconds: 15")
 
 
 def _average(value: object) -> dict[str, Any]:
@@ -161,7 +161,7 @@ def _average(value: object) -> dict[str, Any]:
     ],
 )
 def test_metric_warning(entry: dict[str, Any], code: str, field: str, fix: str) -> None:
-    check_advice(v2(_one(entry)), [(code, f"{M0}.{field}")], fix)
+    assert_warnings(v2(_one(entry)), [(code, f"{M0}.{field}")], fix)
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_metric_warning(entry: dict[str, Any], code: str, field: str, fix: str) 
     ],
 )
 def test_duplicate_metric(metrics: list[Any], fragment: str) -> None:
-    check_advice(v2({METRICS: metrics}), [("metric-repeated", f"spec.metrics[{len(metrics) - 1}]")], fragment)
+    assert_warnings(v2({METRICS: metrics}), [("metric-repeated", f"spec.metrics[{len(metrics) - 1}]")], fragment)
 
 
 @pytest.mark.parametrize(
@@ -191,11 +191,11 @@ def test_duplicate_metric(metrics: list[Any], fragment: str) -> None:
 def test_rules_that_cannot_scale_from_zero(rules: dict[str, Any], *, stuck: bool) -> None:
     from_zero = v2({"spec.minReplicas": 0, METRICS: [EXTERNAL], "spec.behavior.scaleUp": rules})
     assert errors(from_zero, SCALE_TO_ZERO) == []
-    assert [advice.code for advice in check_manifest(admitted(from_zero, SCALE_TO_ZERO), SCALE_TO_ZERO)] == [
+    assert [warning.code for warning in check_manifest(admit_manifest(from_zero, SCALE_TO_ZERO), SCALE_TO_ZERO)] == [
         "stuck-at-zero"
     ] * stuck
     from_one = v2({METRICS: [EXTERNAL], "spec.behavior.scaleUp": rules})
-    assert check_manifest(admitted(from_one, SCALE_TO_ZERO), SCALE_TO_ZERO) == []
+    assert check_manifest(admit_manifest(from_one, SCALE_TO_ZERO), SCALE_TO_ZERO) == []
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ def test_rules_that_cannot_scale_from_zero(rules: dict[str, Any], *, stuck: bool
 )
 def test_tolerance_warns_without_gate(manifest: dict[str, Any]) -> None:
     gates = Gates(configurable_tolerance=False)
-    found = check_manifest(admitted(manifest, gates), gates)
+    found = check_manifest(admit_manifest(manifest, gates), gates)
     assert ("tolerance-dropped", "spec.behavior.scaleDown.tolerance") in [
         (item.code, format_path(item.path)) for item in found
     ]
