@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects import scale
 from controller.lab.apiserver.operations import bodies, deletion, reading, writing
+from controller.lab.apiserver.operations.backend import Backend
 from controller.lab.apiserver.operations.deletion import DeleteOptions
-from controller.lab.apiserver.operations.world import World
 from controller.lab.apiserver.operations.writing import WriteOptions
 from controller.lab.clock import LabClock
 from controller.lab.metrics_feed import MetricsFeed
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from controller.api.spec import Gates
     from controller.lab.apiserver.objects.resources import Endpoint, Object
     from controller.lab.apiserver.storage.history import Change, ChangeType
-    from controller.lab.apiserver.storage.stored import Stored
+    from controller.lab.apiserver.storage.stored import StoredObject
 
 _NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 
@@ -48,7 +48,7 @@ class Cluster:
         gates: Gates | None = None,
     ) -> None:
         self.clock = clock or LabClock(asyncio.get_running_loop().time)
-        self.world = World(
+        self.backend = Backend(
             self.clock,
             seed=seed,
             history_limit=history_limit,
@@ -63,11 +63,11 @@ class Cluster:
         """Create an object, given in any served version. Its status is ignored unless `with_status` is set."""
         endpoint = self._endpoint(resource)
         group, _, version = obj.get("apiVersion", "").rpartition("/")
-        written = self.world.registry.find(group, version, endpoint.plural) or endpoint
-        body = bodies.to_hub(written, obj, "Strict")
+        versioned = self.backend.registry.find(group, version, endpoint.plural) or endpoint
+        body = bodies.to_hub(versioned, obj, "Strict")
         namespace = body.value["metadata"].get("namespace", "default")
         status = body.value.get("status")
-        stored = writing.create(self.world, written, body.value, namespace, WriteOptions())
+        stored = writing.create(self.backend, versioned, body.value, namespace, WriteOptions())
         if with_status and status:
             changed = {**stored.as_object(endpoint), "status": status}
             return self.update_status(resource, changed)
@@ -76,14 +76,14 @@ class Cluster:
     def get(self, resource: str, name: str, namespace: str = "default") -> Object:
         """Return a copy of an object, or raise a 404 `ApiError`."""
         endpoint = self._endpoint(resource)
-        where = namespace if endpoint.resource.namespaced else ""
-        return reading.get(self.world, endpoint, where, name).as_object(endpoint)
+        scope = namespace if endpoint.resource.namespaced else ""
+        return reading.get(self.backend, endpoint, scope, name).as_object(endpoint)
 
     def find(self, resource: str, name: str, namespace: str = "default") -> Object | None:
         """Return a copy of an object, or None."""
         endpoint = self._endpoint(resource)
-        where = namespace if endpoint.resource.namespaced else ""
-        stored = self.world.store.get(endpoint.resource, where, name)
+        scope = namespace if endpoint.resource.namespaced else ""
+        stored = self.backend.store.get(endpoint.resource, scope, name)
         return stored.as_object(endpoint) if stored else None
 
     def list(
@@ -97,34 +97,34 @@ class Cluster:
         """Return copies of the selected objects in a namespace (None for all), sorted by `namespace/name`."""
         endpoint = self._endpoint(resource)
         selection = reading.select(endpoint, namespace, label_selector, field_selector)
-        page = reading.list_objects(self.world, endpoint, selection, reading.ListOptions())
+        page = reading.list_objects(self.backend, endpoint, selection, reading.ListOptions())
         return [stored.as_object(endpoint) for stored in page.items]
 
     def view(self, resource: str, namespace: str | None = None) -> Sequence[Object]:
         """List objects without copying them, like a client-go lister. Callers must not modify them."""
         endpoint = self._endpoint(resource)
-        return [_shown(endpoint, stored) for stored in self.world.store.items(endpoint.resource, namespace)]
+        return [_with_type_meta(endpoint, stored) for stored in self.backend.store.items(endpoint.resource, namespace)]
 
-    def glance(self, resource: str, name: str, namespace: str = "default") -> Object | None:
+    def peek(self, resource: str, name: str, namespace: str = "default") -> Object | None:
         """Return an object without copying it, or None. Callers must not modify it."""
         endpoint = self._endpoint(resource)
-        where = namespace if endpoint.resource.namespaced else ""
-        stored = self.world.store.get(endpoint.resource, where, name)
-        return _shown(endpoint, stored) if stored else None
+        scope = namespace if endpoint.resource.namespaced else ""
+        stored = self.backend.store.get(endpoint.resource, scope, name)
+        return _with_type_meta(endpoint, stored) if stored else None
 
-    def owned(self, resource: str, uid: str) -> Sequence[Object]:
+    def list_owned(self, resource: str, uid: str) -> Sequence[Object]:
         """List the objects owned by `uid` without copying them, sorted by name."""
         endpoint = self._endpoint(resource)
-        found = [stored for stored in self.world.store.dependents(uid) if stored.resource.key == resource]
-        return [_shown(endpoint, stored) for stored in sorted(found, key=lambda stored: stored.path)]
+        dependents = [stored for stored in self.backend.store.dependents(uid) if stored.resource.key == resource]
+        return [_with_type_meta(endpoint, stored) for stored in sorted(dependents, key=lambda stored: stored.path)]
 
     def bind(self, name: str, node: str, namespace: str = "default") -> Object:
         """Assign a pod to a node, without changing its generation."""
         endpoint = self._endpoint("pods")
-        value = reading.get(self.world, endpoint, namespace, name).as_object(endpoint)
+        value = reading.get(self.backend, endpoint, namespace, name).as_object(endpoint)
         del value["apiVersion"], value["kind"]
         value["spec"]["nodeName"] = node
-        return self.world.store.put(endpoint.resource, value).as_object(endpoint)
+        return self.backend.store.put(endpoint.resource, value).as_object(endpoint)
 
     def update(self, resource: str, obj: Object) -> Object:
         """Update an object, ignoring its status. A resourceVersion, if set, is a precondition."""
@@ -145,22 +145,22 @@ class Cluster:
     ) -> bool:
         """Delete an object. Return False if a grace period or finalizers delay its removal."""
         endpoint = self._endpoint(resource)
-        where = namespace if endpoint.resource.namespaced else ""
-        current = reading.get(self.world, endpoint, where, name)
-        return deletion.delete(self.world, endpoint, current, options or DeleteOptions()).gone
+        scope = namespace if endpoint.resource.namespaced else ""
+        current = reading.get(self.backend, endpoint, scope, name)
+        return deletion.delete(self.backend, endpoint, current, options or DeleteOptions()).gone
 
     def scale(self, resource: str, name: str, namespace: str = "default") -> Object:
         """Return an object's Scale."""
         endpoint = self._endpoint(resource)
-        return scale.read_scale(endpoint.resource, reading.get(self.world, endpoint, namespace, name))
+        return scale.read_scale(endpoint.resource, reading.get(self.backend, endpoint, namespace, name))
 
     def set_replicas(self, resource: str, name: str, replicas: int, namespace: str = "default") -> Object:
         """Set an object's replicas and return its new Scale."""
         endpoint = self._endpoint(resource)
-        stored = reading.get(self.world, endpoint, namespace, name)
-        wanted = {"metadata": {"name": name}, "spec": {"replicas": replicas}}
-        changed = scale.write_scale(endpoint.resource, stored, wanted)
-        updated = writing.update(self.world, endpoint, stored, changed, WriteOptions(subresource="scale"))
+        stored = reading.get(self.backend, endpoint, namespace, name)
+        body = {"metadata": {"name": name}, "spec": {"replicas": replicas}}
+        changed = scale.write_scale(endpoint.resource, stored, body)
+        updated = writing.update(self.backend, endpoint, stored, changed, WriteOptions(subresource="scale"))
         return scale.read_scale(endpoint.resource, updated)
 
     def subscribe(self, resource: str, listener: Callable[[ChangeType, Object], None]) -> Callable[[], None]:
@@ -170,29 +170,29 @@ class Cluster:
         def report(change: Change) -> None:
             listener(change.type, change.current.as_object(endpoint))
 
-        return self.world.store.history(endpoint.resource).subscribe(report)
+        return self.backend.store.history(endpoint.resource).subscribe(report)
 
     def forget_history(self, resource: str = "") -> None:
         """Compact the history of one resource, or of all. Watches and lists at earlier revisions then get 410."""
-        self.world.store.forget_history(self._endpoint(resource).resource if resource else None)
+        self.backend.store.forget_history(self._endpoint(resource).resource if resource else None)
 
     @property
     def revision(self) -> int:
         """The resourceVersion of the last write."""
-        return self.world.store.revision
+        return self.backend.store.revision
 
     def _write(self, resource: str, obj: Object, subresource: str) -> Object:
         endpoint = self._endpoint(resource)
         body = bodies.to_hub(endpoint, obj, "Strict")
         metadata = body.value["metadata"]
         namespace = metadata.get("namespace", "default") if endpoint.resource.namespaced else ""
-        current = reading.get(self.world, endpoint, namespace, metadata.get("name", ""))
+        current = reading.get(self.backend, endpoint, namespace, metadata.get("name", ""))
         options = WriteOptions(subresource=subresource)
-        return writing.update(self.world, endpoint, current, body.value, options).as_object(endpoint)
+        return writing.update(self.backend, endpoint, current, body.value, options).as_object(endpoint)
 
     def _endpoint(self, resource: str) -> Endpoint:
-        return self.world.registry.preferred(resource)
+        return self.backend.registry.preferred(resource)
 
 
-def _shown(endpoint: Endpoint, stored: Stored) -> Object:
+def _with_type_meta(endpoint: Endpoint, stored: StoredObject) -> Object:
     return {"apiVersion": endpoint.api_version, "kind": endpoint.kind, **stored.value}

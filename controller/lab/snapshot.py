@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from controller.lab.apiserver.objects.errors import ApiError
-from controller.lab.apiserver.serving.hpa_targets import targets
+from controller.lab.apiserver.serving.printers import format_targets
 from controller.lab.controllers.pod_status import is_ready
 from controller.lab.scenario.model import Target
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from controller.lab.apiserver.objects.resources import Object
     from controller.lab.cluster import Cluster
-    from controller.lab.load.models import Outcome
+    from controller.lab.load.models import LoadStats
     from controller.lab.load.traffic import Traffic
 
 HPAS = "horizontalpodautoscalers.autoscaling"
@@ -61,49 +61,49 @@ class HpaView(msgspec.Struct, frozen=True):
         return f"{self.namespace}/{self.name}"
 
 
-class Tally(msgspec.Struct):
+class ReplicaStats(msgspec.Struct):
     """Replica statistics of one HPA's target. Durations are in seconds of lab time."""
 
-    seen_s: float = 0.0
+    observed_s: float = 0.0
     replica_s: float = 0.0
     at_max_s: float = 0.0
-    least: int = 0
-    most: int = 0
+    minimum: int = 0
+    maximum: int = 0
     ups: int = 0
     downs: int = 0
     last: int | None = None
     unserved_share: float = 0.0
 
-    def note(self, view: HpaView, step_s: float) -> None:
+    def observe(self, view: HpaView, step_s: float) -> None:
         """Add an observation that covers `step_s` seconds."""
         replicas = view.replicas
         if self.last is None:
-            self.least = self.most = replicas
+            self.minimum = self.maximum = replicas
         else:
             self.ups += replicas > self.last
             self.downs += replicas < self.last
         self.last = replicas
-        self.least, self.most = min(self.least, replicas), max(self.most, replicas)
-        self.seen_s += step_s
+        self.minimum, self.maximum = min(self.minimum, replicas), max(self.maximum, replicas)
+        self.observed_s += step_s
         self.replica_s += replicas * step_s
         self.at_max_s += step_s * (replicas >= view.replicas_max)
 
     @property
     def average(self) -> float:
         """The time-weighted average replica count."""
-        return self.replica_s / self.seen_s if self.seen_s else float(self.last or 0)
+        return self.replica_s / self.observed_s if self.observed_s else float(self.last or 0)
 
 
 class Summary(msgspec.Struct, frozen=True):
     """The duration of a run in lab time, statistics by HPA, and Event counts by reason."""
 
     duration_s: float
-    tallies: Mapping[str, Tally]
+    stats: Mapping[str, ReplicaStats]
     events: Counter[str]
 
 
-def look(
-    cluster: Cluster, traffic: Traffic, loads: Mapping[tuple[str, str, str], tuple[str, Outcome]]
+def take_snapshot(
+    cluster: Cluster, traffic: Traffic, loads: Mapping[tuple[str, str, str], tuple[str, LoadStats]]
 ) -> list[HpaView]:
     """Return a snapshot of every HPA. `loads` is keyed by the target's namespace, kind and name."""
     pods = cluster.view("pods")
@@ -113,24 +113,24 @@ def look(
         reference = spec["scaleTargetRef"]
         target = Target(reference["kind"], reference["name"], reference.get("apiVersion", ""))
         try:
-            mine = traffic.pods_of(metadata["namespace"], target, pods)
-            resource = traffic.resource_of(target)
+            selected = traffic.select_pods(metadata["namespace"], target, pods)
+            resource = traffic.find_resource(target)
             scale = cluster.scale(resource, target.name, metadata["namespace"]) if resource else {"spec": {}}
         except (ApiError, KeyError, ValueError):
-            mine, scale = [], {"spec": {}}
-        known = loads.get((metadata["namespace"], target.kind, target.name))
+            selected, scale = [], {"spec": {}}
+        load = loads.get((metadata["namespace"], target.kind, target.name))
         views.append(
             HpaView(
                 namespace=metadata["namespace"],
                 name=metadata["name"],
                 target=f"{target.kind}/{target.name}",
-                load=_load_text(*known) if known else "",
+                load=_format_load(*load) if load else "",
                 replicas=scale["spec"].get("replicas", 0),
-                ready=sum(map(is_ready, mine)),
+                ready=sum(map(is_ready, selected)),
                 desired=status.get("desiredReplicas", 0),
                 replicas_min=spec.get("minReplicas", 1),
                 replicas_max=spec["maxReplicas"],
-                targets=targets(spec.get("metrics") or [], status.get("currentMetrics") or []),
+                targets=format_targets(spec.get("metrics") or [], status.get("currentMetrics") or []),
                 conditions=_conditions(status),
                 last_scale=status.get("lastScaleTime") or "",
             )
@@ -138,14 +138,14 @@ def look(
     return views
 
 
-def _load_text(kind: str, outcome: Outcome) -> str:
+def _format_load(kind: str, stats: LoadStats) -> str:
     match kind:
         case "queue":
-            return f"{outcome.backlog:.0f} queued"
+            return f"{stats.backlog:.0f} queued"
         case "service":
-            return f"{outcome.rate:.0f} req/s"
+            return f"{stats.rate:.0f} req/s"
         case _:
-            return f"{outcome.rate:.1f} pods"
+            return f"{stats.rate:.1f} pods"
 
 
 def _conditions(status: Object) -> dict[str, Condition]:

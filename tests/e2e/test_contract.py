@@ -45,14 +45,14 @@ async def test_kube_apiserver_passes_contract_tests(own_plane: ControlPlane) -> 
         "--tb=short",
         "tests/integration/contract",
     )
-    ended = await run_process(*command, environment=environment, timeout_s=_TIMEOUT_S)
-    last = ended.checked_output().strip().splitlines()[-1]
-    counted = re.fullmatch(r"(\d+) passed in .*", last)
-    assert counted is not None, f"expected no failed or skipped tests: {last}"
+    result = await run_process(*command, environment=environment, timeout_s=_TIMEOUT_S)
+    last = result.checked_output().strip().splitlines()[-1]
+    passed = re.fullmatch(r"(\d+) passed in .*", last)
+    assert passed is not None, f"expected no failed or skipped tests: {last}"
     # Most tests create a namespace, so the audit log proves that they used this server.
     created = [
         entry
         for entry in own_plane.audit_entries(before)
         if entry["verb"] == "create" and entry.get("objectRef", {}).get("resource") == "namespaces"
     ]
-    assert len(created) >= int(counted[1]) / 2
+    assert len(created) >= int(passed[1]) / 2

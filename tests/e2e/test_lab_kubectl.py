@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 _SPEED = "5"
-MINE = """
+DEPLOYMENT = """
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: mine, namespace: shop}
@@ -31,7 +31,7 @@ spec:
 """
 
 
-class LabUser:
+class LabKubectl:
     """Runs kubectl against a lab. `lines` holds the lab's JSON output."""
 
     def __init__(self, kubectl: Kubectl, kubeconfig: Path, lines: list[dict[str, Any]]) -> None:
@@ -47,9 +47,9 @@ class LabUser:
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def user(tmp_path_factory: Any) -> AsyncIterator[LabUser]:
+async def kubectl(tmp_path_factory: Any) -> AsyncIterator[LabKubectl]:
     """Run the lab's built-in scenario in a subprocess."""
-    folder: Path = tmp_path_factory.mktemp("lab")
+    directory: Path = tmp_path_factory.mktemp("lab")
     process = await asyncio.create_subprocess_exec(
         *tethered(PROGRAM, "lab", "--output", "json", "--speed", _SPEED),
         stdin=asyncio.subprocess.DEVNULL,
@@ -67,12 +67,12 @@ async def user(tmp_path_factory: Any) -> AsyncIterator[LabUser]:
 
     reading = asyncio.create_task(read())
 
-    async def measured() -> bool:
+    async def has_metrics() -> bool:
         return any("missing request" in line.get("why", "") for line in lines)
 
     try:
-        await wait_until(measured, "metrics of the first pods")
-        yield LabUser(Kubectl(find_program("kubectl"), folder), Path(lines[0]["kubeconfig"]), lines)
+        await wait_until(has_metrics, "metrics of the first pods")
+        yield LabKubectl(Kubectl(find_program("kubectl"), directory), Path(lines[0]["kubeconfig"]), lines)
         assert process.returncode is None, "the lab exited unexpectedly"
     finally:
         if process.returncode is None:
@@ -86,75 +86,75 @@ def columns(table: str) -> list[str]:
     return table.splitlines()[0].split()
 
 
-async def test_get_hpa_watch_shows_rescales(user: LabUser) -> None:
-    async with user.follow("get", "hpa", "--watch") as lines:
+async def test_get_hpa_watch_shows_rescales(kubectl: LabKubectl) -> None:
+    async with kubectl.follow("get", "hpa", "--watch") as lines:
 
-        async def moved() -> bool:
+        async def has_rescaled() -> bool:
             return len({line.split()[-2] for line in lines[1:] if line.startswith("web ")}) > 1
 
-        await wait_until(moved, "two different counts of web")
+        await wait_until(has_rescaled, "two different counts of web")
     assert lines[0].split() == ["NAME", "REFERENCE", "TARGETS", "MINPODS", "MAXPODS", "REPLICAS", "AGE"]
     assert any("Deployment/worker" in line and "(avg)" in line for line in lines)
 
 
-async def test_get_pods_wide(user: LabUser) -> None:
-    table = await user("get", "pods", "-o", "wide")
+async def test_get_pods_wide(kubectl: LabKubectl) -> None:
+    table = await kubectl("get", "pods", "-o", "wide")
     assert columns(table)[:6] == ["NAME", "READY", "STATUS", "RESTARTS", "AGE", "IP"]
     assert any("1/1" in line and "Running" in line and "node-" in line for line in table.splitlines())
 
 
-async def test_describe_hpa_shows_conditions_and_events(user: LabUser) -> None:
-    text = await user("describe", "hpa", "legacy")
+async def test_describe_hpa_shows_conditions_and_events(kubectl: LabKubectl) -> None:
+    text = await kubectl("describe", "hpa", "legacy")
     assert ["ScalingActive", "False", "FailedGetResourceMetric"] in [line.split()[:3] for line in text.splitlines()]
     assert "missing request for cpu" in text
     assert "horizontal-pod-autoscaler" in text
 
 
-async def test_top_pods(user: LabUser) -> None:
-    table = await user("top", "pods")
+async def test_top_pods(kubectl: LabKubectl) -> None:
+    table = await kubectl("top", "pods")
     assert columns(table) == ["NAME", "CPU(cores)", "MEMORY(bytes)"]
     assert len(table.splitlines()) > 3
-    assert columns(await user("top", "nodes"))[0] == "NAME"
+    assert columns(await kubectl("top", "nodes"))[0] == "NAME"
 
 
-async def test_events(user: LabUser) -> None:
-    table = await user("events", "--for", "hpa/legacy")
+async def test_events(kubectl: LabKubectl) -> None:
+    table = await kubectl("events", "--for", "hpa/legacy")
     assert columns(table) == ["LAST", "SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"]
     assert "FailedGetResourceMetric" in table
 
 
-async def test_explain_and_api_resources(user: LabUser) -> None:
-    assert "maxReplicas" in await user("explain", "hpa.spec")
-    assert "replicas" in await user("explain", "deployment.spec")
-    assert "horizontalpodautoscalers" in await user("api-resources", "--api-group=autoscaling")
+async def test_explain_and_api_resources(kubectl: LabKubectl) -> None:
+    assert "maxReplicas" in await kubectl("explain", "hpa.spec")
+    assert "replicas" in await kubectl("explain", "deployment.spec")
+    assert "horizontalpodautoscalers" in await kubectl("api-resources", "--api-group=autoscaling")
 
 
-async def test_apply_autoscale_scale_and_delete(user: LabUser) -> None:
-    assert "created" in await user("apply", "-f", "-", stdin=MINE)
-    assert "unchanged" in await user("apply", "-f", "-", stdin=MINE)
-    assert "configured" in await user("apply", "-f", "-", stdin=MINE.replace("mine:1", "mine:2"))
-    assert "successfully rolled out" in await user("rollout", "status", "deployment/mine", "--timeout=30s")
-    assert "scaled" in await user("scale", "deployment/mine", "--replicas=3")
-    assert "autoscaled" in await user("autoscale", "deployment/mine", "--min=2", "--max=4", "--cpu=70%")
-    spec = json.loads(await user("get", "hpa", "mine", "-o", "json"))["spec"]
+async def test_apply_autoscale_scale_and_delete(kubectl: LabKubectl) -> None:
+    assert "created" in await kubectl("apply", "-f", "-", stdin=DEPLOYMENT)
+    assert "unchanged" in await kubectl("apply", "-f", "-", stdin=DEPLOYMENT)
+    assert "configured" in await kubectl("apply", "-f", "-", stdin=DEPLOYMENT.replace("mine:1", "mine:2"))
+    assert "successfully rolled out" in await kubectl("rollout", "status", "deployment/mine", "--timeout=30s")
+    assert "scaled" in await kubectl("scale", "deployment/mine", "--replicas=3")
+    assert "autoscaled" in await kubectl("autoscale", "deployment/mine", "--min=2", "--max=4", "--cpu=70%")
+    spec = json.loads(await kubectl("get", "hpa", "mine", "-o", "json"))["spec"]
     assert (spec["minReplicas"], spec["maxReplicas"]) == (2, 4)
 
-    async def synced() -> bool:
-        return any(line.get("hpa") == "shop/mine" for line in user.lines)
+    async def has_synced() -> bool:
+        return any(line.get("hpa") == "shop/mine" for line in kubectl.lines)
 
-    await wait_until(synced, "a sync of the new HPA")
-    assert "deleted" in await user("delete", "hpa/mine", "deployment/mine")
-    assert "mine" not in await user("get", "deployments", "-o", "name")
+    await wait_until(has_synced, "a sync of the new HPA")
+    assert "deleted" in await kubectl("delete", "hpa/mine", "deployment/mine")
+    assert "mine" not in await kubectl("get", "deployments", "-o", "name")
 
 
-async def test_edit(user: LabUser, tmp_path: Path) -> None:
+async def test_edit(kubectl: LabKubectl, tmp_path: Path) -> None:
     editor = tmp_path / "editor"
     editor.write_text(
         f"#!{sys.executable}\nimport pathlib, sys\npath = pathlib.Path(sys.argv[1])\n"
         "path.write_text(path.read_text().replace('maxReplicas: 10', 'maxReplicas: 9'))\n"
     )
     editor.chmod(0o700)
-    command = (find_program("kubectl"), "--kubeconfig", user.kubeconfig, "edit", "hpa", "api")
+    command = (find_program("kubectl"), "--kubeconfig", kubectl.kubeconfig, "edit", "hpa", "api")
     environment = {"EDITOR": str(editor), "HOME": str(tmp_path), "PATH": ""}
     assert "edited" in (await run_process(*command, environment=environment, timeout_s=30.0)).checked_output()
-    assert json.loads(await user("get", "hpa", "api", "-o", "json"))["spec"]["maxReplicas"] == 9
+    assert json.loads(await kubectl("get", "hpa", "api", "-o", "json"))["spec"]["maxReplicas"] == 9

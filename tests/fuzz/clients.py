@@ -8,7 +8,7 @@ from controller.kube.config import load
 from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
-from controller.lab.kubeconfig import write_kubeconfig
+from controller.lab.apiserver.kubeconfig import write_kubeconfig
 from controller.util.clock import SystemClock
 
 

@@ -24,7 +24,7 @@ class Delay(msgspec.Struct, frozen=True):
     seconds: float
 
 
-class Refuse(msgspec.Struct, frozen=True):
+class Reject(msgspec.Struct, frozen=True):
     """Respond with HTTP status `code` and do not execute the request. A positive `retry_after_s` sets Retry-After."""
 
     code: int
@@ -60,12 +60,12 @@ class Expire(msgspec.Struct, frozen=True):
     """End a watch with a 410 ERROR event."""
 
 
-class Cut(msgspec.Struct, frozen=True):
+class Disconnect(msgspec.Struct, frozen=True):
     """Reset the connection of a watch."""
 
 
-RequestFault = Drop | Delay | Refuse | Garbage | Truncate
-StreamFault = Silence | Duplicate | Reorder | Expire | Cut
+RequestFault = Drop | Delay | Reject | Garbage | Truncate
+StreamFault = Silence | Duplicate | Reorder | Expire | Disconnect
 Fault = RequestFault | StreamFault
 
 
@@ -85,7 +85,7 @@ class Target(msgspec.Struct, frozen=True):
     name: str = ""
     path_prefix: str = ""
 
-    def hits(self, route: Route) -> bool:
+    def matches(self, route: Route) -> bool:
         """Return whether the request matches."""
         pairs = (
             (self.verb, route.verb),
@@ -94,13 +94,17 @@ class Target(msgspec.Struct, frozen=True):
             (self.namespace, route.namespace or ""),
             (self.name, route.name),
         )
-        return all(not wanted or wanted == found for wanted, found in pairs) and route.path.startswith(self.path_prefix)
+        return all(not expected or expected == actual for expected, actual in pairs) and route.path.startswith(
+            self.path_prefix
+        )
 
 
 class Injection:
     """An active fault. `hits` counts the affected requests or events."""
 
-    def __init__(self, owner: Faults, fault: Fault, target: Target, times: int | None, probability: float) -> None:
+    def __init__(
+        self, owner: FaultInjector, fault: Fault, target: Target, times: int | None, probability: float
+    ) -> None:
         self._owner = owner
         self.fault = fault
         self.target = target
@@ -112,7 +116,7 @@ class Injection:
         """Deactivate the fault. Safe to call twice."""
         self._owner.discard(self)
 
-    def strike(self) -> None:
+    def record_hit(self) -> None:
         """Count one hit, and deactivate the fault if it has reached its limit."""
         self.hits += 1
         if self.remaining is not None:
@@ -121,11 +125,11 @@ class Injection:
                 self.remove()
 
 
-class Faults:
+class FaultInjector:
     """The active faults of one server. Watch faults also affect watches that are already open."""
 
-    def __init__(self, random: Random) -> None:
-        self._random = random
+    def __init__(self, rng: Random) -> None:
+        self._rng = rng
         self._injections: list[Injection] = []
         self._waiting: set[asyncio.Event] = set()
 
@@ -160,22 +164,22 @@ class Faults:
         if injection in self._injections:
             self._injections.remove(injection)
 
-    def of_request(self, route: Route) -> list[RequestFault]:
+    def for_request(self, route: Route) -> list[RequestFault]:
         """Return the faults to apply to a request, and count a hit for each."""
-        found: list[RequestFault] = []
+        faults: list[RequestFault] = []
         for injection in list(self._injections):
             fault = injection.fault
-            if isinstance(fault, RequestFault) and self._struck(injection, route):
-                injection.strike()
-                found.append(fault)
-        return found
+            if isinstance(fault, RequestFault) and self._applies(injection, route):
+                injection.record_hit()
+                faults.append(fault)
+        return faults
 
-    def of_stream(self, route: Route) -> list[Injection]:
+    def for_watch(self, route: Route) -> list[Injection]:
         """Return the faults to apply to an open watch. The caller counts the hits."""
         return [
             injection
             for injection in self._injections
-            if isinstance(injection.fault, StreamFault) and self._struck(injection, route)
+            if isinstance(injection.fault, StreamFault) and self._applies(injection, route)
         ]
 
     def wake_on_change(self, event: asyncio.Event) -> Callable[[], None]:
@@ -183,7 +187,7 @@ class Faults:
         self._waiting.add(event)
         return lambda: self._waiting.discard(event)
 
-    def _struck(self, injection: Injection, route: Route) -> bool:
-        if not injection.target.hits(route):
+    def _applies(self, injection: Injection, route: Route) -> bool:
+        if not injection.target.matches(route):
             return False
-        return injection.probability >= 1 or self._random.random() < injection.probability
+        return injection.probability >= 1 or self._rng.rng() < injection.probability

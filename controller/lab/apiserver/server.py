@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Self
 
 import msgspec
 
-from controller.lab.apiserver.faults import Faults
-from controller.lab.apiserver.serving.front import Front
-from controller.lab.apiserver.serving.service import Service, WatchSettings
+from controller.lab.apiserver.faults import FaultInjector
+from controller.lab.apiserver.kubeconfig import write_kubeconfig
+from controller.lab.apiserver.request_log import RequestLog
+from controller.lab.apiserver.serving.context import ServerContext, WatchSettings
+from controller.lab.apiserver.serving.handler import RequestHandler
 from controller.lab.cluster import Cluster
-from controller.lab.kubeconfig import write_kubeconfig
-from controller.lab.listening import Listener
-from controller.lab.request_log import RequestLog
+from controller.lab.listener import Listener
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -65,14 +65,16 @@ class LabServer:
         seed: int = 1,
     ) -> None:
         self.cluster = cluster or Cluster()
-        self.faults = Faults(random.Random(seed))  # noqa: S311  # seeded for reproducibility
+        self.faults = FaultInjector(random.Random(seed))  # noqa: S311  # seeded for reproducibility
         self.requests = RequestLog(request_limit)
         self.token = secrets.token_urlsafe(24) if authenticate else None
         self._certificate = certificate
         loop_time_s = asyncio.get_running_loop().time
-        service = Service(self.cluster.world, self.cluster.metrics, self.faults, loop_time_s, watch or WatchSettings())
-        self._front = Front(service, self.requests, self.token, gzip_threshold_bytes)
-        self._listener = Listener(self._front.handle, port, self._tls)
+        context = ServerContext(
+            self.cluster.backend, self.cluster.metrics, self.faults, loop_time_s, watch or WatchSettings()
+        )
+        self._handler = RequestHandler(context, self.requests, self.token, gzip_threshold_bytes)
+        self._listener = Listener(self._handler.handle, port, self._tls)
 
     @property
     def port(self) -> int:

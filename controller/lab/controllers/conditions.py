@@ -10,19 +10,19 @@ if TYPE_CHECKING:
 
 def find_condition(status: Object, kind: str) -> Object | None:
     """Return the condition of the given type, or None."""
-    found: Object | None = next((item for item in status.get("conditions") or () if item["type"] == kind), None)
-    return found
+    condition: Object | None = next((item for item in status.get("conditions") or () if item["type"] == kind), None)
+    return condition
 
 
 def is_true(status: Object, kind: str) -> bool:
     """Return whether the condition of the given type is True."""
-    found = find_condition(status, kind)
-    return found is not None and found["status"] == "True"
+    condition = find_condition(status, kind)
+    return condition is not None and condition["status"] == "True"
 
 
-def since(previous: Object, kind: str, status: str, now: str) -> str:
+def transition_time(previous: Object, kind: str, status: str, now: str) -> str:
     """Return a condition's `lastTransitionTime`: `now` if its status changes, otherwise the previous time."""
-    found = find_condition(previous, kind)
-    if found is not None and found["status"] == status and found.get("lastTransitionTime"):
-        return str(found["lastTransitionTime"])
+    condition = find_condition(previous, kind)
+    if condition is not None and condition["status"] == status and condition.get("lastTransitionTime"):
+        return str(condition["lastTransitionTime"])
     return now

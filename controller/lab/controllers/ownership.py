@@ -30,14 +30,14 @@ def serialize_reference(owner: Object) -> Object:
     }
 
 
-class Claims:
+class ControllerRefManager:
     """Claims objects for their controllers, using an index of orphans."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._orphans: dict[str, set[tuple[str, str]]] = {}
 
-    def note(self, resource: str, kind: str, obj: Object) -> bool:
+    def observe(self, resource: str, kind: str, obj: Object) -> bool:
         """Update the index for a change of type `kind`. Return whether the object is an orphan."""
         key = (obj["metadata"]["namespace"], obj["metadata"]["name"])
         orphans = self._orphans.setdefault(resource, set())
@@ -54,7 +54,7 @@ class Claims:
         """
         uid, namespace = owner["metadata"]["uid"], owner["metadata"]["namespace"]
         claimed = []
-        for obj in self._cluster.owned(resource, uid):
+        for obj in self._cluster.list_owned(resource, uid):
             controller = controller_of(obj)
             if controller is None or controller["uid"] != uid:
                 continue
@@ -62,18 +62,18 @@ class Claims:
                 claimed.append(obj)
             elif "deletionTimestamp" not in obj["metadata"]:
                 references = obj["metadata"]["ownerReferences"]
-                self._own(resource, obj, [reference for reference in references if reference["uid"] != uid])
+                self._set_owners(resource, obj, [reference for reference in references if reference["uid"] != uid])
         if "deletionTimestamp" in owner["metadata"] or not selector.requirements:
             return claimed
-        for where, name in sorted(self._orphans.get(resource, ())):
-            orphan = self._cluster.glance(resource, name, where) if where == namespace else None
+        for orphan_namespace, name in sorted(self._orphans.get(resource, ())):
+            orphan = self._cluster.peek(resource, name, orphan_namespace) if orphan_namespace == namespace else None
             if orphan is None or "deletionTimestamp" in orphan["metadata"]:
                 continue
             if selector.matches(orphan["metadata"].get("labels") or {}):
                 others = orphan["metadata"].get("ownerReferences") or ()
-                claimed.append(self._own(resource, orphan, [*others, serialize_reference(owner)]))
+                claimed.append(self._set_owners(resource, orphan, [*others, serialize_reference(owner)]))
         return claimed
 
-    def _own(self, resource: str, obj: Object, references: Iterable[Object]) -> Object:
+    def _set_owners(self, resource: str, obj: Object, references: Iterable[Object]) -> Object:
         metadata = {**obj["metadata"], "ownerReferences": list(references)}
         return self._cluster.update(resource, {**obj, "metadata": metadata})

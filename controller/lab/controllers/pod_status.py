@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from controller.lab.clock import parse_timestamp
-from controller.lab.controllers.conditions import find_condition, is_true, since
+from controller.lab.controllers.conditions import find_condition, is_true, transition_time
 from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ Stage = Literal["unscheduled", "creating", "running", "waiting", "terminated"]
 """A pod's lifecycle stage. `waiting` is the backoff between a crash and the restart."""
 
 
-class Life(msgspec.Struct):
+class PodRuntime(msgspec.Struct):
     """The kubelet's state for one pod. Times are RFC 3339 strings.
 
     Attributes:
@@ -36,85 +36,86 @@ class Life(msgspec.Struct):
     pod_ip: str = ""
     start_time: str = ""
     started_at: str = ""
-    problem: str = ""
-    last_end: Object | None = None
+    scheduling_error: str = ""
+    last_termination: Object | None = None
     stopping: bool = False
 
 
-def pod_status(pod: Object, life: Life, now: str) -> Object:
+def pod_status(pod: Object, runtime: PodRuntime, now: str) -> Object:
     """Build a pod's status. Unchanged conditions keep their `lastTransitionTime`."""
     generation = pod["metadata"].get("generation", 1)
     status: Object = {
         "observedGeneration": generation,
-        "phase": {"running": "Running", "waiting": "Running", "terminated": "Succeeded"}.get(life.stage, "Pending"),
+        "phase": {"running": "Running", "waiting": "Running", "terminated": "Succeeded"}.get(runtime.stage, "Pending"),
         "conditions": [
             {
                 "type": kind,
-                "status": "True" if holds else "False",
+                "status": "True" if is_met else "False",
                 "observedGeneration": generation,
                 "lastProbeTime": None,
-                "lastTransitionTime": since(pod["status"], kind, "True" if holds else "False", now),
-                **({} if holds else {"reason": reason, "message": message}),
+                "lastTransitionTime": transition_time(pod["status"], kind, "True" if is_met else "False", now),
+                **({} if is_met else {"reason": reason, "message": message}),
             }
-            for kind, holds, reason, message in _conditions(pod["spec"], life)
+            for kind, is_met, reason, message in _conditions(pod["spec"], runtime)
         ],
         "qosClass": pod["status"].get("qosClass", "BestEffort"),
     }
-    if life.stage == "unscheduled":
+    if runtime.stage == "unscheduled":
         return status
-    status |= {"hostIP": life.node_ip, "hostIPs": [{"ip": life.node_ip}], "startTime": life.start_time}
-    if life.stage != "creating":
-        status |= {"podIP": life.pod_ip, "podIPs": [{"ip": life.pod_ip}]}
-    initial = pod["spec"].get("initContainers") or ()
-    if initial:
+    status |= {"hostIP": runtime.node_ip, "hostIPs": [{"ip": runtime.node_ip}], "startTime": runtime.start_time}
+    if runtime.stage != "creating":
+        status |= {"podIP": runtime.pod_ip, "podIPs": [{"ip": runtime.pod_ip}]}
+    init_containers = pod["spec"].get("initContainers") or ()
+    if init_containers:
         status["initContainerStatuses"] = [
-            _container(pod, item, life, now, finished=item.get("restartPolicy") != "Always") for item in initial
+            _container(pod, item, runtime, now, finished=item.get("restartPolicy") != "Always")
+            for item in init_containers
         ]
-    status["containerStatuses"] = [_container(pod, item, life, now) for item in pod["spec"]["containers"]]
+    status["containerStatuses"] = [_container(pod, item, runtime, now) for item in pod["spec"]["containers"]]
     return status
 
 
-def _conditions(spec: Object, life: Life) -> list[tuple[str, bool, str, str]]:
-    if life.stage == "unscheduled":
-        return [("PodScheduled", False, "Unschedulable", life.problem)]
+def _conditions(spec: Object, runtime: PodRuntime) -> list[tuple[str, bool, str, str]]:
+    if runtime.stage == "unscheduled":
+        return [("PodScheduled", False, "Unschedulable", runtime.scheduling_error)]
     names = ", ".join(container["name"] for container in spec["containers"])
-    reason = "PodCompleted" if life.stage == "terminated" else "ContainersNotReady"
-    running = life.stage in ("running", "waiting")
+    reason = "PodCompleted" if runtime.stage == "terminated" else "ContainersNotReady"
+    running = runtime.stage in ("running", "waiting")
     return [
         ("PodReadyToStartContainers", running, "", ""),
         ("Initialized", True, "", ""),
-        ("Ready", life.ready, reason, f"not ready: {names}"),
-        ("ContainersReady", life.ready, reason, f"not ready: {names}"),
+        ("Ready", runtime.ready, reason, f"not ready: {names}"),
+        ("ContainersReady", runtime.ready, reason, f"not ready: {names}"),
         ("PodScheduled", True, "", ""),
     ]
 
 
-def _container(pod: Object, container: Object, life: Life, now: str, *, finished: bool = False) -> Object:
+def _container(pod: Object, container: Object, runtime: PodRuntime, now: str, *, finished: bool = False) -> Object:
     uid, image = pod["metadata"]["uid"], container.get("image", "")
-    identity = _digest(uid, container["name"], str(life.restarts))
-    running = life.stage == "running"
-    ended = {"exitCode": 0, "reason": "Completed", "startedAt": life.started_at or now, "finishedAt": now}
+    identity = _digest(uid, container["name"], str(runtime.restarts))
+    running = runtime.stage == "running"
+    terminated = {"exitCode": 0, "reason": "Completed", "startedAt": runtime.started_at or now, "finishedAt": now}
     state: Object
-    if life.stage == "creating":
+    if runtime.stage == "creating":
         state = {"waiting": {"reason": "PodInitializing" if finished else "ContainerCreating"}}
-    elif finished or life.stage == "terminated":
-        known = find_state(pod["status"], container["name"], "terminated")
-        state = {"terminated": known or {**ended, "containerID": f"containerd://{identity}"}}
+    elif finished or runtime.stage == "terminated":
+        previous = find_state(pod["status"], container["name"], "terminated")
+        state = {"terminated": previous or {**terminated, "containerID": f"containerd://{identity}"}}
     elif running:
-        state = {"running": {"startedAt": life.started_at}}
+        state = {"running": {"startedAt": runtime.started_at}}
     else:
         state = {"waiting": {"reason": "CrashLoopBackOff", "message": "waiting to restart after a crash"}}
     status: Object = {
         "name": container["name"],
         "state": state,
-        "lastState": {"terminated": life.last_end} if life.last_end and not finished else {},
-        "ready": finished or (running and life.ready),
-        "restartCount": 0 if finished else life.restarts,
+        "lastState": {"terminated": runtime.last_termination} if runtime.last_termination and not finished else {},
+        "ready": finished or (running and runtime.ready),
+        "restartCount": 0 if finished else runtime.restarts,
         "image": image,
-        "imageID": "" if life.stage == "creating" else f"{image.partition(':')[0]}@sha256:{_digest(image)}",
+        "imageID": "" if runtime.stage == "creating" else f"{image.partition(':')[0]}@sha256:{_digest(image)}",
         "started": running and not finished,
     }
-    if life.stage != "creating":
+    if runtime.stage != "creating":
         status["containerID"] = f"containerd://{identity}"
     return status
 
@@ -128,17 +129,17 @@ def find_state(status: Object, container: str, state: str) -> Object | None:
     for kind in ("containerStatuses", "initContainerStatuses"):
         for item in status.get(kind) or ():
             if item["name"] == container:
-                found: Object | None = (item.get("state") or {}).get(state)
-                return found
+                entry: Object | None = (item.get("state") or {}).get(state)
+                return entry
     return None
 
 
 def is_active(pod: Object) -> bool:
     """Return whether a pod is neither finished nor terminating, like upstream's `IsPodActive`."""
-    return not is_leaving(pod) and pod["status"].get("phase") not in ("Succeeded", "Failed")
+    return not is_terminating(pod) and pod["status"].get("phase") not in ("Succeeded", "Failed")
 
 
-def is_leaving(pod: Object) -> bool:
+def is_terminating(pod: Object) -> bool:
     """Return whether a pod has a deletion timestamp."""
     return "deletionTimestamp" in pod["metadata"]
 
@@ -150,19 +151,19 @@ def is_ready(pod: Object) -> bool:
 
 def unavailable_s(pod: Object, minimum_s: int, now: datetime) -> float:
     """Return the seconds until a pod has been ready for `minimum_s`, or infinity if it is not ready."""
-    found = find_condition(pod["status"], "Ready")
-    if found is None or found["status"] != "True":
+    entry = find_condition(pod["status"], "Ready")
+    if entry is None or entry["status"] != "True":
         return float("inf")
-    ready_s = (now - parse_timestamp(found["lastTransitionTime"])).total_seconds()
+    ready_s = (now - parse_timestamp(entry["lastTransitionTime"])).total_seconds()
     return max(0.0, minimum_s - ready_s)
 
 
 def pod_requests(pod: Object, resource: str) -> float:
     """Sum the containers' requests for a resource, in cores or bytes."""
-    return sum(amount(container, "requests", resource) or 0 for container in pod["spec"]["containers"])
+    return sum(get_container_resource(container, "requests", resource) or 0 for container in pod["spec"]["containers"])
 
 
-def amount(container: Object, kind: Literal["requests", "limits"], resource: str) -> float | None:
+def get_container_resource(container: Object, kind: Literal["requests", "limits"], resource: str) -> float | None:
     """Return a container's request or limit in cores or bytes, or None if unset."""
     text = ((container.get("resources") or {}).get(kind) or {}).get(resource)
     return None if text is None else parse_quantity(text)

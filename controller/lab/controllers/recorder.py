@@ -13,30 +13,30 @@ _NAME_MAX = 230
 """Leaves room for a hash suffix within the 253-character name limit."""
 
 
-class Recorder:
+class EventRecorder:
     """Writes Events. A repeated Event increments the count of the existing one."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
-    def record(self, component: str, about: Object, reason: str, message: str, *, warning: bool = False) -> None:
+    def record(self, component: str, involved: Object, reason: str, message: str, *, warning: bool = False) -> None:
         """Record an Event for a namespaced object. No new Events are created in a terminating namespace."""
-        cluster, metadata = self._cluster, about["metadata"]
+        cluster, metadata = self._cluster, involved["metadata"]
         namespace, now = metadata["namespace"], cluster.clock.timestamp()
         text = "\0".join((metadata.get("uid", ""), component, reason, message))
         name = f"{metadata['name'][:_NAME_MAX]}.{hashlib.blake2b(text.encode(), digest_size=8).hexdigest()}"
-        known = cluster.find("events", name, namespace)
-        if known is not None:
-            cluster.update("events", {**known, "count": known.get("count", 1) + 1, "lastTimestamp": now})
+        existing = cluster.find("events", name, namespace)
+        if existing is not None:
+            cluster.update("events", {**existing, "count": existing.get("count", 1) + 1, "lastTimestamp": now})
             return
-        scope = cluster.glance("namespaces", namespace)
+        scope = cluster.peek("namespaces", namespace)
         if scope is None or "deletionTimestamp" in scope["metadata"]:
             return
-        named = ("name", "namespace", "uid", "resourceVersion")
-        reference = {key: metadata[key] for key in named if key in metadata}
+        fields = ("name", "namespace", "uid", "resourceVersion")
+        reference = {key: metadata[key] for key in fields if key in metadata}
         event = {
             "metadata": {"name": name, "namespace": namespace},
-            "involvedObject": {"apiVersion": about["apiVersion"], "kind": about["kind"], **reference},
+            "involvedObject": {"apiVersion": involved["apiVersion"], "kind": involved["kind"], **reference},
             "type": "Warning" if warning else "Normal",
             "reason": reason,
             "message": message,

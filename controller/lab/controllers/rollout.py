@@ -17,7 +17,7 @@ class Bounds(msgspec.Struct, frozen=True):
     unavailable: int
 
 
-class Part(msgspec.Struct, frozen=True):
+class ReplicaSetState(msgspec.Struct, frozen=True):
     """A ReplicaSet during a rollout.
 
     Attributes:
@@ -30,88 +30,98 @@ class Part(msgspec.Struct, frozen=True):
     name: str
     size: int
     available: int
-    age: int
-    most: int = 0
+    revision: int
+    max_replicas: int = 0
 
 
-def share(value: int | str, whole: int, *, up: bool) -> int:
+def resolve_int_or_percent(value: int | str, total: int, *, up: bool) -> int:
     """Resolve an integer or a percentage of `total`, rounding up or down. Raise `ValueError` if it is neither."""
     if isinstance(value, int):
         return value
     digits = value.removesuffix("%")
     if not value.endswith("%") or not digits.isdecimal():
         raise ValueError(f"{value!r} is neither a number nor a percentage")
-    product = whole * int(digits)
+    product = total * int(digits)
     return -(-product // 100) if up else product // 100
 
 
-def bounds(desired: int, surge: int | str, unavailable: int | str) -> Bounds:
+def resolve_bounds(desired: int, surge: int | str, unavailable: int | str) -> Bounds:
     """Resolve `maxSurge` (rounded up) and `maxUnavailable` (rounded down), like upstream's `ResolveFenceposts`.
 
     If both are zero, one pod may be unavailable so that the rollout can progress.
     """
-    more, fewer = share(surge, desired, up=True), share(unavailable, desired, up=False)
-    if not more and not fewer:
-        fewer = 1
-    return Bounds(more, min(fewer, desired))
+    max_surge, max_unavailable = (
+        resolve_int_or_percent(surge, desired, up=True),
+        resolve_int_or_percent(unavailable, desired, up=False),
+    )
+    if not max_surge and not max_unavailable:
+        max_unavailable = 1
+    return Bounds(max_surge, min(max_unavailable, desired))
 
 
-def new_size(desired: int, limits: Bounds, new: Part, everything: Sequence[Part]) -> int:
+def new_size(desired: int, limits: Bounds, new: ReplicaSetState, replica_sets: Sequence[ReplicaSetState]) -> int:
     """Return the next size of the new ReplicaSet, like upstream's `NewRSNewReplicas`."""
     if new.size >= desired:
         return desired
-    room = desired + limits.surge - sum(part.size for part in everything)
+    room = desired + limits.surge - sum(replica_set.size for replica_set in replica_sets)
     return new.size + max(0, min(room, desired - new.size))
 
 
-def old_sizes(desired: int, limits: Bounds, new: Part, old: Sequence[Part]) -> dict[str, int]:
+def old_sizes(desired: int, limits: Bounds, new: ReplicaSetState, old: Sequence[ReplicaSetState]) -> dict[str, int]:
     """Return the next size of each old ReplicaSet that can shrink, by name. Unavailable pods are removed first."""
     minimum = desired - limits.unavailable
-    total = new.size + sum(part.size for part in old)
+    total = new.size + sum(replica_set.size for replica_set in old)
     spare = total - minimum - (new.size - new.available)
     if spare <= 0:
         return {}
-    sizes = {part.name: part.size for part in old}
-    ordered = sorted(old, key=lambda part: part.age)
-    for part in ordered:
-        unhealthy = min(spare, max(0, part.size - part.available))
-        sizes[part.name] -= unhealthy
+    sizes = {replica_set.name: replica_set.size for replica_set in old}
+    ordered = sorted(old, key=lambda replica_set: replica_set.revision)
+    for replica_set in ordered:
+        unhealthy = min(spare, max(0, replica_set.size - replica_set.available))
+        sizes[replica_set.name] -= unhealthy
         spare -= unhealthy
-    surplus = new.available + sum(part.available for part in old) - minimum
-    for part in ordered:
-        removed = max(0, min(surplus, sizes[part.name]))
-        sizes[part.name] -= removed
+    surplus = new.available + sum(replica_set.available for replica_set in old) - minimum
+    for replica_set in ordered:
+        removed = max(0, min(surplus, sizes[replica_set.name]))
+        sizes[replica_set.name] -= removed
         surplus -= removed
-    return {part.name: sizes[part.name] for part in old if sizes[part.name] != part.size}
+    return {
+        replica_set.name: sizes[replica_set.name] for replica_set in old if sizes[replica_set.name] != replica_set.size
+    }
 
 
-def proportional_sizes(desired: int, limits: Bounds, parts: Sequence[Part]) -> dict[str, int]:
+def proportional_sizes(desired: int, limits: Bounds, replica_sets: Sequence[ReplicaSetState]) -> dict[str, int]:
     """Distribute a change of replicas over several ReplicaSets in proportion to their sizes.
 
     The largest takes the rounding remainder. In a tie, newer ReplicaSets grow first and older ones shrink first.
     """
     allowed = desired + limits.surge if desired else 0
-    change = allowed - sum(part.size for part in parts)
-    sizes = {part.name: part.size for part in parts}
+    change = allowed - sum(replica_set.size for replica_set in replica_sets)
+    sizes = {replica_set.name: replica_set.size for replica_set in replica_sets}
     if not change:
         return sizes
-    ordered = sorted(parts, key=lambda part: (-part.size, -part.age if change > 0 else part.age))
+    ordered = sorted(
+        replica_sets,
+        key=lambda replica_set: (-replica_set.size, -replica_set.revision if change > 0 else replica_set.revision),
+    )
     left = change
-    for part in ordered:
-        if part.size and left:
-            wanted = _growth(part, desired, limits.surge)
-            step = min(wanted, left) if change > 0 else max(wanted, left)
-            sizes[part.name] += step
+    for replica_set in ordered:
+        if replica_set.size and left:
+            delta = _proportional_delta(replica_set, desired, limits.surge)
+            step = min(delta, left) if change > 0 else max(delta, left)
+            sizes[replica_set.name] += step
             left -= step
     largest = ordered[0].name
     sizes[largest] = max(0, sizes[largest] + left)
     return sizes
 
 
-def _growth(part: Part, desired: int, surge: int) -> int:
+def _proportional_delta(replica_set: ReplicaSetState, desired: int, surge: int) -> int:
     """Return the size change that preserves a ReplicaSet's proportion, like `getReplicaSetFraction`."""
     if not desired:
-        return -part.size
-    if not part.most:
+        return -replica_set.size
+    if not replica_set.max_replicas:
         return 0
-    return (2 * part.size * (desired + surge) + part.most) // (2 * part.most) - part.size
+    return (2 * replica_set.size * (desired + surge) + replica_set.max_replicas) // (
+        2 * replica_set.max_replicas
+    ) - replica_set.size

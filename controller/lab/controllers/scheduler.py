@@ -17,7 +17,7 @@ _RESOURCES = ("cpu", "memory")
 _ROUNDING = 1e-6
 
 
-class Refusal(msgspec.Struct, frozen=True):
+class Unschedulable(msgspec.Struct, frozen=True):
     """The reason that a pod fits on no node."""
 
     message: str
@@ -28,17 +28,17 @@ class Scheduler:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._placed: dict[str, tuple[str, dict[str, float]]] = {}
+        self._reservations: dict[str, tuple[str, dict[str, float]]] = {}
         self._used: dict[str, dict[str, float]] = {}
 
-    def choose(self, pod: Object) -> str | Refusal:
+    def choose(self, pod: Object) -> str | Unschedulable:
         """Return the name of the best node for a pod, or the reason that none fits."""
-        wanted = _needs(pod)
+        requests = _get_requests(pod)
         problems: dict[str, int] = {}
         best: tuple[float, str] | None = None
         nodes = self._cluster.view("nodes")
         for node in nodes:
-            problem, free = self._fit(node, pod, wanted)
+            problem, free = self._fit(node, pod, requests)
             if problem:
                 problems[problem] = problems.get(problem, 0) + 1
             elif best is None or free > best[0]:
@@ -46,26 +46,26 @@ class Scheduler:
         if best is not None:
             return best[1]
         reasons = ", ".join(f"{count} {problem}" for problem, count in sorted(problems.items()))
-        return Refusal(f"0/{len(nodes)} nodes are available: {reasons}" if nodes else "there are no nodes")
+        return Unschedulable(f"0/{len(nodes)} nodes are available: {reasons}" if nodes else "there are no nodes")
 
-    def occupy(self, pod: Object, node: str) -> None:
+    def reserve(self, pod: Object, node: str) -> None:
         """Reserve a pod's requests on a node."""
         self.release(pod["metadata"]["uid"])
-        needs = _needs(pod)
-        self._placed[pod["metadata"]["uid"]] = (node, needs)
-        self._add(node, needs, 1)
+        requests = _get_requests(pod)
+        self._reservations[pod["metadata"]["uid"]] = (node, requests)
+        self._add(node, requests, 1)
 
     def release(self, uid: str) -> None:
         """Release a pod's reservation, if it has one."""
-        node, needs = self._placed.pop(uid, ("", {}))
-        self._add(node, needs, -1)
+        node, requests = self._reservations.pop(uid, ("", {}))
+        self._add(node, requests, -1)
 
-    def _add(self, node: str, needs: dict[str, float], sign: int) -> None:
+    def _add(self, node: str, requests: dict[str, float], sign: int) -> None:
         used = self._used.setdefault(node, {})
-        for resource, amount in needs.items():
+        for resource, amount in requests.items():
             used[resource] = used.get(resource, 0) + sign * amount
 
-    def _fit(self, node: Object, pod: Object, wanted: dict[str, float]) -> tuple[str, float]:
+    def _fit(self, node: Object, pod: Object, requests: dict[str, float]) -> tuple[str, float]:
         """Return why the pod does not fit (empty if it does), and the fraction of the node that would remain free."""
         labels = node["metadata"].get("labels") or {}
         if node["spec"].get("unschedulable"):
@@ -74,17 +74,17 @@ class Scheduler:
             return "not matching the node selector", 0
         allocatable = node["status"].get("allocatable") or {}
         shares = []
-        for resource, amount in wanted.items():
-            room = parse_quantity(allocatable.get(resource, "0"))
-            left = room - self._used.get(node["metadata"]["name"], {}).get(resource, 0) - amount
+        for resource, amount in requests.items():
+            capacity = parse_quantity(allocatable.get(resource, "0"))
+            left = capacity - self._used.get(node["metadata"]["name"], {}).get(resource, 0) - amount
             # Allow for floating-point error in the sum of requests.
             if left < -_ROUNDING and amount:
                 return f"with insufficient {resource}" if resource != "pods" else "at the pod limit", 0
-            shares.append(left / room if room else 0)
+            shares.append(left / capacity if capacity else 0)
         return "", min(shares)
 
 
-def _needs(pod: Object) -> dict[str, float]:
+def _get_requests(pod: Object) -> dict[str, float]:
     return {**{resource: pod_requests(pod, resource) for resource in _RESOURCES}, "pods": 1}
 
 

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects.selectors import structured_selector
 from controller.lab.controllers.deployments import template_hash
-from controller.lab.controllers.pod_status import is_active, is_leaving, unavailable_s
-from controller.lab.controllers.replica_sets import count_pods, pod_from
+from controller.lab.controllers.pod_status import is_active, is_terminating, unavailable_s
+from controller.lab.controllers.replica_sets import build_pod, count_pods
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object
     from controller.lab.cluster import Cluster
-    from controller.lab.controllers.ownership import Claims
-    from controller.lab.controllers.recorder import Recorder
+    from controller.lab.controllers.ownership import ControllerRefManager
+    from controller.lab.controllers.recorder import EventRecorder
 
 _REVISION_LABEL = "controller-revision-hash"
 _NAME_LABEL = "statefulset.kubernetes.io/pod-name"
@@ -21,26 +21,26 @@ _INDEX_LABEL = "apps.kubernetes.io/pod-index"
 _COMPONENT = "statefulset-controller"
 
 
-class StatefulSets:
+class StatefulSetController:
     """Creates StatefulSet pods in order and deletes them in reverse.
 
     Old revisions are not stored, so a recreated pod always gets the current template, even below the partition.
     """
 
-    def __init__(self, cluster: Cluster, claims: Claims, recorder: Recorder) -> None:
+    def __init__(self, cluster: Cluster, ref_manager: ControllerRefManager, recorder: EventRecorder) -> None:
         self._cluster = cluster
-        self._claims = claims
+        self._ref_manager = ref_manager
         self._recorder = recorder
 
     def reconcile(self, namespace: str, name: str) -> float | None:
         """Advance a StatefulSet by one step. Return the requeue delay in seconds, or None."""
-        owner = self._cluster.glance("statefulsets.apps", name, namespace)
+        owner = self._cluster.peek("statefulsets.apps", name, namespace)
         if owner is None:
             return None
         revision = f"{name}-{template_hash(owner['spec']['template'])}"
         pods = self._pods(owner)
         if "deletionTimestamp" not in owner["metadata"]:
-            self._move(owner, pods, revision)
+            self._sync_pods(owner, pods, revision)
             pods = self._pods(owner)
         minimum_s = owner["spec"].get("minReadySeconds", 0)
         counts = count_pods(list(pods.values()), owner["spec"]["template"], minimum_s, self._cluster)
@@ -59,62 +59,62 @@ class StatefulSets:
             "currentRevision": current,
             "updateRevision": revision,
         }
-        kept = {key: value for key, value in status.items() if value or key in ("replicas", "availableReplicas")}
-        if kept != owner["status"]:
-            self._cluster.update_status("statefulsets.apps", {**owner, "status": kept})
+        nonzero = {key: value for key, value in status.items() if value or key in ("replicas", "availableReplicas")}
+        if nonzero != owner["status"]:
+            self._cluster.update_status("statefulsets.apps", {**owner, "status": nonzero})
         return counts.next_s if counts.next_s < float("inf") else None
 
     def _pods(self, owner: Object) -> dict[int, Object]:
         """Return the pods by ordinal."""
         selector = structured_selector(owner["spec"]["selector"])
-        prefix, found = owner["metadata"]["name"] + "-", {}
-        for pod in self._claims.claim("pods", owner, selector):
-            number = pod["metadata"]["name"].removeprefix(prefix)
-            if number.isdecimal():
-                found[int(number)] = pod
-        return dict(sorted(found.items()))
+        prefix, pods = owner["metadata"]["name"] + "-", {}
+        for pod in self._ref_manager.claim("pods", owner, selector):
+            ordinal = pod["metadata"]["name"].removeprefix(prefix)
+            if ordinal.isdecimal():
+                pods[int(ordinal)] = pod
+        return dict(sorted(pods.items()))
 
-    def _move(self, owner: Object, pods: dict[int, Object], revision: str) -> None:
+    def _sync_pods(self, owner: Object, pods: dict[int, Object], revision: str) -> None:
         """Create a missing pod, delete an excess pod, or update one pod.
 
         With OrderedReady, each step waits for the preceding pods to be available.
         """
         first = (owner["spec"].get("ordinals") or {}).get("start", 0)
-        wanted = range(first, first + owner["spec"]["replicas"])
+        ordinals = range(first, first + owner["spec"]["replicas"])
         ordered = owner["spec"].get("podManagementPolicy") != "Parallel"
-        for number in wanted:
-            if number not in pods:
-                self._create(owner, number, revision)
-            if ordered and (number not in pods or not self._is_settled(owner, pods[number])):
+        for ordinal in ordinals:
+            if ordinal not in pods:
+                self._create(owner, ordinal, revision)
+            if ordered and (ordinal not in pods or not self._is_available(owner, pods[ordinal])):
                 return
-        superfluous = [number for number in reversed(pods) if number not in wanted]
-        for number in superfluous:
-            if is_active(pods[number]):
-                self._delete(owner, pods[number])
+        excess = [ordinal for ordinal in reversed(pods) if ordinal not in ordinals]
+        for ordinal in excess:
+            if is_active(pods[ordinal]):
+                self._delete(owner, pods[ordinal])
             if ordered:
                 return
         update = owner["spec"]["updateStrategy"]
-        if superfluous or update["type"] != "RollingUpdate":
+        if excess or update["type"] != "RollingUpdate":
             return
         partition = (update.get("rollingUpdate") or {}).get("partition", 0)
-        for number in reversed(wanted):
-            pod = pods.get(number)
-            if pod is None or number < partition:
+        for ordinal in reversed(ordinals):
+            pod = pods.get(ordinal)
+            if pod is None or ordinal < partition:
                 return
             if pod["metadata"]["labels"].get(_REVISION_LABEL) != revision and is_active(pod):
                 self._delete(owner, pod)
                 return
-            if not self._is_settled(owner, pod):
+            if not self._is_available(owner, pod):
                 return
 
-    def _is_settled(self, owner: Object, pod: Object) -> bool:
+    def _is_available(self, owner: Object, pod: Object) -> bool:
         minimum_s = owner["spec"].get("minReadySeconds", 0)
-        return not is_leaving(pod) and not unavailable_s(pod, minimum_s, self._cluster.clock.now())
+        return not is_terminating(pod) and not unavailable_s(pod, minimum_s, self._cluster.clock.now())
 
-    def _create(self, owner: Object, number: int, revision: str) -> None:
-        name = f"{owner['metadata']['name']}-{number}"
-        pod = pod_from(owner["spec"]["template"], owner, name=name)
-        own = {_REVISION_LABEL: revision, _NAME_LABEL: name, _INDEX_LABEL: str(number)}
+    def _create(self, owner: Object, ordinal: int, revision: str) -> None:
+        name = f"{owner['metadata']['name']}-{ordinal}"
+        pod = build_pod(owner["spec"]["template"], owner, name=name)
+        own = {_REVISION_LABEL: revision, _NAME_LABEL: name, _INDEX_LABEL: str(ordinal)}
         pod["metadata"]["labels"] = {**(pod["metadata"].get("labels") or {}), **own}
         pod["spec"]["hostname"] = name
         if owner["spec"].get("serviceName"):

@@ -7,7 +7,7 @@ import math
 
 import msgspec
 
-from controller.lab.chance import spread
+from controller.lab.rng import jitter
 from controller.lab.units import parse_duration_s
 
 
@@ -50,22 +50,22 @@ class Curve(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if not 0 <= self.noise < 1:
             raise ValueError("noise must be at least 0 and less than 1")
 
-    def value(self, at_s: float, *names: object) -> float:
+    def value(self, at_s: float, *keys: object) -> float:
         """Return the non-negative value `at_s` seconds after the start. `keys` seed the noise."""
-        plain = self._wave(at_s, self.wave) if self.wave is not None else self._line(at_s)
-        return max(0.0, spread(plain, self.noise, *names, int(at_s)) if self.noise else plain)
+        base = self._wave(at_s, self.wave) if self.wave is not None else self._interpolate(at_s)
+        return max(0.0, jitter(base, self.noise, *keys, int(at_s)) if self.noise else base)
 
     def _wave(self, at_s: float, wave: Wave) -> float:
         share = (1 - math.cos(2 * math.pi * at_s / parse_duration_s(wave.period))) / 2
         return wave.low + (wave.high - wave.low) * share
 
-    def _line(self, at_s: float) -> float:
-        known = [(parse_duration_s(point.at), point.value) for point in self.points]
+    def _interpolate(self, at_s: float) -> float:
+        points = [(parse_duration_s(point.at), point.value) for point in self.points]
         if self.repeat:
-            at_s %= known[-1][0]
-        if at_s <= known[0][0]:
-            return known[0][1]
-        for (begin_s, low), (end_s, high) in itertools.pairwise(known):
-            if begin_s <= at_s < end_s:
-                return low + (high - low) * (at_s - begin_s) / (end_s - begin_s)
-        return known[-1][1]
+            at_s %= points[-1][0]
+        if at_s <= points[0][0]:
+            return points[0][1]
+        for (start_s, low), (end_s, high) in itertools.pairwise(points):
+            if start_s <= at_s < end_s:
+                return low + (high - low) * (at_s - start_s) / (end_s - start_s)
+        return points[-1][1]

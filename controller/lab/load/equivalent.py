@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from controller.lab.controllers.pod_status import amount
+from controller.lab.controllers.pod_status import get_container_resource
 from controller.lab.load.curves import Curve, Wave
 from controller.lab.units import parse_quantity
 
@@ -33,9 +33,9 @@ class Equivalent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def default_for(spec: Mapping[str, Any]) -> Equivalent:
     """Build a ten-minute wave from below the HPA's `minReplicas` to near its `maxReplicas`."""
-    least = max(1, spec.get("minReplicas", 1))
-    most = max(least + 1, spec["maxReplicas"])
-    return Equivalent(Curve(wave=Wave(_LOW * least, least + _HIGH * (most - least), _PERIOD)))
+    minimum = max(1, spec.get("minReplicas", 1))
+    maximum = max(minimum + 1, spec["maxReplicas"])
+    return Equivalent(Curve(wave=Wave(_LOW * minimum, minimum + _HIGH * (maximum - minimum), _PERIOD)))
 
 
 def usage(spec: Mapping[str, Any], pod: Object, load: float, ready: int) -> dict[str, dict[str, float]]:
@@ -47,18 +47,20 @@ def usage(spec: Mapping[str, Any], pod: Object, load: float, ready: int) -> dict
         if source is None or source["name"] not in _DEFAULTS:
             continue
         name = source["name"]
-        meant = [item for item in pod["spec"]["containers"] if source.get("container", item["name"]) == item["name"]]
-        for container in meant:
-            used[container["name"]][name] = share * _wanted(source, container, len(meant))
+        containers = [
+            item for item in pod["spec"]["containers"] if source.get("container", item["name"]) == item["name"]
+        ]
+        for container in containers:
+            used[container["name"]][name] = share * _usage_at_target(source, container, len(containers))
     return used
 
 
-def _wanted(source: Object, container: Object, containers: int) -> float:
+def _usage_at_target(source: Object, container: Object, containers: int) -> float:
     """Return a container's usage when its pod is exactly at the target."""
     target, name = source["target"], source["name"]
     if target.get("averageValue") is not None:
         return parse_quantity(target["averageValue"]) / containers
-    requested = amount(container, "requests", name) or _DEFAULTS[name]
+    requested = get_container_resource(container, "requests", name) or _DEFAULTS[name]
     return requested * float(target.get("averageUtilization", _AVERAGE)) / 100
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.load.models import IDLE_CPU, IDLE_MEMORY_BYTES, Work
+from controller.lab.load.models import IDLE_CPU, IDLE_MEMORY_BYTES, PodCounters
 from controller.lab.metrics_feed import ObjectKey, Sample, Usage
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ _NANO = 1_000_000_000
 _MILLI = 1000
 
 
-class Reading(msgspec.Struct, frozen=True):
+class CounterSample(msgspec.Struct, frozen=True):
     """A pod's counters at one scrape."""
 
     at_s: float
@@ -32,11 +32,11 @@ class Meter:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._readings: dict[str, Reading] = {}
+        self._readings: dict[str, CounterSample] = {}
         self.rates: dict[str, float] = {}
         """Requests per second of each measured pod, by uid."""
 
-    def read(self, pods: Iterable[Object], works: Mapping[str, Work]) -> None:
+    def read(self, pods: Iterable[Object], counters_by_uid: Mapping[str, PodCounters]) -> None:
         """Scrape the running pods, and drop the metrics of all other pods."""
         clock, feed = self._cluster.clock, self._cluster.metrics
         now_s, timestamp = clock.monotonic_s(), clock.timestamp()
@@ -45,27 +45,27 @@ class Meter:
         measured = {}
         for pod in pods:
             metadata, uid = pod["metadata"], pod["metadata"]["uid"]
-            work = works.get(uid) or Work(cpu_s=IDLE_CPU * now_s)
-            self._readings[uid] = Reading(now_s, work.cpu_s, work.requests)
+            counters = counters_by_uid.get(uid) or PodCounters(cpu_s=IDLE_CPU * now_s)
+            self._readings[uid] = CounterSample(now_s, counters.cpu_s, counters.requests)
             last = before.get(uid)
             if last is None or now_s <= last.at_s:
                 continue
             window_s = now_s - last.at_s
-            cores = (work.cpu_s - last.cpu_s) / window_s
-            self.rates[uid] = (work.requests - last.requests) / window_s
+            cores = (counters.cpu_s - last.cpu_s) / window_s
+            self.rates[uid] = (counters.requests - last.requests) / window_s
             measured[metadata["namespace"], metadata["name"]] = Usage(
-                _containers(pod, cores, work.memory_bytes), f"{window_s:.3f}s", timestamp
+                _containers(pod, cores, counters.memory_bytes), f"{window_s:.3f}s", timestamp
             )
             total = nodes.setdefault(pod["spec"]["nodeName"], {"cpu": 0.0, "memory": 0.0})
             total["cpu"] += cores
-            total["memory"] += work.memory_bytes
+            total["memory"] += counters.memory_bytes
         feed.pods.clear()
         feed.pods.update(measured)
         for node in self._cluster.view("nodes"):
             name = node["metadata"]["name"]
-            feed.nodes[name] = Usage({"node": quantities(nodes.get(name, {"cpu": 0.0, "memory": 0.0}))})
+            feed.nodes[name] = Usage({"node": format_usage(nodes.get(name, {"cpu": 0.0, "memory": 0.0}))})
 
-    def forget_series_of(self, namespace: str, metric: str, names: set[str]) -> None:
+    def prune_pods_metric(self, namespace: str, metric: str, names: set[str]) -> None:
         """Drop a Pods metric for every pod in the namespace that is not in `names`."""
         described = self._cluster.metrics.custom.get(metric, {})
         for key in [key for key in described if (key.resource, key.namespace) == ("pods", namespace)]:
@@ -75,16 +75,16 @@ class Meter:
 
 def set_pods_metric(cluster: Cluster, namespace: str, pod: str, metric: str, value: float, window_s: float) -> None:
     """Set a custom metric of a pod."""
-    sample = Sample(milli(value), window_s=round(window_s), timestamp=cluster.clock.timestamp())
+    sample = Sample(format_milli(value), window_s=round(window_s), timestamp=cluster.clock.timestamp())
     cluster.metrics.set_custom(metric, ObjectKey("pods", namespace, pod), sample)
 
 
-def milli(value: float) -> str:
+def format_milli(value: float) -> str:
     """Format a number as a quantity in milli-units."""
     return f"{round(value * _MILLI)}m"
 
 
-def quantities(amounts: Mapping[str, float]) -> dict[str, str]:
+def format_usage(amounts: Mapping[str, float]) -> dict[str, str]:
     """Format cores and bytes as metrics-server does, in nanocores and kibibytes."""
     return {
         name: f"{round(value * _NANO)}n" if name == "cpu" else f"{round(value / 1024)}Ki"
@@ -95,8 +95,8 @@ def quantities(amounts: Mapping[str, float]) -> dict[str, str]:
 def _containers(pod: Object, cores: float, memory_bytes: float) -> dict[str, dict[str, str]]:
     """Attribute all usage to the first container. The others report idle usage."""
     first, *others = pod["spec"]["containers"]
-    idle = quantities({"cpu": IDLE_CPU, "memory": IDLE_MEMORY_BYTES})
+    idle = format_usage({"cpu": IDLE_CPU, "memory": IDLE_MEMORY_BYTES})
     return {
-        first["name"]: quantities({"cpu": cores, "memory": memory_bytes}),
+        first["name"]: format_usage({"cpu": cores, "memory": memory_bytes}),
         **{container["name"]: idle for container in others},
     }

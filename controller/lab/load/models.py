@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.controllers.pod_status import amount
+from controller.lab.controllers.pod_status import get_container_resource
 from controller.lab.load.curves import Curve
 from controller.lab.units import parse_quantity
 
@@ -20,7 +20,7 @@ IDLE_CPU = 0.005
 IDLE_MEMORY_BYTES = 32 * 2**20
 
 
-class Described(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
+class ObjectReference(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):
     """The object that a metric describes, in the Load's namespace."""
 
     kind: str
@@ -32,7 +32,7 @@ class ObjectSeries(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A custom metric of one object."""
 
     metric: str
-    object: Described
+    object: ObjectReference
 
 
 class ExternalSeries(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -80,7 +80,7 @@ class Queue(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="cam
             raise ValueError("perPod must not be negative")
 
 
-class Work(msgspec.Struct):
+class PodCounters(msgspec.Struct):
     """A pod's cumulative CPU time and request count, and its current memory usage."""
 
     cpu_s: float = 0.0
@@ -88,7 +88,7 @@ class Work(msgspec.Struct):
     memory_bytes: float = IDLE_MEMORY_BYTES
 
 
-class Outcome(msgspec.Struct):
+class LoadStats(msgspec.Struct):
     """A load's current rate and backlog, and its cumulative offered and unserved requests."""
 
     rate: float = 0.0
@@ -98,46 +98,46 @@ class Outcome(msgspec.Struct):
 
 
 def serve(
-    service: Service, rate: float, step_s: float, running: Sequence[tuple[Object, bool, Work]], total: Outcome
+    service: Service, rate: float, step_s: float, running: Sequence[tuple[Object, bool, PodCounters]], stats: LoadStats
 ) -> None:
     """Simulate a service for `step_s` seconds. `running` holds (pod, is ready, counters) for each running pod."""
-    ready = [(pod, work) for pod, is_ready, work in running if is_ready]
+    ready = [(pod, counters) for pod, is_ready, counters in running if is_ready]
     share = rate / len(ready) if ready else 0.0
     cost, idle = parse_quantity(service.cpu_per_request), parse_quantity(service.idle_cpu)
     served = 0.0
-    for pod, work in ready:
+    for pod, counters in ready:
         limit = cpu_limit(pod)
-        most = share if limit is None or not cost else max(0.0, limit - idle) / cost
-        done = min(share, most)
+        capacity = share if limit is None or not cost else max(0.0, limit - idle) / cost
+        done = min(share, capacity)
         served += done
-        work.cpu_s += (idle + done * cost) * step_s
-        work.requests += done * step_s
+        counters.cpu_s += (idle + done * cost) * step_s
+        counters.requests += done * step_s
         growth = parse_quantity(service.memory_per_request) * done
-        work.memory_bytes = parse_quantity(service.memory) + growth
+        counters.memory_bytes = parse_quantity(service.memory) + growth
     starting = idle + parse_quantity(service.start_up_cpu)
-    for _, is_ready, work in running:
+    for _, is_ready, counters in running:
         if not is_ready:
-            work.cpu_s += starting * step_s
-    total.rate = rate
-    total.offered += rate * step_s
-    total.unserved += (rate - served) * step_s
+            counters.cpu_s += starting * step_s
+    stats.rate = rate
+    stats.offered += rate * step_s
+    stats.unserved += (rate - served) * step_s
 
 
 def drain(
-    queue: Queue, rate: float, step_s: float, running: Sequence[tuple[Object, bool, Work]], total: Outcome
+    queue: Queue, rate: float, step_s: float, running: Sequence[tuple[Object, bool, PodCounters]], stats: LoadStats
 ) -> None:
     """Simulate a queue for `step_s` seconds. The arguments are the same as for `serve`."""
-    total.rate = rate
-    total.offered += rate * step_s
-    total.backlog += rate * step_s
-    workers = [work for _, is_ready, work in running if is_ready]
-    done = min(total.backlog, queue.per_pod * len(workers) * step_s)
-    total.backlog -= done
-    for _, _, work in running:
-        work.cpu_s += IDLE_CPU * step_s
-    for work in workers:
-        work.cpu_s += parse_quantity(queue.cpu_per_item) * done / len(workers)
-        work.requests += done / len(workers)
+    stats.rate = rate
+    stats.offered += rate * step_s
+    stats.backlog += rate * step_s
+    workers = [counters for _, is_ready, counters in running if is_ready]
+    done = min(stats.backlog, queue.per_pod * len(workers) * step_s)
+    stats.backlog -= done
+    for _, _, counters in running:
+        counters.cpu_s += IDLE_CPU * step_s
+    for counters in workers:
+        counters.cpu_s += parse_quantity(queue.cpu_per_item) * done / len(workers)
+        counters.requests += done / len(workers)
 
 
 def _parse_cost(text: str) -> None:
@@ -147,4 +147,4 @@ def _parse_cost(text: str) -> None:
 
 def cpu_limit(pod: Object) -> float | None:
     """Return the CPU limit of a pod's first container in cores, or None if unset."""
-    return amount(pod["spec"]["containers"][0], "limits", "cpu")
+    return get_container_resource(pod["spec"]["containers"][0], "limits", "cpu")

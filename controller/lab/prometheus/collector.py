@@ -26,7 +26,7 @@ MEMORY: Final = "container_memory_working_set_bytes"
 REQUESTS: Final = "http_requests_total"
 _NAME: Final = re.compile(r"[A-Za-z_:][A-Za-z0-9_:]*")
 _LABEL: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_Found = tuple[dict[str, str], float]
+_Sample = tuple[dict[str, str], float]
 
 
 class Collector:
@@ -42,11 +42,11 @@ class Collector:
     def scrape(self, running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> None:
         """Record one scrape. `served` maps pod UIDs to (Load name, total requests)."""
         now_s = self._cluster.clock.monotonic_s()
-        passed_s, self._scraped_s = now_s - self._scraped_s, now_s
-        found = [*self._containers(running, passed_s), *_requests(running, served), *self._known()]
-        self._store.scraped(self._cluster.clock.now().timestamp(), found)
+        elapsed_s, self._scraped_s = now_s - self._scraped_s, now_s
+        samples = [*self._containers(running, elapsed_s), *_requests(running, served), *self._gauges()]
+        self._store.append_scrape(self._cluster.clock.now().timestamp(), samples)
 
-    def _containers(self, running: Sequence[Object], passed_s: float) -> Iterator[_Found]:
+    def _containers(self, running: Sequence[Object], elapsed_s: float) -> Iterator[_Sample]:
         before, self._cpu_s = self._cpu_s, {}
         for pod in running:
             namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
@@ -56,13 +56,13 @@ class Collector:
                 labels = {"namespace": namespace, "pod": name, "container": container}
                 used = {} if usage is None else usage.containers.get(container, {})
                 # The feed holds a rate, so integrate it to get a counter.
-                total_s = before.get(key, 0.0) + passed_s * parse_quantity(used.get("cpu", "0"))
+                total_s = before.get(key, 0.0) + elapsed_s * parse_quantity(used.get("cpu", "0"))
                 self._cpu_s[key] = total_s
                 yield {NAME_LABEL: CPU, **labels}, total_s
                 if "memory" in used:
                     yield {NAME_LABEL: MEMORY, **labels}, parse_quantity(used["memory"])
 
-    def _known(self) -> Iterator[_Found]:
+    def _gauges(self) -> Iterator[_Sample]:
         feed = self._cluster.metrics
         for metric, described in feed.custom.items():
             for key, samples in described.items():
@@ -74,14 +74,14 @@ class Collector:
 
     def _labels(self, key: ObjectKey) -> dict[str, str]:
         try:
-            singular = self._cluster.world.registry.preferred(key.resource).singular
+            singular = self._cluster.backend.registry.preferred(key.resource).singular
         except KeyError:
             singular = key.resource.partition(".")[0].removesuffix("s")
         labels = {singular: key.name}
         return {"namespace": key.namespace, **labels} if key.namespace else labels
 
 
-def _requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> Iterator[_Found]:
+def _requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> Iterator[_Sample]:
     for pod in running:
         metadata = pod["metadata"]
         if metadata["uid"] in served:
@@ -90,9 +90,9 @@ def _requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]
             yield {NAME_LABEL: REQUESTS, **labels}, requests
 
 
-def _gauge(metric: str, labels: dict[str, str], value: str) -> Iterator[_Found]:
+def _gauge(metric: str, labels: dict[str, str], value: str) -> Iterator[_Sample]:
     """Yield a gauge unless its name is reserved or invalid in Prometheus. Invalid label names are dropped."""
     if metric in (CPU, MEMORY, REQUESTS) or not _NAME.fullmatch(metric):
         return
-    kept = {label: text for label, text in labels.items() if _LABEL.fullmatch(label)}
-    yield {NAME_LABEL: metric, **kept}, parse_quantity(value)
+    valid = {label: text for label, text in labels.items() if _LABEL.fullmatch(label)}
+    yield {NAME_LABEL: metric, **valid}, parse_quantity(value)

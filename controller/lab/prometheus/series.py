@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 NAME_LABEL: Final = "__name__"
-KEPT_S: Final = 900.0
+RETENTION_S: Final = 900.0
 
 LOOK_BACK_S: Final = 300.0
 """The maximum age of a sample in an instant query, like Prometheus's lookback delta."""
@@ -41,10 +41,10 @@ class SeriesStore:
         self._series: dict[Labels, Series] = {}
         self._present: set[Labels] = set()
 
-    def scraped(self, at_s: float, found: Iterable[tuple[Mapping[str, str], float]]) -> None:
+    def append_scrape(self, at_s: float, samples: Iterable[tuple[Mapping[str, str], float]]) -> None:
         """Append one scrape. Duplicate series are ignored, and series missing from the scrape are marked stale."""
         present: set[Labels] = set()
-        for labels, value in found:
+        for labels, value in samples:
             key = frozenset(labels.items())
             if key in present:
                 continue
@@ -56,12 +56,12 @@ class SeriesStore:
         for key in self._present - present:
             self._series[key].samples.append(Sample(at_s, None))
         self._present = present
-        self._forget(at_s - KEPT_S)
+        self._expire(at_s - RETENTION_S)
 
     def __iter__(self) -> Iterator[Series]:
         return iter(self._series.values())
 
-    def _forget(self, before_s: float) -> None:
+    def _expire(self, before_s: float) -> None:
         for key, series in list(self._series.items()):
             while series.samples and series.samples[0].at_s < before_s:
                 series.samples.popleft()
@@ -80,15 +80,15 @@ def sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
     return None
 
 
-def values_within(series: Series, begin_s: float, end_s: float) -> list[tuple[float, float]]:
+def values_within(series: Series, start_s: float, end_s: float) -> list[tuple[float, float]]:
     """Return the (time, value) samples in (`start_s`, `end_s`], without staleness markers."""
     return [
         (sample.at_s, sample.value)
         for sample in series.samples
-        if sample.value is not None and begin_s < sample.at_s <= end_s
+        if sample.value is not None and start_s < sample.at_s <= end_s
     ]
 
 
-def seen_between(series: Series, begin_s: float, end_s: float) -> bool:
+def has_samples_between(series: Series, start_s: float, end_s: float) -> bool:
     """Return whether a series has a value in the inclusive range."""
-    return any(sample.value is not None and begin_s <= sample.at_s <= end_s for sample in series.samples)
+    return any(sample.value is not None and start_s <= sample.at_s <= end_s for sample in series.samples)

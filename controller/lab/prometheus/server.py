@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from aiohttp import web
 
-from controller.lab.listening import Listener
+from controller.lab.listener import Listener
 from controller.lab.prometheus.promql import QueryError, UnsupportedQueryError, evaluate, select_series
-from controller.lab.prometheus.series import SeriesStore, seen_between
+from controller.lab.prometheus.series import SeriesStore, has_samples_between
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -24,7 +24,7 @@ _HEALTH: Final = ("/-/healthy", "/-/ready")
 _SERVED: Final = "query, series, labels and label/NAME/values"
 
 
-class _Refused(Exception):
+class _HttpError(Exception):
     """An error response. `kind` is its `errorType`."""
 
     def __init__(self, message: str, kind: str = "bad_data", status: int = 400) -> None:
@@ -58,77 +58,79 @@ class LabPrometheus:
         if request.path in _HEALTH:
             return web.Response(text="The lab's Prometheus is ready.\n")
         try:
-            data = self._answer(request.path, await _parameters(request))
+            data = self._dispatch(request.path, await _read_parameters(request))
         except UnsupportedQueryError as error:
             return _error(str(error), "execution", 422)
         except QueryError as error:
             return _error(str(error), "bad_data", 400)
-        except _Refused as error:
+        except _HttpError as error:
             return _error(str(error), error.kind, error.status)
         return _json({"status": "success", "data": data}, 200)
 
-    def _answer(self, path: str, asked: Mapping[str, list[str]]) -> Any:
-        what = path.removeprefix(_API) if path.startswith(_API) else ""
-        match what.split("/"):
+    def _dispatch(self, path: str, parameters: Mapping[str, list[str]]) -> Any:
+        endpoint = path.removeprefix(_API) if path.startswith(_API) else ""
+        match endpoint.split("/"):
             case ["query"]:
-                return self._query(asked)
+                return self._query(parameters)
             case ["series"]:
-                if "match[]" not in asked:
-                    raise _Refused("no match[] parameter provided")
-                return [series.labels for series in self._listed(asked)]
+                if "match[]" not in parameters:
+                    raise _HttpError("no match[] parameter provided")
+                return [series.labels for series in self._list_series(parameters)]
             case ["labels"]:
-                return sorted({label for series in self._listed(asked) for label in series.labels})
+                return sorted({label for series in self._list_series(parameters) for label in series.labels})
             case ["label", name, "values"]:
-                return sorted({series.labels[name] for series in self._listed(asked) if name in series.labels})
+                return sorted(
+                    {series.labels[name] for series in self._list_series(parameters) if name in series.labels}
+                )
             case _:
                 text = f"the lab does not support {path}; it serves {_SERVED} under {_API}"
-                raise _Refused(text, "not_found", 404)
+                raise _HttpError(text, "not_found", 404)
 
-    def _query(self, asked: Mapping[str, list[str]]) -> Any:
-        at_s = self._time_s(asked, "time", self._clock.now().timestamp())
-        query = asked.get("query", [""])[0]
+    def _query(self, parameters: Mapping[str, list[str]]) -> Any:
+        at_s = self._parse_time_s(parameters, "time", self._clock.now().timestamp())
+        query = parameters.get("query", [""])[0]
         result = evaluate(query, self.store, at_s)
         at_s = round(at_s, 3)
         if not isinstance(result, dict):
-            return {"resultType": "scalar", "result": [at_s, _number(result)]}
-        vector = [{"metric": dict(sorted(key)), "value": [at_s, _number(value)]} for key, value in result.items()]
+            return {"resultType": "scalar", "result": [at_s, _format_value(result)]}
+        vector = [{"metric": dict(sorted(key)), "value": [at_s, _format_value(value)]} for key, value in result.items()]
         return {"resultType": "vector", "result": vector}
 
-    def _listed(self, asked: Mapping[str, list[str]]) -> Iterable[Series]:
+    def _list_series(self, parameters: Mapping[str, list[str]]) -> Iterable[Series]:
         """Return the series that have samples in the time range and match any `match[]` selector."""
-        begin_s = self._time_s(asked, "start", -math.inf)
-        end_s = self._time_s(asked, "end", math.inf)
-        selectors = asked.get("match[]", ['{__name__!=""}'])
+        start_s = self._parse_time_s(parameters, "start", -math.inf)
+        end_s = self._parse_time_s(parameters, "end", math.inf)
+        selectors = parameters.get("match[]", ['{__name__!=""}'])
         matches = {id(series): series for selector in selectors for series in select_series(selector, self.store)}
-        return [series for series in matches.values() if seen_between(series, begin_s, end_s)]
+        return [series for series in matches.values() if has_samples_between(series, start_s, end_s)]
 
-    def _time_s(self, asked: Mapping[str, list[str]], name: str, otherwise_s: float) -> float:
-        if name not in asked:
-            return otherwise_s
-        text = asked[name][0]
+    def _parse_time_s(self, parameters: Mapping[str, list[str]], name: str, default_s: float) -> float:
+        if name not in parameters:
+            return default_s
+        text = parameters[name][0]
         try:
-            found_s = float(text)
+            time_s = float(text)
         except ValueError:
             try:
-                found_s = datetime.fromisoformat(text).timestamp()
+                time_s = datetime.fromisoformat(text).timestamp()
             except ValueError as error:
-                raise _Refused(f"invalid parameter {name!r}: cannot parse {text!r} to a valid timestamp") from error
-        if not math.isfinite(found_s):
-            raise _Refused(f"invalid parameter {name!r}: {text!r} is not a finite timestamp")
-        return found_s
+                raise _HttpError(f"invalid parameter {name!r}: cannot parse {text!r} to a valid timestamp") from error
+        if not math.isfinite(time_s):
+            raise _HttpError(f"invalid parameter {name!r}: {text!r} is not a finite timestamp")
+        return time_s
 
 
-async def _parameters(request: web.BaseRequest) -> dict[str, list[str]]:
+async def _read_parameters(request: web.BaseRequest) -> dict[str, list[str]]:
     """Merge the URL query parameters with a POSTed form."""
     if request.method not in ("GET", "POST"):
-        raise _Refused(f"method {request.method} is not allowed", "bad_data", 405)
+        raise _HttpError(f"method {request.method} is not allowed", "bad_data", 405)
     pairs: list[tuple[str, Any]] = list(request.query.items())
     if request.method == "POST":
         pairs += (await request.post()).items()
-    found: dict[str, list[str]] = {}
+    parameters: dict[str, list[str]] = {}
     for name, value in pairs:
-        found.setdefault(name, []).append(str(value))
-    return found
+        parameters.setdefault(name, []).append(str(value))
+    return parameters
 
 
 def _error(message: str, kind: str, status: int) -> web.Response:
@@ -139,7 +141,7 @@ def _json(content: Any, status: int) -> web.Response:
     return web.Response(body=msgspec.json.encode(content), content_type="application/json", status=status)
 
 
-def _number(value: float) -> str:
+def _format_value(value: float) -> str:
     """Format a sample value for the Prometheus API."""
     if math.isfinite(value):
         return repr(value).removesuffix(".0")

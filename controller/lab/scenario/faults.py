@@ -7,19 +7,19 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from controller.lab.apiserver.faults import (
-    Cut,
     Delay,
+    Disconnect,
     Drop,
     Duplicate,
     Expire,
     Fault,
     Garbage,
-    Refuse,
+    Reject,
     Reorder,
     Silence,
     Target,
 )
-from controller.lab.chance import spread
+from controller.lab.rng import jitter
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -31,18 +31,18 @@ _METRICS: Final = ("/apis/metrics.k8s.io", "/apis/custom.metrics.k8s.io", "/apis
 _QUIET_S: Final = 20.0
 _ACTIVE_S: Final = 8.0
 _MOMENT_S: Final = 1.0
-_CHANGED: Final = 0.25
+_JITTER: Final = 0.25
 
 RESTART: Final = "api-restart"
 EMPTY: Final = "metrics-empty"
 
 
-class Named(msgspec.Struct, frozen=True):
+class NamedFault(msgspec.Struct, frozen=True):
     """A description and the faults to inject. `once` marks a momentary fault, such as a restart."""
 
-    text: str
+    description: str
     faults: tuple[tuple[Fault, Target], ...] = ()
-    share: float = 1.0
+    probability: float = 1.0
     once: bool = False
 
 
@@ -52,32 +52,32 @@ def _on_metrics(fault: Fault) -> tuple[tuple[Fault, Target], ...]:
 
 _WATCHES: Final = Target(verb="watch")
 
-NAMED: Final[dict[str, Named]] = {
-    "watch-drop": Named("reset all watch connections", ((Cut(), _WATCHES),), once=True),
-    "watch-half-open": Named("keep watches open but stop sending events", ((Silence(), _WATCHES),)),
-    "watch-reorder": Named("swap adjacent watch events", ((Reorder(), _WATCHES),)),
-    "watch-duplicate": Named("send each watch event twice", ((Duplicate(), _WATCHES),)),
-    "watch-expired": Named("end watches with 410 Gone", ((Expire(), _WATCHES),), once=True),
-    "conflict": Named(
+NAMED_FAULTS: Final[dict[str, NamedFault]] = {
+    "watch-drop": NamedFault("reset all watch connections", ((Disconnect(), _WATCHES),), once=True),
+    "watch-half-open": NamedFault("keep watches open but stop sending events", ((Silence(), _WATCHES),)),
+    "watch-reorder": NamedFault("swap adjacent watch events", ((Reorder(), _WATCHES),)),
+    "watch-duplicate": NamedFault("send each watch event twice", ((Duplicate(), _WATCHES),)),
+    "watch-expired": NamedFault("end watches with 410 Gone", ((Expire(), _WATCHES),), once=True),
+    "conflict": NamedFault(
         "reject half of scale and status updates with 409 Conflict",
         (
-            (Refuse(409), Target(verb="update", subresource="scale")),
-            (Refuse(409), Target(verb="update", subresource="status")),
+            (Reject(409), Target(verb="update", subresource="scale")),
+            (Reject(409), Target(verb="update", subresource="status")),
         ),
-        share=0.5,
+        probability=0.5,
     ),
-    "throttle": Named(
+    "throttle": NamedFault(
         "reject half of gets and updates with 429 and Retry-After: 1",
-        ((Refuse(429, retry_after_s=1), Target(verb="get")), (Refuse(429, retry_after_s=1), Target(verb="update"))),
-        share=0.5,
+        ((Reject(429, retry_after_s=1), Target(verb="get")), (Reject(429, retry_after_s=1), Target(verb="update"))),
+        probability=0.5,
     ),
-    "api-slow": Named("delay every response by 2s", ((Delay(2.0), Target()),)),
-    "api-drop": Named("reset the connection on a third of requests", ((Drop(), Target()),), share=1 / 3),
-    RESTART: Named("stop the API server for 3s", once=True),
-    "metrics-slow": Named("delay metrics API responses by 4s", _on_metrics(Delay(4.0))),
-    "metrics-fail": Named("fail metrics API requests with 503", _on_metrics(Refuse(503))),
-    "metrics-garbage": Named("return invalid JSON from the metrics APIs", _on_metrics(Garbage())),
-    EMPTY: Named("return no samples from the metrics APIs"),
+    "api-slow": NamedFault("delay every response by 2s", ((Delay(2.0), Target()),)),
+    "api-drop": NamedFault("reset the connection on a third of requests", ((Drop(), Target()),), probability=1 / 3),
+    RESTART: NamedFault("stop the API server for 3s", once=True),
+    "metrics-slow": NamedFault("delay metrics API responses by 4s", _on_metrics(Delay(4.0))),
+    "metrics-fail": NamedFault("fail metrics API requests with 503", _on_metrics(Reject(503))),
+    "metrics-garbage": NamedFault("return invalid JSON from the metrics APIs", _on_metrics(Garbage())),
+    EMPTY: NamedFault("return no samples from the metrics APIs"),
 }
 
 
@@ -97,14 +97,14 @@ class FaultSchedule:
         names: Sequence[str],
         server: LabServer,
         restart: Callable[[], None],
-        announce: Callable[[str, str], None],
+        notify: Callable[[str, str], None],
         seed: int,
     ) -> None:
         self._server = server
         self._restart = restart
-        self._announce = announce
+        self._notify = notify
         self._seed = seed
-        self._on: dict[str, list[Injection]] = {}
+        self._active: dict[str, list[Injection]] = {}
         now_s = server.cluster.clock.monotonic_s()
         self._next_s = {name: now_s + self._length_s(name, 0) for name in dict.fromkeys(names)}
         self._rounds = dict.fromkeys(self._next_s, 0)
@@ -112,7 +112,7 @@ class FaultSchedule:
     @property
     def active(self) -> tuple[str, ...]:
         """The names of the active faults."""
-        return tuple(self._on)
+        return tuple(self._active)
 
     def step(self) -> None:
         """Start or end the faults that are due."""
@@ -121,42 +121,42 @@ class FaultSchedule:
             if due_s > now_s:
                 continue
             self._rounds[name] += 1
-            if name in self._on:
+            if name in self._active:
                 self._end(name)
             else:
                 self._begin(name)
             self._next_s[name] = now_s + self._length_s(name, self._rounds[name])
         # Each scrape refills the metrics, so clear them on every step.
-        if EMPTY in self._on:
-            self._empty()
+        if EMPTY in self._active:
+            self._clear_metrics()
 
     def stop(self) -> None:
         """End all faults permanently."""
-        for name in list(self._on):
+        for name in list(self._active):
             self._end(name)
         self._next_s.clear()
 
     def _length_s(self, name: str, number: int) -> float:
-        active_s = _MOMENT_S if NAMED[name].once else _ACTIVE_S
+        active_s = _MOMENT_S if NAMED_FAULTS[name].once else _ACTIVE_S
         base = active_s if number % 2 else _QUIET_S
-        return spread(base, _CHANGED, self._seed, name, number)
+        return jitter(base, _JITTER, self._seed, name, number)
 
     def _begin(self, name: str) -> None:
-        named = NAMED[name]
-        self._announce(name, "begins")
+        named = NAMED_FAULTS[name]
+        self._notify(name, "begins")
         injections = [
-            self._server.faults.inject(fault, target, probability=named.share) for fault, target in named.faults
+            self._server.faults.inject(fault, target, probability=named.probability) for fault, target in named.faults
         ]
         if name == RESTART:
             self._restart()
-        self._on[name] = injections
+        self._active[name] = injections
 
     def _end(self, name: str) -> None:
-        for injection in self._on.pop(name):
+        for injection in self._active.pop(name):
             injection.remove()
-        self._announce(name, "ends")
+        self._notify(name, "ends")
 
-    def _empty(self) -> None:
+    def _clear_metrics(self) -> None:
         feed = self._server.cluster.metrics
         feed.pods.clear()
         for described in feed.custom.values():

@@ -12,7 +12,7 @@ from controller.analysis.lint.tree import to_json
 from controller.lab.scenario.model import (
     Load,
     LoadSpec,
-    Placed,
+    Manifest,
     Scenario,
     ScenarioError,
     Settings,
@@ -38,10 +38,10 @@ class _Header(msgspec.Struct, rename="camel"):
 
 def load_scenario(*paths: Path) -> Scenario:
     """Load one scenario from files and directories. Raise `ScenarioError` if any document is invalid."""
-    objects: list[Placed] = []
+    objects: list[Manifest] = []
     loads: list[Load] = []
     timelines: list[Timeline] = []
-    lab: Placed | None = None
+    lab: Manifest | None = None
     for manifest in _read_manifests(paths):
         if manifest.value["apiVersion"] != API_VERSION:
             objects.append(manifest)
@@ -54,7 +54,7 @@ def load_scenario(*paths: Path) -> Scenario:
                 timelines.append(Timeline(namespace, _parse_spec(manifest, TimelineSpec)))
             case "Lab":
                 if lab is not None:
-                    raise _error(manifest, f"only one Lab is allowed; another is defined at {lab.where}")
+                    raise _error(manifest, f"only one Lab is allowed; another is defined at {lab.location}")
                 lab = manifest
             case _:
                 raise _error(manifest, "unknown kind; expected Lab, Load or Timeline")
@@ -62,7 +62,7 @@ def load_scenario(*paths: Path) -> Scenario:
     return Scenario(tuple(objects), tuple(loads), tuple(timelines), settings)
 
 
-def _read_manifests(paths: Sequence[Path]) -> Iterator[Placed]:
+def _read_manifests(paths: Sequence[Path]) -> Iterator[Manifest]:
     try:
         documents = manifests.load([str(path) for path in paths], sys.stdin.buffer)
     except manifests.LoadError as error:
@@ -78,38 +78,40 @@ def _read_manifests(paths: Sequence[Path]) -> Iterator[Placed]:
             raise ScenarioError(f"{location}: {str(error).replace('`$.', '`')}") from error
         # Like kubectl, treat a null field as unset.
         value["metadata"] = {name: item for name, item in (value.get("metadata") or {}).items() if item is not None}
-        yield Placed(location, value)
+        yield Manifest(location, value)
 
 
-def _parse_settings(manifest: Placed) -> Settings:
+def _parse_settings(manifest: Manifest) -> Settings:
     settings = _parse_spec(manifest, Settings)
     if settings.prometheus is None:
         return settings
-    rules = Path(manifest.where.rpartition(":")[0]).parent / settings.prometheus.rules
+    rules = Path(manifest.location.rpartition(":")[0]).parent / settings.prometheus.rules
     if not rules.is_file():
         raise _error(manifest, f"spec.prometheus.rules: file not found: {rules}")
     return msgspec.structs.replace(settings, prometheus=msgspec.structs.replace(settings.prometheus, rules=str(rules)))
 
 
-def _parse_load(manifest: Placed, existing: Sequence[Load]) -> Load:
+def _parse_load(manifest: Manifest, existing: Sequence[Load]) -> Load:
     metadata = manifest.value["metadata"]
     if not metadata.get("name"):
         raise _error(manifest, "metadata.name is required")
-    load = Load(metadata.get("namespace", "default"), metadata["name"], _parse_spec(manifest, LoadSpec), manifest.where)
+    load = Load(
+        metadata.get("namespace", "default"), metadata["name"], _parse_spec(manifest, LoadSpec), manifest.location
+    )
     for other in existing:
         if (other.namespace, other.name) == (load.namespace, load.name):
-            raise _error(manifest, f"the Load at {other.where} has the same name")
+            raise _error(manifest, f"the Load at {other.location} has the same name")
         if other.target_key == load.target_key:
-            raise _error(manifest, f"the Load at {other.where} has the same target")
+            raise _error(manifest, f"the Load at {other.location} has the same target")
     return load
 
 
-def _parse_spec(manifest: Placed, spec_type: type[T]) -> T:
+def _parse_spec(manifest: Manifest, spec_type: type[T]) -> T:
     try:
         return msgspec.convert(manifest.value.get("spec") or {}, spec_type)
     except msgspec.ValidationError as error:
         raise _error(manifest, str(error).replace("`$", "`spec").replace(" - at ", ", at ")) from error
 
 
-def _error(manifest: Placed, message: str) -> ScenarioError:
-    return ScenarioError(f"{manifest.where}: {manifest.described}: {message}")
+def _error(manifest: Manifest, message: str) -> ScenarioError:
+    return ScenarioError(f"{manifest.location}: {manifest.display_name}: {message}")

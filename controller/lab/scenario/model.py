@@ -56,7 +56,7 @@ class Load(msgspec.Struct, frozen=True):
     namespace: str
     name: str
     spec: LoadSpec
-    where: str = ""
+    location: str = ""
 
     @property
     def target_key(self) -> tuple[str, str, str]:
@@ -107,7 +107,10 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="came
 
     def __post_init__(self) -> None:
         parse_duration_s(self.at)
-        if sum(what is not None for what in (self.set_image, self.set_replicas, self.delete_pods, self.metrics)) != 1:
+        if (
+            sum(action is not None for action in (self.set_image, self.set_replicas, self.delete_pods, self.metrics))
+            != 1
+        ):
             raise ValueError("set exactly one of setImage, setReplicas, deletePods and metrics")
 
 
@@ -129,7 +132,7 @@ class Timeline(msgspec.Struct, frozen=True):
     spec: TimelineSpec
 
 
-class AskedPrometheus(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class PrometheusSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The metric types that the controller reads from the lab's Prometheus, and the rules file to use.
 
     In the file, `rules` is relative to the scenario. The loader resolves it.
@@ -153,7 +156,7 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="
     cpu_initialization_period: str = ""
     initial_readiness_delay: str = ""
     scale_to_zero: bool | None = None
-    prometheus: AskedPrometheus | None = None
+    prometheus: PrometheusSettings | None = None
 
     def __post_init__(self) -> None:
         for text in (
@@ -169,14 +172,14 @@ class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="
             raise ValueError("scrapeInterval must be greater than 0s")
 
 
-class Placed(msgspec.Struct, frozen=True):
+class Manifest(msgspec.Struct, frozen=True):
     """An object from a scenario file, with its `file:line` location."""
 
-    where: str
+    location: str
     value: dict[str, Any]
 
     @property
-    def described(self) -> str:
+    def display_name(self) -> str:
         """Kind and name for messages."""
         name = (self.value.get("metadata") or {}).get("name", "")
         return f"{self.value.get('kind')} {name}".rstrip()
@@ -185,7 +188,7 @@ class Placed(msgspec.Struct, frozen=True):
 class Scenario(msgspec.Struct, frozen=True):
     """A loaded scenario."""
 
-    objects: tuple[Placed, ...] = ()
+    objects: tuple[Manifest, ...] = ()
     loads: tuple[Load, ...] = ()
     timelines: tuple[Timeline, ...] = ()
     settings: Settings = Settings()

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects.errors import ApiError
-from controller.lab.apiserver.objects.resources import nested
-from controller.lab.controllers.pod_status import is_leaving
+from controller.lab.apiserver.objects.resources import get_nested
+from controller.lab.controllers.pod_status import is_terminating
 from controller.lab.units import parse_duration_s
 
 if TYPE_CHECKING:
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from controller.lab.scenario.model import Step, Target, Timeline
 
 
-class _ImpossibleError(Exception):
+class _StepError(Exception):
     """A step cannot be executed."""
 
 
-class Steps:
+class TimelineRunner:
     """Executes timeline steps when they are due.
 
     Args:
@@ -39,15 +39,15 @@ class Steps:
         traffic: Traffic,
         timelines: Sequence[Timeline],
         namespace: str,
-        announce: Callable[[str, str], None],
+        notify: Callable[[str, str], None],
     ) -> None:
         self._cluster = cluster
         self._traffic = traffic
-        self._announce = announce
-        begin_s = cluster.clock.monotonic_s()
+        self._notify = notify
+        start_s = cluster.clock.monotonic_s()
         self._due = [
             (
-                begin_s + parse_duration_s(step.at),
+                start_s + parse_duration_s(step.at),
                 parse_duration_s(timeline.spec.repeat_every or "0"),
                 timeline.namespace or namespace,
                 step,
@@ -65,50 +65,52 @@ class Steps:
             if every_s > 0:
                 self._due.append((at_s + every_s, every_s, namespace, step))
             try:
-                self._do(step, namespace)
-            except (ApiError, _ImpossibleError) as error:
-                self._announce("timeline", f"the step at {step.at} failed: {error}")
+                self._execute(step, namespace)
+            except (ApiError, _StepError) as error:
+                self._notify("timeline", f"the step at {step.at} failed: {error}")
 
-    def _do(self, step: Step, namespace: str) -> None:
+    def _execute(self, step: Step, namespace: str) -> None:
         if (image := step.set_image) is not None:
             resource = self._resource(image.target)
             self._cluster.modify(resource, image.target.name, lambda obj: _set_image(obj, image.image), namespace)
-            self._announce(_named(image.target), f"image set to {image.image}")
-        if (wanted := step.set_replicas) is not None:
-            resource = self._resource(wanted.target)
-            self._cluster.set_replicas(resource, wanted.target.name, wanted.replicas, namespace)
-            self._announce(_named(wanted.target), f"manually scaled to {wanted.replicas}")
+            self._notify(_format_target(image.target), f"image set to {image.image}")
+        if (scale := step.set_replicas) is not None:
+            resource = self._resource(scale.target)
+            self._cluster.set_replicas(resource, scale.target.name, scale.replicas, namespace)
+            self._notify(_format_target(scale.target), f"manually scaled to {scale.replicas}")
         if (deleted := step.delete_pods) is not None:
-            if absence := self._traffic.absence_of(namespace, deleted.target):
-                raise _ImpossibleError(absence)
-            pods = self._traffic.pods_of(namespace, deleted.target, self._cluster.view("pods", namespace))
-            present = [pod for pod in pods if not is_leaving(pod)]
+            if problem := self._traffic.check_target(namespace, deleted.target):
+                raise _StepError(problem)
+            pods = self._traffic.select_pods(namespace, deleted.target, self._cluster.view("pods", namespace))
+            present = [pod for pod in pods if not is_terminating(pod)]
             oldest = sorted(present, key=lambda pod: (pod["metadata"]["creationTimestamp"], pod["metadata"]["name"]))
             for pod in oldest[: deleted.count]:
                 self._cluster.delete("pods", pod["metadata"]["name"], namespace)
-            self._announce(_named(deleted.target), f"deleted {_counted(min(deleted.count, len(oldest)))}")
+            self._notify(
+                _format_target(deleted.target), f"deleted {_format_pod_count(min(deleted.count, len(oldest)))}"
+            )
         if (metrics := step.metrics) is not None:
             unavailable = self._cluster.metrics.unavailable
             (unavailable.discard if metrics.available else unavailable.add)(metrics.group)
-            self._announce(metrics.group, "API is available" if metrics.available else "API is unavailable")
+            self._notify(metrics.group, "API is available" if metrics.available else "API is unavailable")
 
     def _resource(self, target: Target) -> str:
-        found = self._traffic.resource_of(target)
-        if found is None:
-            raise _ImpossibleError(f"the lab does not support kind {target.kind}")
-        return found
+        resource = self._traffic.find_resource(target)
+        if resource is None:
+            raise _StepError(f"the lab does not support kind {target.kind}")
+        return resource
 
 
 def _set_image(obj: Object, image: str) -> None:
-    containers = nested(obj, "spec", "template", "spec", "containers")
+    containers = get_nested(obj, "spec", "template", "spec", "containers")
     if not isinstance(containers, list) or not containers or not isinstance(containers[0], dict):
-        raise _ImpossibleError(f"{obj['kind']} {obj['metadata']['name']} has no template with a container")
+        raise _StepError(f"{obj['kind']} {obj['metadata']['name']} has no template with a container")
     containers[0]["image"] = image
 
 
-def _counted(pods: int) -> str:
+def _format_pod_count(pods: int) -> str:
     return "1 pod" if pods == 1 else f"{pods} pods"
 
 
-def _named(target: Target) -> str:
+def _format_target(target: Target) -> str:
     return f"{target.kind} {target.name}"

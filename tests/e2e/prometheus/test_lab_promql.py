@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from controller.lab.prometheus.promql import QueryError, evaluate
-from controller.lab.prometheus.series import KEPT_S, NAME_LABEL, SeriesStore
+from controller.lab.prometheus.series import NAME_LABEL, RETENTION_S, SeriesStore
 from tests.e2e.prometheus.programs import Prometheus, make_blocks
 from tests.e2e.prometheus.stored_series import STEP_S, STEPS, open_metrics, stored_series
 
@@ -79,10 +79,10 @@ async def _both(directories: pytest.TempPathFactory) -> AsyncIterator[Both]:
     series = stored_series(NAMESPACE)
     await make_blocks(open_metrics(series, end_s), directory)
     store = SeriesStore()
-    assert STEPS * STEP_S <= KEPT_S
+    assert STEPS * STEP_S <= RETENTION_S
     for step in range(STEPS + 1):
         found = [({NAME_LABEL: name, **labels}, at + by * step * STEP_S) for name, labels, at, by in series]
-        store.scraped(end_s - (STEPS - step) * STEP_S, found)
+        store.append_scrape(end_s - (STEPS - step) * STEP_S, found)
     async with (
         Prometheus.start(directory, directory / "prometheus.log") as server,
         aiohttp.ClientSession(server.url) as session,

@@ -19,7 +19,7 @@ from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster
 from tests.support.trust import trusting
 
-ANSWER_S = 120
+TIMEOUT_S = 120
 
 LAB_HISTORY_LIMIT = 60
 """Small enough for one test to expire a resourceVersion."""
@@ -29,7 +29,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 
 
-class Answer(msgspec.Struct, frozen=True):
+class Response(msgspec.Struct, frozen=True):
     """A response. `body` is decoded if it is JSON."""
 
     status: int
@@ -82,14 +82,14 @@ class Api:
         content_type: str = "application/json",
         accept: str = "application/json",
         parameters: Mapping[str, str | int] | None = None,
-    ) -> Answer:
+    ) -> Response:
         headers = {"Accept": accept, **self._credentials()}
         data = None
         if body is not None:
             headers["Content-Type"] = content_type
             data = json.dumps(body)
         async with (
-            asyncio.timeout(ANSWER_S),
+            asyncio.timeout(TIMEOUT_S),
             self._session.request(
                 method,
                 self._server.url + path,
@@ -102,33 +102,33 @@ class Api:
             text = await response.text()
             media_type = response.headers.get("Content-Type", "")
             decoded = json.loads(text) if media_type.startswith("application/json") else text
-            return Answer(response.status, decoded, dict(response.headers))
+            return Response(response.status, decoded, dict(response.headers))
 
     async def get(self, path: str, **parameters: str | int) -> Any:
         """GET a path, assert status 200 and return the body."""
-        answer = await self.request("GET", path, parameters=parameters)
-        assert answer.status == 200, answer.body
-        return answer.body
+        result = await self.request("GET", path, parameters=parameters)
+        assert result.status == 200, result.body
+        return result.body
 
     async def create(self, path: str, body: object) -> Any:
         """POST an object, assert status 201 and return the body."""
-        answer = await self.request("POST", path, body)
-        assert answer.status == 201, answer.body
-        return answer.body
+        result = await self.request("POST", path, body)
+        assert result.status == 201, result.body
+        return result.body
 
     async def put(self, path: str, body: object) -> Any:
         """PUT an object, assert status 200 and return the body."""
-        answer = await self.request("PUT", path, body)
-        assert answer.status == 200, answer.body
-        return answer.body
+        result = await self.request("PUT", path, body)
+        assert result.status == 200, result.body
+        return result.body
 
     @asynccontextmanager
     async def watch(self, path: str, **parameters: str | int) -> AsyncIterator["Events"]:
         """Open a watch. An error response is converted to a single ERROR event."""
-        timeout = aiohttp.ClientTimeout(total=None, sock_read=ANSWER_S)
+        timeout = aiohttp.ClientTimeout(total=None, sock_read=TIMEOUT_S)
         async with self._session.get(
             self._server.url + path,
-            params={"watch": "true", "timeoutSeconds": ANSWER_S, **parameters},
+            params={"watch": "true", "timeoutSeconds": TIMEOUT_S, **parameters},
             headers={"Accept": "application/json", **self._credentials()},
             ssl=self._server.tls,
             timeout=timeout,
@@ -155,7 +155,7 @@ class Events:
             return self._ready.pop(0)
         if self._stream is None:
             return None
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(TIMEOUT_S):
             line = await self._stream.readline()
         return json.loads(line) if line else None
 

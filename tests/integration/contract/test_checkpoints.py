@@ -26,6 +26,6 @@ async def test_merge_patch_checks_resource_version(api: Api, namespace: str) -> 
     assert changed["binaryData"] == {"history": "BgcI"}
     assert changed["metadata"]["resourceVersion"] != version
     late = {"metadata": {"resourceVersion": version}, "binaryData": {"history": HISTORY}}
-    answer = await api.request("PATCH", path, late, content_type=MERGE_PATCH)
-    assert (answer.status, answer.body["reason"]) == (409, "Conflict")
+    response = await api.request("PATCH", path, late, content_type=MERGE_PATCH)
+    assert (response.status, response.body["reason"]) == (409, "Conflict")
     assert (await api.get(path))["binaryData"] == {"history": "BgcI"}

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.contract.api_server import ANSWER_S, MERGE_PATCH, Api
+from tests.integration.contract.api_server import MERGE_PATCH, TIMEOUT_S, Api
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
@@ -48,7 +48,7 @@ async def rollouts(api: Api, namespace: str) -> AsyncIterator[str]:
     }
     await api.create(DEFINITIONS, definition)
     path = f"/apis/{group}/v1/namespaces/{namespace}/rollouts"
-    async with asyncio.timeout(ANSWER_S):
+    async with asyncio.timeout(TIMEOUT_S):
         # kube-apiserver establishes a CRD asynchronously.
         while (await api.request("GET", path)).status != 200:  # noqa: ASYNC110 - the server sends no signal
             await asyncio.sleep(0.1)
@@ -76,14 +76,14 @@ async def test_scale_update_sets_replicas_and_checks_version(api: Api, rollouts:
     scale = await api.get(f"{rollouts}/web/scale")
     await api.put(f"{rollouts}/web/scale", {**scale, "spec": {"replicas": 5}})
     assert (await api.get(f"{rollouts}/web"))["spec"] == {"replicas": 5, "other": "kept"}
-    answer = await api.request("PUT", f"{rollouts}/web/scale", {**scale, "spec": {"replicas": 6}})
-    assert (answer.status, answer.body["reason"]) == (409, "Conflict")
+    response = await api.request("PUT", f"{rollouts}/web/scale", {**scale, "spec": {"replicas": 6}})
+    assert (response.status, response.body["reason"]) == (409, "Conflict")
 
 
 async def test_get_scale_fails_without_replicas(api: Api, rollouts: str) -> None:
     await api.create(rollouts, _rollout(rollouts))
-    answer = await api.request("GET", f"{rollouts}/web/scale")
-    assert (answer.status, answer.body["reason"]) == (500, "InternalError")
+    response = await api.request("GET", f"{rollouts}/web/scale")
+    assert (response.status, response.body["reason"]) == (500, "InternalError")
 
 
 async def test_status_update_keeps_metadata_and_spec(api: Api, rollouts: str) -> None:
@@ -105,5 +105,5 @@ async def test_list_items_include_kind(api: Api, rollouts: str) -> None:
 async def test_strategic_merge_patch_is_rejected(api: Api, rollouts: str) -> None:
     await api.create(rollouts, _rollout(rollouts, replicas=2))
     strategic = "application/strategic-merge-patch+json"
-    answer = await api.request("PATCH", f"{rollouts}/web", {"spec": {}}, content_type=strategic)
-    assert (answer.status, answer.body["reason"]) == (415, "UnsupportedMediaType")
+    response = await api.request("PATCH", f"{rollouts}/web", {"spec": {}}, content_type=strategic)
+    assert (response.status, response.body["reason"]) == (415, "UnsupportedMediaType")

@@ -6,7 +6,7 @@ from tests.integration.contract.api_server import Api
 from tests.integration.contract.objects import config_map, config_maps, deployments, hpa, hpas
 
 
-def _named(resources: list[dict[str, Any]], name: str) -> dict[str, Any]:
+def _find(resources: list[dict[str, Any]], name: str) -> dict[str, Any]:
     return next(entry for entry in resources if entry["name"] == name)
 
 
@@ -18,10 +18,10 @@ async def test_discovery_lists_scale_subresources(api: Api) -> None:
         document = await api.get(path)
         assert document["kind"] == "APIResourceList"
         for plural in plurals:
-            parent = _named(document["resources"], plural)
+            parent = _find(document["resources"], plural)
             assert parent["namespaced"] is True
             assert {"get", "list", "watch"} <= set(parent["verbs"])
-            scale = _named(document["resources"], f"{plural}/scale")
+            scale = _find(document["resources"], f"{plural}/scale")
             assert (scale["group"], scale["version"], scale["kind"]) == ("autoscaling", "v1", "Scale")
             assert {"get", "update", "patch"} <= set(scale["verbs"])
 
@@ -31,7 +31,7 @@ async def test_autoscaling_prefers_v2(api: Api) -> None:
     assert group["preferredVersion"] == {"groupVersion": "autoscaling/v2", "version": "v2"}
     assert [version["version"] for version in group["versions"]] == ["v2", "v1"]
     groups = (await api.get("/apis"))["groups"]
-    assert _named(groups, "autoscaling")["preferredVersion"]["version"] == "v2"
+    assert _find(groups, "autoscaling")["preferredVersion"]["version"] == "v2"
 
 
 async def test_version_endpoint(api: Api) -> None:
@@ -41,9 +41,9 @@ async def test_version_endpoint(api: Api) -> None:
 
 
 async def test_not_found_status(api: Api, namespace: str) -> None:
-    answer = await api.request("GET", hpas(namespace, "gone"))
-    assert answer.status == 404
-    assert answer.body == {
+    response = await api.request("GET", hpas(namespace, "gone"))
+    assert response.status == 404
+    assert response.body == {
         "kind": "Status",
         "apiVersion": "v1",
         "metadata": {},
@@ -56,45 +56,45 @@ async def test_not_found_status(api: Api, namespace: str) -> None:
 
 
 async def test_unknown_resource_is_404_without_details(api: Api, namespace: str) -> None:
-    answer = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/balloons")
-    assert answer.status == 404
-    assert (answer.body["reason"], answer.body["details"]) == ("NotFound", {})
+    response = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/balloons")
+    assert response.status == 404
+    assert (response.body["reason"], response.body["details"]) == ("NotFound", {})
 
 
 async def test_unknown_group_is_plain_text_404(api: Api) -> None:
-    answer = await api.request("GET", "/apis/unknown.example.com/v1/balloons")
-    assert answer.status == 404
-    assert answer.body.strip() == "404 page not found"
+    response = await api.request("GET", "/apis/unknown.example.com/v1/balloons")
+    assert response.status == 404
+    assert response.body.strip() == "404 page not found"
 
 
 async def test_missing_namespace_rejects_create_and_lists_nothing(api: Api) -> None:
-    answer = await api.request("POST", config_maps("no-such-namespace"), config_map("item"))
-    assert (answer.status, answer.body["details"]["kind"]) == (404, "namespaces")
+    response = await api.request("POST", config_maps("no-such-namespace"), config_map("item"))
+    assert (response.status, response.body["details"]["kind"]) == (404, "namespaces")
     assert (await api.get(config_maps("no-such-namespace")))["items"] == []
 
 
 async def test_duplicate_name_already_exists(api: Api, namespace: str) -> None:
     await api.create(hpas(namespace), hpa("web"))
-    answer = await api.request("POST", hpas(namespace), hpa("web"))
-    assert (answer.status, answer.body["reason"]) == (409, "AlreadyExists")
+    response = await api.request("POST", hpas(namespace), hpa("web"))
+    assert (response.status, response.body["reason"]) == (409, "AlreadyExists")
 
 
 async def test_stale_update_conflicts(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     spec = created["spec"]
     await api.put(hpas(namespace, "web"), {**created, "spec": {**spec, "maxReplicas": 6}})
-    answer = await api.request("PUT", hpas(namespace, "web"), {**created, "spec": {**spec, "maxReplicas": 7}})
-    assert answer.status == 409
-    assert answer.body["reason"] == "Conflict"
-    assert "the object has been modified" in answer.body["message"]
+    response = await api.request("PUT", hpas(namespace, "web"), {**created, "spec": {**spec, "maxReplicas": 7}})
+    assert response.status == 409
+    assert response.body["reason"] == "Conflict"
+    assert "the object has been modified" in response.body["message"]
 
 
 async def test_invalid_object_lists_every_cause(api: Api, namespace: str) -> None:
-    wrong = hpa("web")
-    wrong["spec"] |= {"maxReplicas": 0, "minReplicas": 2, "scaleTargetRef": {"kind": "", "name": "web"}}
-    answer = await api.request("POST", hpas(namespace), wrong)
-    assert (answer.status, answer.body["reason"]) == (422, "Invalid")
-    assert {(cause["reason"], cause["field"]) for cause in answer.body["details"]["causes"]} == {
+    invalid = hpa("web")
+    invalid["spec"] |= {"maxReplicas": 0, "minReplicas": 2, "scaleTargetRef": {"kind": "", "name": "web"}}
+    response = await api.request("POST", hpas(namespace), invalid)
+    assert (response.status, response.body["reason"]) == (422, "Invalid")
+    assert {(cause["reason"], cause["field"]) for cause in response.body["details"]["causes"]} == {
         ("FieldValueRequired", "spec.maxReplicas"),
         ("FieldValueInvalid", "spec.maxReplicas"),
         ("FieldValueRequired", "spec.scaleTargetRef.kind"),
@@ -103,18 +103,18 @@ async def test_invalid_object_lists_every_cause(api: Api, namespace: str) -> Non
 
 
 async def test_wrong_type_is_bad_request(api: Api, namespace: str) -> None:
-    wrong = hpa("web")
-    wrong["spec"]["maxReplicas"] = "five"
-    answer = await api.request("POST", hpas(namespace), wrong)
-    assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+    invalid = hpa("web")
+    invalid["spec"]["maxReplicas"] = "five"
+    response = await api.request("POST", hpas(namespace), invalid)
+    assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
 async def test_delete_returns_uid(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
-    answer = await api.request("DELETE", hpas(namespace, "web"))
-    assert answer.status == 200
-    assert answer.body["status"] == "Success"
-    assert answer.body["details"]["uid"] == created["metadata"]["uid"]
+    response = await api.request("DELETE", hpas(namespace, "web"))
+    assert response.status == 200
+    assert response.body["status"] == "Success"
+    assert response.body["details"]["uid"] == created["metadata"]["uid"]
 
 
 async def test_finalizer_delays_deletion(api: Api, namespace: str) -> None:
@@ -130,11 +130,11 @@ async def test_finalizer_delays_deletion(api: Api, namespace: str) -> None:
 
 
 async def test_dry_run_stores_nothing(api: Api, namespace: str) -> None:
-    answer = await api.request("POST", hpas(namespace), hpa("web"), parameters={"dryRun": "All"})
-    assert answer.status == 201
+    response = await api.request("POST", hpas(namespace), hpa("web"), parameters={"dryRun": "All"})
+    assert response.status == 201
     assert (await api.request("GET", hpas(namespace, "web"))).status == 404
 
 
 async def test_unsupported_method_is_405(api: Api, namespace: str) -> None:
-    answer = await api.request("POST", deployments(namespace, "web"), {})
-    assert (answer.status, answer.body["reason"]) == (405, "MethodNotAllowed")
+    response = await api.request("POST", deployments(namespace, "web"), {})
+    assert (response.status, response.body["reason"]) == (405, "MethodNotAllowed")

@@ -36,23 +36,23 @@ def _events(namespace: str) -> str:
 async def test_patch_updates_event_count(api: Api, namespace: str) -> None:
     created = await api.create(_events(namespace), _event(namespace))
     patch = {"count": 2, "lastTimestamp": "2026-01-02T03:05:05Z"}
-    answer = await api.request("PATCH", _events(namespace) + "/web.1", patch, content_type=STRATEGIC_PATCH)
-    assert answer.status == 200
-    assert answer.body["count"] == 2
-    assert answer.body["lastTimestamp"] == "2026-01-02T03:05:05Z"
+    response = await api.request("PATCH", _events(namespace) + "/web.1", patch, content_type=STRATEGIC_PATCH)
+    assert response.status == 200
+    assert response.body["count"] == 2
+    assert response.body["lastTimestamp"] == "2026-01-02T03:05:05Z"
     for field in ("reason", "message", "firstTimestamp", "involvedObject", "source", "type"):
-        assert answer.body[field] == created[field]
+        assert response.body[field] == created[field]
 
 
 async def test_patch_of_missing_event_is_404(api: Api, namespace: str) -> None:
-    answer = await api.request("PATCH", _events(namespace) + "/gone", {"count": 2}, content_type=STRATEGIC_PATCH)
-    assert (answer.status, answer.body["reason"]) == (404, "NotFound")
+    response = await api.request("PATCH", _events(namespace) + "/gone", {"count": 2}, content_type=STRATEGIC_PATCH)
+    assert (response.status, response.body["reason"]) == (404, "NotFound")
 
 
 async def test_duplicate_event_already_exists(api: Api, namespace: str) -> None:
     await api.create(_events(namespace), _event(namespace))
-    answer = await api.request("POST", _events(namespace), _event(namespace))
-    assert (answer.status, answer.body["reason"]) == (409, "AlreadyExists")
+    response = await api.request("POST", _events(namespace), _event(namespace))
+    assert (response.status, response.body["reason"]) == (409, "AlreadyExists")
 
 
 async def test_events_are_selected_by_involved_object(api: Api, namespace: str) -> None:
@@ -61,15 +61,15 @@ async def test_events_are_selected_by_involved_object(api: Api, namespace: str) 
     other["involvedObject"]["name"] = "db"
     await api.create(_events(namespace), other)
     selector = "involvedObject.name=web,involvedObject.kind=HorizontalPodAutoscaler"
-    found = await api.get(_events(namespace), fieldSelector=selector)
-    assert [item["metadata"]["name"] for item in found["items"]] == ["web.1"]
+    result = await api.get(_events(namespace), fieldSelector=selector)
+    assert [item["metadata"]["name"] for item in result["items"]] == ["web.1"]
 
 
 async def test_event_namespace_must_match_involved_object(api: Api, namespace: str) -> None:
     event = _event(namespace)
     event["involvedObject"]["namespace"] = "elsewhere"
-    answer = await api.request("POST", _events(namespace), event)
-    assert (answer.status, answer.body["reason"]) == (422, "Invalid")
+    response = await api.request("POST", _events(namespace), event)
+    assert (response.status, response.body["reason"]) == (422, "Invalid")
 
 
 def _leases(namespace: str) -> str:
@@ -100,27 +100,27 @@ async def test_only_one_writer_acquires_lease(api: Api, namespace: str) -> None:
     renewed["metadata"]["resourceVersion"] = version
     first = await api.put(_leases(namespace) + "/leader", renewed)
     assert first["spec"]["renewTime"] == "2026-01-02T03:04:15.123456Z"
-    answer = await api.request("PUT", _leases(namespace) + "/leader", taken)
-    assert (answer.status, answer.body["reason"]) == (409, "Conflict")
+    response = await api.request("PUT", _leases(namespace) + "/leader", taken)
+    assert (response.status, response.body["reason"]) == (409, "Conflict")
     assert (await api.get(_leases(namespace) + "/leader"))["spec"]["holderIdentity"] == "a"
 
 
 async def test_lease_update_requires_version(api: Api, namespace: str) -> None:
     await api.create(_leases(namespace), _lease("a"))
-    answer = await api.request("PUT", _leases(namespace) + "/leader", _lease("b"))
-    assert (answer.status, answer.body["reason"]) == (422, "Invalid")
+    response = await api.request("PUT", _leases(namespace) + "/leader", _lease("b"))
+    assert (response.status, response.body["reason"]) == (422, "Invalid")
 
 
 async def test_lease_can_be_released(api: Api, namespace: str) -> None:
     await api.create(_leases(namespace), _lease("a"))
     patch = {"spec": {"holderIdentity": "", "leaseDurationSeconds": 1}}
-    answer = await api.request("PATCH", _leases(namespace) + "/leader", patch, content_type=MERGE_PATCH)
-    assert answer.body["spec"]["holderIdentity"] == ""
+    response = await api.request("PATCH", _leases(namespace) + "/leader", patch, content_type=MERGE_PATCH)
+    assert response.body["spec"]["holderIdentity"] == ""
 
 
 async def test_lease_time_requires_microseconds(api: Api, namespace: str) -> None:
-    answer = await api.request("POST", _leases(namespace), _lease("a", "2026-01-02T03:04:05Z"))
-    assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+    response = await api.request("POST", _leases(namespace), _lease("a", "2026-01-02T03:04:05Z"))
+    assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
 async def test_lease_uid_changes_only_when_recreated(api: Api, namespace: str) -> None:
@@ -128,8 +128,8 @@ async def test_lease_uid_changes_only_when_recreated(api: Api, namespace: str) -
     created = await api.create(_leases(namespace), _lease("a"))
     renewed = _lease("a")
     renewed["metadata"]["resourceVersion"] = created["metadata"]["resourceVersion"]
-    kept = await api.put(path, renewed)
+    updated = await api.put(path, renewed)
     await api.request("DELETE", path)
-    anew = await api.create(_leases(namespace), _lease("a"))
-    uids = [lease["metadata"]["uid"] for lease in (created, kept, anew)]
+    recreated = await api.create(_leases(namespace), _lease("a"))
+    uids = [lease["metadata"]["uid"] for lease in (created, updated, recreated)]
     assert uids[0] == uids[1] != uids[2]

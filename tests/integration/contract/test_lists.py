@@ -83,9 +83,9 @@ async def test_version_zero_ignores_the_limit(api: Api, namespace: str) -> None:
 
 
 async def test_future_version_is_rejected(api: Api, namespace: str) -> None:
-    answer = await api.request("GET", config_maps(namespace), parameters={"resourceVersion": 2**53})
-    assert (answer.status, answer.body["reason"]) == (504, "Timeout")
-    assert answer.body["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
+    response = await api.request("GET", config_maps(namespace), parameters={"resourceVersion": 2**53})
+    assert (response.status, response.body["reason"]) == (504, "Timeout")
+    assert response.body["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
 
 
 async def test_label_selectors(api: Api, namespace: str) -> None:
@@ -107,5 +107,5 @@ async def test_label_selectors(api: Api, namespace: str) -> None:
 
 
 async def test_malformed_selector_is_bad_request(api: Api, namespace: str) -> None:
-    answer = await api.request("GET", config_maps(namespace), parameters={"labelSelector": "a===b"})
-    assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+    response = await api.request("GET", config_maps(namespace), parameters={"labelSelector": "a===b"})
+    assert (response.status, response.body["reason"]) == (400, "BadRequest")

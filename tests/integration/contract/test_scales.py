@@ -53,7 +53,7 @@ def _generated_selector(source: random.Random) -> tuple[dict[str, Any], dict[str
     return selector, labels
 
 
-def _printed(selector: dict[str, Any]) -> str:
+def _format_selector(selector: dict[str, Any]) -> str:
     """Format a selector as a Scale does, with sorted keys and values."""
     parts = [(key, f"{key}={value}") for key, value in selector.get("matchLabels", {}).items()]
     for expression in selector.get("matchExpressions", []):
@@ -91,7 +91,7 @@ async def test_scale_selector_is_canonical(api: Api, namespace: str, seed: int) 
     workload["spec"]["template"] = template(**labels)
     await api.create(deployments(namespace), workload)
     scale = await api.get(deployments(namespace, "web") + "/scale")
-    assert scale["status"]["selector"] == _printed(selector)
+    assert scale["status"]["selector"] == _format_selector(selector)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -100,8 +100,8 @@ async def test_replicas_default_to_one_and_zero_is_omitted(api: Api, namespace: 
     await api.create(path, _workload(kind, "web"))
     assert (await api.get(f"{path}/web/scale"))["spec"] == {"replicas": 1}
     zero = {"spec": {"replicas": 0}}
-    answer = await api.request("PATCH", f"{path}/web/scale", zero, content_type=MERGE_PATCH)
-    assert answer.body["spec"] == {}
+    response = await api.request("PATCH", f"{path}/web/scale", zero, content_type=MERGE_PATCH)
+    assert response.body["spec"] == {}
     assert (await api.get(f"{path}/web"))["spec"]["replicas"] == 0
     assert (await api.get(f"{path}/web/scale"))["spec"] == {}
 
@@ -128,9 +128,9 @@ async def test_stale_scale_update_conflicts(api: Api, namespace: str) -> None:
     path = deployments(namespace, "web") + "/scale"
     first = await api.get(path)
     second = await api.put(path, {**first, "spec": {"replicas": 2}})
-    answer = await api.request("PUT", path, {**first, "spec": {"replicas": 3}})
-    assert (answer.status, answer.body["reason"]) == (409, "Conflict")
-    assert answer.body["details"] == {"name": "web", "group": "apps", "kind": "deployments"}
+    response = await api.request("PUT", path, {**first, "spec": {"replicas": 3}})
+    assert (response.status, response.body["reason"]) == (409, "Conflict")
+    assert response.body["details"] == {"name": "web", "group": "apps", "kind": "deployments"}
     assert await api.get(path) == second
 
 
@@ -139,8 +139,8 @@ async def test_workload_status_update_makes_scale_stale(api: Api, namespace: str
     path = deployments(namespace, "web")
     scale = await api.get(path + "/scale")
     await api.put(path + "/status", {**created, "status": {"replicas": 1}})
-    answer = await api.request("PUT", path + "/scale", {**scale, "spec": {"replicas": 2}})
-    assert (answer.status, answer.body["reason"]) == (409, "Conflict")
+    response = await api.request("PUT", path + "/scale", {**scale, "spec": {"replicas": 2}})
+    assert (response.status, response.body["reason"]) == (409, "Conflict")
 
 
 async def test_scale_with_old_uid_conflicts(api: Api, namespace: str) -> None:
@@ -150,8 +150,8 @@ async def test_scale_with_old_uid_conflicts(api: Api, namespace: str) -> None:
     await api.request("DELETE", path)
     await api.create(deployments(namespace), deployment("web"))
     del scale["metadata"]["resourceVersion"]
-    answer = await api.request("PUT", path + "/scale", {**scale, "spec": {"replicas": 2}})
-    assert (answer.status, answer.body["reason"]) == (409, "Conflict")
+    response = await api.request("PUT", path + "/scale", {**scale, "spec": {"replicas": 2}})
+    assert (response.status, response.body["reason"]) == (409, "Conflict")
     assert (await api.get(path))["spec"]["replicas"] == 1
 
 
@@ -177,25 +177,25 @@ async def test_json_patch_test_guards_scale(api: Api, namespace: str) -> None:
     await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web") + "/scale"
     replace = {"op": "replace", "path": "/spec/replicas", "value": 6}
-    refused = [{"op": "test", "path": "/spec/replicas", "value": 9}, replace]
-    answer = await api.request("PATCH", path, refused, content_type=JSON_PATCH)
-    assert (answer.status, answer.body["reason"]) == (422, "Invalid")
+    rejected = [{"op": "test", "path": "/spec/replicas", "value": 9}, replace]
+    response = await api.request("PATCH", path, rejected, content_type=JSON_PATCH)
+    assert (response.status, response.body["reason"]) == (422, "Invalid")
     accepted = [{"op": "test", "path": "/spec/replicas", "value": 1}, replace]
-    answer = await api.request("PATCH", path, accepted, content_type=JSON_PATCH)
-    assert answer.body["spec"] == {"replicas": 6}
+    response = await api.request("PATCH", path, accepted, content_type=JSON_PATCH)
+    assert response.body["spec"] == {"replicas": 6}
 
 
 async def test_negative_replicas_are_invalid(api: Api, namespace: str) -> None:
     await api.create(deployments(namespace), deployment("web"))
     path = deployments(namespace, "web") + "/scale"
     scale = await api.get(path)
-    answer = await api.request("PUT", path, {**scale, "spec": {"replicas": -1}})
-    assert (answer.status, answer.body["reason"]) == (422, "Invalid")
-    causes = [(cause["reason"], cause["field"]) for cause in answer.body["details"]["causes"]]
+    response = await api.request("PUT", path, {**scale, "spec": {"replicas": -1}})
+    assert (response.status, response.body["reason"]) == (422, "Invalid")
+    causes = [(cause["reason"], cause["field"]) for cause in response.body["details"]["causes"]]
     assert causes == [("FieldValueInvalid", "spec.replicas")]
 
 
 async def test_scale_of_missing_workload_is_404(api: Api, namespace: str) -> None:
-    answer = await api.request("GET", deployments(namespace, "gone") + "/scale")
-    assert (answer.status, answer.body["reason"]) == (404, "NotFound")
-    assert answer.body["details"] == {"name": "gone", "group": "apps", "kind": "deployments"}
+    response = await api.request("GET", deployments(namespace, "gone") + "/scale")
+    assert (response.status, response.body["reason"]) == (404, "NotFound")
+    assert response.body["details"] == {"name": "gone", "group": "apps", "kind": "deployments"}

@@ -85,11 +85,11 @@ async def test_status_patch_keeps_metadata(api: Api, namespace: str) -> None:
     version = created["metadata"]["resourceVersion"]
     patch = {"metadata": {"resourceVersion": version}, "status": STATUS}
     path = hpas(namespace, "web") + "/status"
-    answer = await api.request("PATCH", path, patch, content_type=MERGE_PATCH)
-    assert answer.status == 200
-    assert answer.body["status"] == STATUS
+    response = await api.request("PATCH", path, patch, content_type=MERGE_PATCH)
+    assert response.status == 200
+    assert response.body["status"] == STATUS
     for field in ("labels", "annotations", "uid"):
-        assert answer.body["metadata"][field] == created["metadata"][field]
+        assert response.body["metadata"][field] == created["metadata"][field]
     stale = await api.request("PATCH", path, patch | {"status": {"desiredReplicas": 9}}, content_type=MERGE_PATCH)
     assert (stale.status, stale.body["reason"]) == (409, "Conflict")
 
@@ -98,11 +98,11 @@ async def test_stale_status_update_conflicts(api: Api, namespace: str) -> None:
     created = await api.create(hpas(namespace), hpa("web"))
     first = await api.put(hpas(namespace, "web") + "/status", {**created, "status": STATUS})
     stale = {**created, "status": {**STATUS, "desiredReplicas": 4}}
-    answer = await api.request("PUT", hpas(namespace, "web") + "/status", stale)
-    assert answer.status == 409
-    assert answer.body["kind"] == "Status"
-    assert answer.body["reason"] == "Conflict"
-    assert answer.body["details"] == {
+    response = await api.request("PUT", hpas(namespace, "web") + "/status", stale)
+    assert response.status == 409
+    assert response.body["kind"] == "Status"
+    assert response.body["reason"] == "Conflict"
+    assert response.body["details"] == {
         "name": "web",
         "group": "autoscaling",
         "kind": "horizontalpodautoscalers",
@@ -146,8 +146,10 @@ async def test_observed_generation_is_stored_unless_negative(api: Api, namespace
     status = {**STATUS, "observedGeneration": 0, "conditions": [condition]}
     assert (await api.put(path, {**hpa("web"), "status": status}))["status"] == status
     condition["observedGeneration"] = -1
-    answer = await api.request("PUT", path, {**hpa("web"), "status": status})
-    assert [cause["field"] for cause in answer.body["details"]["causes"]] == ["status.conditions[0].observedGeneration"]
+    response = await api.request("PUT", path, {**hpa("web"), "status": status})
+    assert [cause["field"] for cause in response.body["details"]["causes"]] == [
+        "status.conditions[0].observedGeneration"
+    ]
 
 
 async def test_managed_fields_record_only_writers_that_change_status(api: Api, namespace: str) -> None:

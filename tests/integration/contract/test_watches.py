@@ -3,11 +3,11 @@
 import asyncio
 from typing import Any
 
-from tests.integration.contract.api_server import ANSWER_S, LAB_HISTORY_LIMIT, MERGE_PATCH, Api
+from tests.integration.contract.api_server import LAB_HISTORY_LIMIT, MERGE_PATCH, TIMEOUT_S, Api
 from tests.integration.contract.objects import config_map, config_maps, hpa, hpas
 
 
-def _described(events: list[Any]) -> list[tuple[str, str]]:
+def _summarize(events: list[Any]) -> list[tuple[str, str]]:
     return [(event["type"], event["object"]["metadata"]["name"]) for event in events]
 
 
@@ -22,7 +22,7 @@ async def test_watch_from_list_version_gets_each_change_once(api: Api, namespace
         await api.request("PATCH", config_maps(namespace, "before"), changed, content_type=MERGE_PATCH)
         await api.request("DELETE", config_maps(namespace, "between"))
         seen = await events.take(4)
-    assert _described(seen) == [
+    assert _summarize(seen) == [
         ("ADDED", "between"),
         ("ADDED", "during"),
         ("MODIFIED", "before"),
@@ -39,7 +39,7 @@ async def test_watch_resumes_after_any_event(api: Api, namespace: str) -> None:
         version = item["metadata"]["resourceVersion"]
         async with api.watch(config_maps(namespace), resourceVersion=version) as events:
             seen = await events.take(3 - index)
-        assert _described(seen) == [("ADDED", f"item-{later}") for later in range(index + 1, 4)]
+        assert _summarize(seen) == [("ADDED", f"item-{later}") for later in range(index + 1, 4)]
 
 
 async def test_events_contain_complete_objects(api: Api, namespace: str) -> None:
@@ -56,7 +56,7 @@ async def test_watch_without_version_starts_with_current_state(api: Api, namespa
     await api.create(config_maps(namespace), config_map("two"))
     async with api.watch(config_maps(namespace)) as events:
         seen = await events.take(2)
-    assert sorted(_described(seen)) == [("ADDED", "one"), ("ADDED", "two")]
+    assert sorted(_summarize(seen)) == [("ADDED", "one"), ("ADDED", "two")]
 
 
 async def test_initial_events_end_with_bookmark(api: Api, namespace: str) -> None:
@@ -72,7 +72,7 @@ async def test_initial_events_end_with_bookmark(api: Api, namespace: str) -> Non
         *initial, bookmark = await events.take(4)
         later = await api.create(hpas(namespace), hpa("later"))
         event = await events.next()
-    assert sorted(_described(initial)) == [("ADDED", f"item-{index}") for index in range(3)]
+    assert sorted(_summarize(initial)) == [("ADDED", f"item-{index}") for index in range(3)]
     assert bookmark["type"] == "BOOKMARK"
     assert bookmark["object"]["kind"] == "HorizontalPodAutoscaler"
     metadata = bookmark["object"]["metadata"]
@@ -93,7 +93,7 @@ async def test_watch_resumes_from_bookmark(api: Api, namespace: str) -> None:
     await api.create(config_maps(namespace), config_map("after"))
     version = bookmark["object"]["metadata"]["resourceVersion"]
     async with api.watch(config_maps(namespace), resourceVersion=version) as events:
-        assert _described(await events.take(1)) == [("ADDED", "after")]
+        assert _summarize(await events.take(1)) == [("ADDED", "after")]
 
 
 async def test_old_version_expires_instead_of_skipping_events(api: Api, namespace: str) -> None:
@@ -109,11 +109,11 @@ async def test_old_version_expires_instead_of_skipping_events(api: Api, namespac
             assert await events.next() is None
         else:
             seen = [first, *await events.take(len(names) - 1)]
-            assert _described(seen) == [("ADDED", name) for name in names]
+            assert _summarize(seen) == [("ADDED", name) for name in names]
 
 
 async def test_watch_ends_at_timeout(api: Api, namespace: str) -> None:
-    async with asyncio.timeout(ANSWER_S), api.watch(config_maps(namespace), timeoutSeconds=1) as events:
+    async with asyncio.timeout(TIMEOUT_S), api.watch(config_maps(namespace), timeoutSeconds=1) as events:
         assert await events.next() is None
 
 
@@ -132,7 +132,7 @@ async def test_object_leaving_selector_is_reported_deleted(api: Api, namespace: 
         entered_again = await label("web")
         await api.request("DELETE", item)
         seen = await events.take(4)
-    assert _described(seen) == [
+    assert _summarize(seen) == [
         ("ADDED", "item"),
         ("DELETED", "item"),
         ("ADDED", "item"),
@@ -164,7 +164,7 @@ async def test_noop_update_sends_no_event(api: Api, namespace: str) -> None:
     assert same["metadata"]["resourceVersion"] == version
     async with api.watch(config_maps(namespace), resourceVersion=version) as events:
         await api.create(config_maps(namespace), config_map("other"))
-        assert _described(await events.take(1)) == [("ADDED", "other")]
+        assert _summarize(await events.take(1)) == [("ADDED", "other")]
 
 
 async def test_field_selector_filters_watch(api: Api, namespace: str) -> None:
@@ -173,7 +173,7 @@ async def test_field_selector_filters_watch(api: Api, namespace: str) -> None:
     async with api.watch(config_maps(namespace), resourceVersion=version, fieldSelector=selector) as events:
         await api.create(config_maps(namespace), config_map("other"))
         await api.create(config_maps(namespace), config_map("wanted"))
-        assert _described(await events.take(1)) == [("ADDED", "wanted")]
+        assert _summarize(await events.take(1)) == [("ADDED", "wanted")]
 
 
 async def test_contradictory_options_are_invalid(api: Api, namespace: str) -> None:

@@ -14,9 +14,9 @@ from controller.kube.rest.connection import CERTIFICATES_CHECKED_S, Connection
 from controller.kube.rest.error_mapping import UntrustedCertificate
 from controller.lab.apiserver.server import ServingCertificate
 from controller.util.clock import Clock
+from tests.support.certificates import make_certificate
 from tests.support.kube_clients import SetClock, access_to, client_on, connected
 from tests.support.raw_server import WAIT_S, RawServer, Received, answer, serving
-from tests.unit.lab.certificates import make_certificate
 
 
 def serving_tls(files: ServingCertificate) -> ssl.SSLContext:

@@ -18,9 +18,9 @@ from controller.kube.http_connection import BESIDE_BODY_BYTES_MAX, HttpConnectio
 from controller.kube.http_pool import CONNECT_TIMEOUT_S, SILENT_S, HttpPool
 from controller.kube.rest.sessions import create_tls_context
 from tests.integration.kube.test_connection import serving_tls
+from tests.support.certificates import make_certificate
 from tests.support.kube_clients import access_to, connected, connected_to
 from tests.support.raw_server import CHUNKED, WAIT_S, RawServer, Received, Say, answer, chunk, cut_after, serving
-from tests.unit.lab.certificates import make_certificate
 
 GET = b"GET /x HTTP/1.1\r\nHost: x\r\n\r\n"
 LIMITS = Limits(success_bytes=100, error_bytes=10)

@@ -9,10 +9,10 @@ from typing import Any, Final
 import msgspec
 import pytest
 import structlog
+from tests.integration.lab.harness import Run, in_fast_time, running
+from tests.integration.lab.scenarios import BEGIN, cpu, external, of_deployment, scenario
 
 from controller.metrics.throttled_log import PERIOD_S
-from tests.integration.lab.runs import Run, in_fast_time, running
-from tests.integration.lab.scaled_by import BEGIN, cpu, external, of_deployment, scenario
 from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
 from tests.support.raw_server import Received, answer
 
@@ -101,7 +101,7 @@ class Told:
         self.lines = list(lines)
         self.conditions = {
             view.name: (active.status, active.reason, active.message)
-            for view in run.lab.look()
+            for view in run.lab.snapshot()
             for active in (view.conditions["ScalingActive"],)
         }
         self.events: defaultdict[str, list[tuple[str, str]]] = defaultdict(list)
@@ -152,7 +152,7 @@ def told(tmp_path_factory: pytest.TempPathFactory) -> Told:
                     healthy: dict[str, list[int]] = {"healthy": [], "plain": []}
                     for height in (6, 2):
                         fake.responses["case_healthy"] = [sample(str(height * 10))]
-                        run.lab.hold("default", "load-0", height - 0.3)
+                        run.lab.set_load("default", "load-0", height - 0.3)
                         await run.until(_at(run, height), f"{height} replicas of the healthy ones")
                         for name, counts in healthy.items():
                             counts.append(run.desired()[name])

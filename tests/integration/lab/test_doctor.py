@@ -12,7 +12,7 @@ import pytest
 from controller.cli.main import main
 from controller.lab.lab import BUILT_IN
 from controller.lab.scenario.loader import load_scenario
-from tests.integration.lab.runs import in_fast_time, running
+from tests.integration.lab.harness import in_fast_time, running
 
 SPEED: Final = 10.0
 """A request for metrics that timed out on a busy machine would be another finding: it has seconds of real time."""

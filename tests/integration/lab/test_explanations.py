@@ -10,7 +10,7 @@ from controller.lab.lab import BUILT_IN
 from controller.lab.scenario.loader import load_scenario
 from controller.server.listener import Listener
 from controller.server.routes.explain import PATH, Standing, explain_route
-from tests.integration.lab.runs import in_fast_time, running
+from tests.integration.lab.harness import in_fast_time, running
 
 PATHS = (
     "shop/web",

@@ -9,25 +9,25 @@ import pytest
 
 from controller.lab.clock import DEFAULT_START, LabClock
 from controller.lab.prometheus.promql import QueryError, UnsupportedQueryError, evaluate, extrapolated_increase
-from controller.lab.prometheus.series import KEPT_S, LOOK_BACK_S, SeriesStore
+from controller.lab.prometheus.series import LOOK_BACK_S, RETENTION_S, SeriesStore
 from controller.lab.prometheus.server import LabPrometheus
-from tests.unit.lab.hands import Hands
+from tests.support.lab.clock import ManualClock
 
 BEGIN_S = DEFAULT_START.timestamp()
 
 
-def counted(**rates: float) -> SeriesStore:
+def build_store(**rates: float) -> SeriesStore:
     """Build one minute of samples, 5 s apart: a counter per pod with the given rate, and a gauge."""
     store = SeriesStore()
     for step in range(13):
         counters = [
             ({"__name__": "served_total", "pod": pod, "zone": pod[0]}, rate * step * 5) for pod, rate in rates.items()
         ]
-        store.scraped(BEGIN_S + step * 5, [*counters, ({"__name__": "depth", "queue": "a.b"}, 7.5)])
+        store.append_scrape(BEGIN_S + step * 5, [*counters, ({"__name__": "depth", "queue": "a.b"}, 7.5)])
     return store
 
 
-def asked(query: str, store: SeriesStore, after_s: float = 60.0) -> dict[str, float]:
+def run_query(query: str, store: SeriesStore, after_s: float = 60.0) -> dict[str, float]:
     """Evaluate a query and return its values by formatted labels."""
     vector = evaluate(query, store, BEGIN_S + after_s)
     assert isinstance(vector, dict)
@@ -69,7 +69,7 @@ def asked(query: str, store: SeriesStore, after_s: float = 60.0) -> dict[str, fl
     ],
 )  # fmt: skip
 def test_query_results(query: str, expected: dict[str, float]) -> None:
-    assert asked(query, counted(a1=1.0, a2=2.0, b1=4.0)) == expected
+    assert run_query(query, build_store(a1=1.0, a2=2.0, b1=4.0)) == expected
 
 
 @pytest.mark.parametrize(
@@ -86,13 +86,13 @@ def test_query_results(query: str, expected: dict[str, float]) -> None:
 )
 def test_valid_query_outside_subset_is_reported_as_unsupported(query: str) -> None:
     with pytest.raises(UnsupportedQueryError, match="the lab does not support"):
-        asked(query, counted(a1=1.0))
+        run_query(query, build_store(a1=1.0))
 
 
 @pytest.mark.parametrize("query", ["", "rate(served_total)", "sum(depth", "{}", 'depth{queue=~"("}'])
 def test_invalid_query_is_parse_error(query: str) -> None:
     with pytest.raises(QueryError, match="parse error"):
-        asked(query, counted(a1=1.0))
+        run_query(query, build_store(a1=1.0))
 
 
 @pytest.mark.parametrize(
@@ -114,81 +114,81 @@ def test_increase_is_extrapolated_to_range(samples: list[tuple[float, float]], e
 
 
 def test_series_expire_by_staleness_lookback_and_retention() -> None:
-    store = counted(a1=1.0)
-    assert len(asked("depth", store, 60.0 + LOOK_BACK_S - 1)) == 1
-    assert asked("depth", store, 60.0 + LOOK_BACK_S) == {}
-    store.scraped(BEGIN_S + 65, [({"__name__": "served_total", "pod": "a1", "zone": "a"}, 65.0)])
-    assert asked("depth", store, 66.0) == {}
-    assert len(asked("depth", store, 64.0)) == 1
-    assert len(asked("served_total", store, 66.0)) == 1
-    store.scraped(BEGIN_S + 66 + KEPT_S, [])
+    store = build_store(a1=1.0)
+    assert len(run_query("depth", store, 60.0 + LOOK_BACK_S - 1)) == 1
+    assert run_query("depth", store, 60.0 + LOOK_BACK_S) == {}
+    store.append_scrape(BEGIN_S + 65, [({"__name__": "served_total", "pod": "a1", "zone": "a"}, 65.0)])
+    assert run_query("depth", store, 66.0) == {}
+    assert len(run_query("depth", store, 64.0)) == 1
+    assert len(run_query("served_total", store, 66.0)) == 1
+    store.append_scrape(BEGIN_S + 66 + RETENTION_S, [])
     assert [series.labels["__name__"] for series in store] == ["served_total"]
 
 
 def test_rate_rejects_duplicate_label_sets() -> None:
     store = SeriesStore()
     for step in range(3):
-        store.scraped(
+        store.append_scrape(
             BEGIN_S + step, [({"__name__": name, "pod": "a"}, float(step)) for name in ("x_total", "y_total")]
         )
     with pytest.raises(QueryError, match="same labelset"):
-        asked('rate({pod="a"}[10s])', store, 2.0)
+        run_query('rate({pod="a"}[10s])', store, 2.0)
 
 
-class Asking:
+class PrometheusClient:
     def __init__(self, session: aiohttp.ClientSession) -> None:
         self._session = session
 
     async def get(self, path: str, **parameters: str | list[str]) -> tuple[int, Any]:
         pairs = [(key, one) for key, many in parameters.items() for one in ([many] if isinstance(many, str) else many)]
-        async with self._session.get(path, params=pairs) as found:
-            return found.status, await found.json()
+        async with self._session.get(path, params=pairs) as result:
+            return result.status, await result.json()
 
     async def post(self, path: str, **parameters: str) -> tuple[int, Any]:
-        async with self._session.post(path, data=parameters) as found:
-            return found.status, await found.json()
+        async with self._session.post(path, data=parameters) as result:
+            return result.status, await result.json()
 
 
 @asynccontextmanager
-async def served(store: SeriesStore) -> AsyncIterator[Asking]:
+async def serve(store: SeriesStore) -> AsyncIterator[PrometheusClient]:
     """Serve the store with the clock at the time of its last sample."""
-    hands = Hands()
-    clock = LabClock(hands)
-    hands.now_s += 60.0
+    source = ManualClock()
+    clock = LabClock(source)
+    source.now_s += 60.0
     prometheus = LabPrometheus(clock, store)
     await prometheus.start()
     try:
         async with aiohttp.ClientSession(prometheus.url) as session:
-            yield Asking(session)
+            yield PrometheusClient(session)
     finally:
         await prometheus.stop()
 
 
 async def test_queries_over_http() -> None:
-    async with served(counted(a1=1.0, b1=2.0)) as asking:
+    async with serve(build_store(a1=1.0, b1=2.0)) as client:
         result = {"resultType": "vector", "result": [{"metric": {"zone": "a"}, "value": [BEGIN_S + 60, "60"]}]}
         query = 'sum(served_total{zone="a"}) by (zone)'
         for status, body in (
-            await asking.get("/api/v1/query", query=query),
-            await asking.post("/api/v1/query", query=query),
-            await asking.get("/api/v1/query", query=query, time=f"{BEGIN_S + 60}"),
-            await asking.get("/api/v1/query", query=query, time="2026-01-01T00:01:00Z"),
+            await client.get("/api/v1/query", query=query),
+            await client.post("/api/v1/query", query=query),
+            await client.get("/api/v1/query", query=query, time=f"{BEGIN_S + 60}"),
+            await client.get("/api/v1/query", query=query, time="2026-01-01T00:01:00Z"),
         ):
             assert (status, body) == (200, {"status": "success", "data": result})
-            assert (await asking.get("/api/v1/query", query="0 / 0"))[1]["data"]["result"][1] == "NaN"
+            assert (await client.get("/api/v1/query", query="0 / 0"))[1]["data"]["result"][1] == "NaN"
 
 
 async def test_series_and_label_endpoints() -> None:
-    async with served(counted(a1=1.0, b1=2.0)) as asking:
+    async with serve(build_store(a1=1.0, b1=2.0)) as client:
         match = {"match[]": ['served_total{zone="a"}', "depth"]}
-        _, series = await asking.get("/api/v1/series", **match)
+        _, series = await client.get("/api/v1/series", **match)
         assert series["data"] == [
             {"__name__": "served_total", "pod": "a1", "zone": "a"},
             {"__name__": "depth", "queue": "a.b"},
         ]
-        assert (await asking.get("/api/v1/series", start=f"{BEGIN_S + 61}", **match))[1]["data"] == []
-        assert (await asking.get("/api/v1/labels"))[1]["data"] == ["__name__", "pod", "queue", "zone"]
-        assert (await asking.get("/api/v1/label/zone/values"))[1]["data"] == ["a", "b"]
+        assert (await client.get("/api/v1/series", start=f"{BEGIN_S + 61}", **match))[1]["data"] == []
+        assert (await client.get("/api/v1/labels"))[1]["data"] == ["__name__", "pod", "queue", "zone"]
+        assert (await client.get("/api/v1/label/zone/values"))[1]["data"] == ["a", "b"]
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ async def test_series_and_label_endpoints() -> None:
     ],
 )
 async def test_error_responses(path: str, parameters: dict[str, str], status: int, kind: str, part: str) -> None:
-    async with served(counted(a1=1.0)) as asking:
-        got, body = await asking.get(path, **parameters)
+    async with serve(build_store(a1=1.0)) as client:
+        got, body = await client.get(path, **parameters)
         assert (got, body["status"], body["errorType"]) == (status, "error", kind)
         assert part in body["error"]

@@ -4,8 +4,8 @@ from pathlib import Path
 from typing import Final
 
 from controller.lab.metrics_feed import RESOURCE_METRICS
-from tests.integration.lab.runs import in_fast_time, running
-from tests.integration.lab.scaled_by import BEGIN, cpu, external, scenario
+from tests.integration.lab.harness import in_fast_time, running
+from tests.integration.lab.scenarios import BEGIN, cpu, external, scenario
 
 SPEED: Final = 20.0
 RULES: Final = """\
@@ -45,9 +45,9 @@ def test_a_deployment_is_scaled_by_cpu_from_prometheus_without_a_metrics_api(tmp
         async with running(about, flags=flags, speed=SPEED) as run:
             run.lab.cluster.metrics.absent.add(RESOURCE_METRICS)
             for height in (6, 2):
-                run.lab.hold("default", "load-0", height - 0.3)
+                run.lab.set_load("default", "load-0", height - 0.3)
                 await run.until(lambda height=height: run.desired()["web"] == height, f"{height} replicas")  # type: ignore[misc]
-            views = {view.name: view for view in run.lab.look()}
+            views = {view.name: view for view in run.lab.snapshot()}
             assert views["web"].conditions["ScalingActive"].status == "True"
             refused = views["refused"].conditions["ScalingActive"]
             assert (refused.status, refused.reason) == ("False", "FailedGetExternalMetric")

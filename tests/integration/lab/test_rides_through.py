@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from controller.lab.scenario.faults import NAMED
+from controller.lab.scenario.faults import NAMED_FAULTS
 from controller.lab.scenario.loader import load_scenario
-from tests.integration.lab.runs import Run, in_fast_time, running
+from tests.integration.lab.harness import Run, in_fast_time, running
 
 SCENARIO = load_scenario(Path(__file__).with_name("plateaus.yaml"))
 LOADS = ("cpu", "pods", "external")
@@ -30,7 +30,7 @@ async def _climbed(run: Run, expected: list[dict[str, int]] | None = None) -> li
     for number, height in enumerate(PLATEAUS):
         for load in LOADS:
             # A little less than whole: values are rounded up on their way, and never beyond the next count.
-            run.lab.hold("default", load, height - 0.3)
+            run.lab.set_load("default", load, height - 0.3)
         await run.until(_reached(run, expected[number] if expected else dict.fromkeys(LOADS, height)), f"load {height}")
         found.append(run.desired())
     return found
@@ -41,7 +41,7 @@ def _reached(run: Run, wanted: dict[str, int]) -> Callable[[], bool]:
 
 
 def test_every_fault_is_tried() -> None:
-    assert sorted(name for names in TOGETHER.values() for name in names) == sorted(NAMED)
+    assert sorted(name for names in TOGETHER.values() for name in names) == sorted(NAMED_FAULTS)
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +63,7 @@ def test_faults_do_not_change_what_is_decided(undisturbed: list[dict[str, int]],
         async with running(SCENARIO, faults) as run:
 
             def struck() -> bool:
-                told = [key[0] for key, (happening, _) in run.board.happenings.items() if happening.kind == "fault"]
+                told = [key[0] for key, (happening, _) in run.board.events.items() if happening.kind == "fault"]
                 return set(told) == set(faults)
 
             # It climbs up and down before, while and after every fault has struck.

@@ -10,14 +10,14 @@ from typing import Any, Final
 
 import pytest
 from cryptography import x509
+from tests.integration.lab.harness import Run, in_fast_time, running
+from tests.integration.lab.scenarios import external, scenario
+from tests.support.certificates import make_certificate
 
 from controller.lab.apiserver.server import ServingCertificate
-from tests.integration.lab.runs import Run, in_fast_time, running
-from tests.integration.lab.scaled_by import external, scenario
 from tests.support.fake_prometheus import FakePrometheus, sample
 from tests.support.raw_server import Received, answer, serving
 from tests.support.tls_server import serving_tls
-from tests.unit.lab.certificates import make_certificate
 
 SPEED: Final = 12.0
 """So that limits of time in the lab are seconds of any machine."""
@@ -141,7 +141,7 @@ class Story:
 
     def _says(self, part: str) -> Callable[[], bool]:
         def said() -> bool:
-            [view] = self._run.lab.look()
+            [view] = self._run.lab.snapshot()
             active = view.conditions["ScalingActive"]
             return active.status == "False" and part in active.message
 

@@ -6,13 +6,13 @@ from collections import Counter
 import pytest
 from rich.console import Console
 
-from controller.cli.commands.lab.board import Board
+from controller.cli.commands.lab.activity import Activity
 from controller.cli.commands.lab.tables import summary_table
 from controller.cli.commands.lab.views import LiveView
 from controller.lab.lab import BUILT_IN
 from controller.lab.scenario.loader import load_scenario
-from controller.lab.snapshot import Summary, Tally
-from tests.integration.lab.runs import Run, in_fast_time, running
+from controller.lab.snapshot import ReplicaStats, Summary
+from tests.integration.lab.harness import Run, in_fast_time, running
 
 SCENARIO = load_scenario(BUILT_IN)
 
@@ -24,7 +24,7 @@ def screen(run: Run, width: int, height: int) -> list[str]:
 
 
 def _told(run: Run) -> bool:
-    rescaled = any(reason == "SuccessfulRescale" for _, reason, _ in run.board.happenings)
+    rescaled = any(reason == "SuccessfulRescale" for _, reason, _ in run.board.events)
     return rescaled and "missing request" in run.board.last["shop/legacy"].why
 
 
@@ -35,7 +35,7 @@ def screens() -> dict[int, list[str]]:
     async def story() -> dict[int, list[str]]:
         async with running(SCENARIO) as run:
             await run.until(
-                lambda: run.lab.passed_s > 40 and _told(run), "40 s with a rescale and the broken HPA's reason"
+                lambda: run.lab.elapsed_s > 40 and _told(run), "40 s with a rescale and the broken HPA's reason"
             )
             return {width: screen(run, width, 40) for width in (40, 80, 200)}
 
@@ -90,8 +90,8 @@ def test_a_narrow_terminal_shows_names_and_counts(screens: dict[int, list[str]])
     ],
 )
 def test_the_summary_has_whole_names_however_narrow_it_is(width: int, columns: list[str]) -> None:
-    tallies = {f"shop/{name}": Tally(least=2, most=12, ups=3, downs=1) for name in ("legacy", "worker")}
-    board = Board(15.0)
+    tallies = {f"shop/{name}": ReplicaStats(minimum=2, maximum=12, ups=3, downs=1) for name in ("legacy", "worker")}
+    board = Activity(15.0)
     console = Console(width=width, file=io.StringIO(), record=True)
     console.print(summary_table(Summary(60.0, tallies, Counter()), board, width))
     head, *rows = [line.split() for line in console.export_text().splitlines()[1:4]]
@@ -102,8 +102,8 @@ def test_the_summary_has_whole_names_however_narrow_it_is(width: int, columns: l
 
 def test_a_long_name_takes_no_room_from_the_numbers() -> None:
     key = "team-payments-production/checkout-frontend-api-gateway-v2"
-    tally = Tally(least=2, most=12, ups=13, downs=11)
-    board = Board(15.0)
+    tally = ReplicaStats(minimum=2, maximum=12, ups=13, downs=11)
+    board = Activity(15.0)
     board.syncs[key] = 4321
     console = Console(width=80, file=io.StringIO(), record=True)
     console.print(summary_table(Summary(60.0, {key: tally}, Counter()), board, 80))

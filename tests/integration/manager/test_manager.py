@@ -18,7 +18,7 @@ from controller.cli.main import Parser
 from controller.kube.config import RestConfig, load
 from controller.kube.credentials import NoCredentials
 from controller.kube.errors import ClusterUnreachable
-from controller.lab.apiserver.faults import Refuse, Target
+from controller.lab.apiserver.faults import Reject, Target
 from controller.lab.apiserver.server import LabServer
 from controller.lab.metrics_feed import Sample
 from controller.manager.flags import add_flags
@@ -181,7 +181,7 @@ async def test_without_an_api_server_it_says_so(tmp_path: Path) -> None:
     await lab.start()
     where = access(lab, tmp_path)
     await lab.stop()
-    lab.faults.inject(Refuse(500))
+    lab.faults.inject(Reject(500))
     async with running(msgspec.structs.replace(where, server=lab.url)) as controller:
         with pytest.raises(
             ClusterUnreachable, match=r"cannot be reached: cannot connect to 127\.0\.0\.1:\d+: connection refused"
@@ -211,7 +211,7 @@ async def test_a_taken_port_is_named(lab: LabServer, tmp_path: Path, name: str) 
 async def test_it_is_ready_once_hpas_and_pods_are_listed_and_names_what_is_missing(
     lab: LabServer, tmp_path: Path
 ) -> None:
-    forbidden = lab.faults.inject(Refuse(403, message="pods is forbidden"), Target(path_prefix="/api/v1/pods"))
+    forbidden = lab.faults.inject(Reject(403, message="pods is forbidden"), Target(path_prefix="/api/v1/pods"))
     async with (
         running(access(lab, tmp_path), "--health-probe-bind-address=127.0.0.1:0") as controller,
         aiohttp.ClientSession(trust_env=False) as session,
@@ -247,7 +247,7 @@ async def test_of_two_namespaces_only_the_named_one_is_looked_at(lab: LabServer,
         cluster.create(resource, {"metadata": {"name": "web", "namespace": "bank"}, "spec": found["spec"]})
     cluster.metrics.set_external("bank", "backlog", Sample("40"))
     for path in ("/apis/autoscaling/v2/horizontal", "/api/v1/pods", "/apis/apps/v1/deployments"):
-        lab.faults.inject(Refuse(403, message="the whole cluster is forbidden"), Target(path_prefix=path))
+        lab.faults.inject(Reject(403, message="the whole cluster is forbidden"), Target(path_prefix=path))
     async with running(access(lab, tmp_path), "--namespaces=bank,empty") as controller:
         await until(lambda: cluster.scale("deployments.apps", "web", "bank")["spec"]["replicas"] == 4, "four replicas")
         await until(lambda: len(controller.syncs) > 5, "more syncs")

@@ -21,8 +21,8 @@ from controller.manager.flags import add_flags
 from controller.manager.options import OptionsError, from_arguments
 from controller.server.auth import CHECKED_S, ServingCertificate, guarded
 from controller.server.listener import BindError, Listener
+from tests.support.certificates import make_certificate
 from tests.support.kube_clients import SetLeadership, connected_to
-from tests.unit.lab.certificates import make_certificate
 
 USERS = {"of-prometheus": "prometheus", "of-a-stranger": "stranger"}
 LOST = {"lost"}

@@ -2,15 +2,15 @@ import pytest
 
 from controller.lab.clock import LabClock
 from controller.lab.cluster import Cluster
-from tests.unit.lab.hands import Hands
+from tests.support.lab.clock import ManualClock
 
 
 @pytest.fixture
-def hands() -> Hands:
-    return Hands()
+def clock() -> ManualClock:
+    return ManualClock()
 
 
 @pytest.fixture
-def cluster(hands: Hands) -> Cluster:
+def cluster(clock: ManualClock) -> Cluster:
     """A cluster whose time advances only through the `clock` fixture."""
-    return Cluster(LabClock(hands))
+    return Cluster(LabClock(clock))

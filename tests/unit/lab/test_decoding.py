@@ -6,7 +6,7 @@ from controller.lab.apiserver.schema.autoscaling import HPA_V2
 from controller.lab.apiserver.schema.cluster_kinds import SECRET
 from controller.lab.apiserver.schema.decode import DecodeError, decode
 from controller.lab.apiserver.schema.pods import POD
-from tests.unit.lab.objects import hpa, pod
+from tests.support.lab.objects import hpa, pod
 
 
 def test_unset_required_fields_get_zero_values() -> None:
@@ -52,7 +52,7 @@ def test_unchecked_fields_are_preserved() -> None:
     assert decode(POD, obj).value["spec"]["affinity"] == affinity
 
 
-WRONG: list[tuple[Any, str]] = [
+INVALID: list[tuple[Any, str]] = [
     (hpa(maxReplicas="5"), "spec.maxReplicas: expected an integer"),
     (hpa(maxReplicas=True), "spec.maxReplicas: expected an integer"),
     (hpa(maxReplicas=1.5), "spec.maxReplicas: expected an integer"),
@@ -67,7 +67,7 @@ WRONG: list[tuple[Any, str]] = [
 ]
 
 
-@pytest.mark.parametrize(("obj", "message"), WRONG)
+@pytest.mark.parametrize(("obj", "message"), INVALID)
 def test_type_error_includes_field_path(obj: Any, message: str) -> None:
     with pytest.raises(DecodeError, match=r".") as caught:
         decode(HPA_V2, obj)

@@ -5,8 +5,8 @@ import pytest
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.operations.deletion import DeleteOptions
 from controller.lab.cluster import Cluster
-from tests.unit.lab.hands import Hands
-from tests.unit.lab.objects import config_map, owned, pod, rollout_definition
+from tests.support.lab.clock import ManualClock
+from tests.support.lab.objects import config_map, owned, pod, rollout_definition
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
@@ -15,15 +15,15 @@ def names(cluster: Cluster, resource: str = "configmaps", namespace: str | None 
     return [item["metadata"]["name"] for item in cluster.list(resource, namespace)]
 
 
-def _heard(cluster: Cluster, resource: str) -> list[tuple[str, str]]:
-    heard: list[tuple[str, str]] = []
-    cluster.subscribe(resource, lambda kind, obj: heard.append((kind, obj["metadata"]["name"])))
-    return heard
+def _record_changes(cluster: Cluster, resource: str) -> list[tuple[str, str]]:
+    changes: list[tuple[str, str]] = []
+    cluster.subscribe(resource, lambda kind, obj: changes.append((kind, obj["metadata"]["name"])))
+    return changes
 
 
-def test_finalizers_delay_deletion(cluster: Cluster, hands: Hands) -> None:
+def test_finalizers_delay_deletion(cluster: Cluster, clock: ManualClock) -> None:
     cluster.create("configmaps", config_map("a", finalizers=["example.com/one", "example.com/two"]))
-    hands.now_s = 5
+    clock.now_s = 5
     assert not cluster.delete("configmaps", "a")
     marked = cluster.get("configmaps", "a")
     assert marked["metadata"]["deletionTimestamp"] == "2026-01-01T00:00:05Z"
@@ -31,10 +31,10 @@ def test_finalizers_delay_deletion(cluster: Cluster, hands: Hands) -> None:
     cluster.modify("configmaps", "a", lambda obj: obj["metadata"].update(finalizers=["example.com/two"]))
     with pytest.raises(ApiError, match="no new finalizers"):
         cluster.modify("configmaps", "a", lambda obj: obj["metadata"].update(finalizers=["example.com/three"]))
-    heard = _heard(cluster, "configmaps")
+    changes = _record_changes(cluster, "configmaps")
     cluster.modify("configmaps", "a", lambda obj: obj["metadata"].update(finalizers=[]))
     assert cluster.find("configmaps", "a") is None
-    assert heard == [("DELETED", "a")]
+    assert changes == [("DELETED", "a")]
 
 
 def test_deletion_cascades_to_dependents(cluster: Cluster) -> None:
@@ -96,15 +96,15 @@ def test_owner_with_stale_uid_does_not_keep_dependent(cluster: Cluster) -> None:
 
 
 def _scheduled(**options: Any) -> dict[str, Any]:
-    wanted = pod("a")
-    wanted["spec"] |= {"nodeName": "node-1", **options}
-    return wanted
+    desired = pod("a")
+    desired["spec"] |= {"nodeName": "node-1", **options}
+    return desired
 
 
-def test_scheduled_pod_gets_grace_period(cluster: Cluster, hands: Hands) -> None:
+def test_scheduled_pod_gets_grace_period(cluster: Cluster, clock: ManualClock) -> None:
     cluster.create("pods", _scheduled(terminationGracePeriodSeconds=45))
-    heard = _heard(cluster, "pods")
-    hands.now_s = 10
+    changes = _record_changes(cluster, "pods")
+    clock.now_s = 10
     assert not cluster.delete("pods", "a")
     metadata = cluster.get("pods", "a")["metadata"]
     assert (metadata["deletionTimestamp"], metadata["deletionGracePeriodSeconds"]) == (
@@ -118,7 +118,7 @@ def test_scheduled_pod_gets_grace_period(cluster: Cluster, hands: Hands) -> None
     assert not cluster.delete("pods", "a", options=DeleteOptions(grace_period_s=5))
     assert cluster.get("pods", "a")["metadata"]["deletionTimestamp"] == "2026-01-01T00:00:15Z"
     assert cluster.delete("pods", "a", options=DeleteOptions(grace_period_s=0))
-    assert [kind for kind, _ in heard] == ["MODIFIED", "MODIFIED", "MODIFIED", "DELETED"]
+    assert [kind for kind, _ in changes] == ["MODIFIED", "MODIFIED", "MODIFIED", "DELETED"]
 
 
 @pytest.mark.parametrize("unbound", [pod("a"), {**_scheduled(), "status": {"phase": "Succeeded"}}])
@@ -168,9 +168,9 @@ def test_system_namespace_cannot_be_deleted(cluster: Cluster) -> None:
 def test_crd_deletion_removes_custom_objects(cluster: Cluster) -> None:
     cluster.create(DEFINITIONS, rollout_definition())
     cluster.create("rollouts.example.com", {"metadata": {"name": "web"}, "spec": {"replicas": 1}})
-    heard = _heard(cluster, "rollouts.example.com")
+    changes = _record_changes(cluster, "rollouts.example.com")
     cluster.delete(DEFINITIONS, "rollouts.example.com")
-    assert heard == [("DELETED", "web")]
+    assert changes == [("DELETED", "web")]
     with pytest.raises(KeyError):
         cluster.list("rollouts.example.com")
     cluster.create(DEFINITIONS, rollout_definition())

@@ -4,47 +4,47 @@ import pytest
 
 from controller.lab.controllers.conditions import find_condition
 from controller.lab.controllers.deployments import HASH_LABEL, REVISION
-from tests.unit.lab.world import DEPLOYMENTS, REPLICA_SETS, World, conditions, set_image, workload
+from tests.unit.lab.simulator import DEPLOYMENTS, REPLICA_SETS, Simulator, conditions, set_image, workload
 
 NEVER_READY = {"lab.hpa-controller.io/trouble": "unready"}
 
 
-def settled(world: World, name: str = "web") -> bool:
+def is_rolled_out(sim: Simulator, name: str = "web") -> bool:
     """Return whether `kubectl rollout status` would report success."""
-    found = world.cluster.get(DEPLOYMENTS, name)
-    status, desired = found["status"], found["spec"]["replicas"]
+    result = sim.cluster.get(DEPLOYMENTS, name)
+    status, desired = result["status"], result["spec"]["replicas"]
     counts = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")]
-    return status.get("observedGeneration", 0) >= found["metadata"]["generation"] and counts == [desired] * 3
+    return status.get("observedGeneration", 0) >= result["metadata"]["generation"] and counts == [desired] * 3
 
 
-def sizes(world: World) -> dict[str, int]:
+def sizes(sim: Simulator) -> dict[str, int]:
     """Return the ReplicaSet sizes by image."""
-    found = world.cluster.list(REPLICA_SETS, "default")
-    return {item["spec"]["template"]["spec"]["containers"][0]["image"]: item["spec"]["replicas"] for item in found}
+    result = sim.cluster.list(REPLICA_SETS, "default")
+    return {item["spec"]["template"]["spec"]["containers"][0]["image"]: item["spec"]["replicas"] for item in result}
 
 
 def test_deployment_creates_replica_set_and_pods() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload())
-    world.run_until(lambda: settled(world))
-    [replica_set] = world.cluster.list(REPLICA_SETS, "default")
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload())
+    sim.run_until(lambda: is_rolled_out(sim))
+    [replica_set] = sim.cluster.list(REPLICA_SETS, "default")
     name = replica_set["metadata"]["name"]
     digest = replica_set["metadata"]["labels"][HASH_LABEL]
     assert name == f"web-{digest}"
-    assert all(pod.startswith(f"{name}-") for pod in world.names(app="web", **{HASH_LABEL: digest}))
-    assert len(world.names(app="web")) == 3
-    deployment = world.cluster.get(DEPLOYMENTS, "web")
+    assert all(pod.startswith(f"{name}-") for pod in sim.names(app="web", **{HASH_LABEL: digest}))
+    assert len(sim.names(app="web")) == 3
+    deployment = sim.cluster.get(DEPLOYMENTS, "web")
     assert conditions(deployment) == {"Available": "True", "Progressing": "True"}
     assert deployment["metadata"]["annotations"][REVISION] == "1"
-    assert "ScalingReplicaSet" in world.reasons("web")
+    assert "ScalingReplicaSet" in sim.reasons("web")
 
 
 def test_same_seed_gives_same_pods() -> None:
     def run(seed: int) -> list[Any]:
-        world = World(seed=seed)
-        world.cluster.create(DEPLOYMENTS, workload())
-        world.run(5)
-        return [(pod["metadata"]["name"], pod["status"]["conditions"]) for pod in world.pods()]
+        sim = Simulator(seed=seed)
+        sim.cluster.create(DEPLOYMENTS, workload())
+        sim.run(5)
+        return [(pod["metadata"]["name"], pod["status"]["conditions"]) for pod in sim.pods()]
 
     assert run(7) == run(7)
     assert run(7) != run(8)
@@ -52,144 +52,144 @@ def test_same_seed_gives_same_pods() -> None:
 
 @pytest.mark.parametrize(("surge", "unavailable"), [("25%", "25%"), (0, 2), (3, 0), ("100%", "50%")])
 def test_rolling_update_respects_surge_and_unavailability(surge: int | str, unavailable: int | str) -> None:
-    world = World()
+    sim = Simulator()
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}
-    world.cluster.create(DEPLOYMENTS, workload(replicas=6, strategy=strategy))
-    world.run_until(lambda: settled(world))
+    sim.cluster.create(DEPLOYMENTS, workload(replicas=6, strategy=strategy))
+    sim.run_until(lambda: is_rolled_out(sim))
     seen: list[tuple[int, int]] = []
 
-    def look() -> None:
-        status = world.status(DEPLOYMENTS, "web")
+    def observe() -> None:
+        status = sim.status(DEPLOYMENTS, "web")
         seen.append((status.get("replicas", 0), status.get("availableReplicas", 0)))
 
-    set_image(world, DEPLOYMENTS, "web", "app:2")
-    world.run_until(lambda: settled(world), look)
+    set_image(sim, DEPLOYMENTS, "web", "app:2")
+    sim.run_until(lambda: is_rolled_out(sim), observe)
     # With a surge of 100%, six pods are added and three are removed in the same step.
     most = {"25%": 6 + 2, 0: 6, 3: 9, "100%": 6 + 3}[surge]
     least = {"25%": 6 - 1, 2: 4, 0: 6, "50%": 3}[unavailable]
     assert max(total for total, _ in seen) == most
     assert min(available for _, available in seen) >= least
-    assert sizes(world) == {"app:1": 0, "app:2": 6}
-    world.run(5)
-    assert {pod["spec"]["containers"][0]["image"] for pod in world.pods()} == {"app:2"}
+    assert sizes(sim) == {"app:1": 0, "app:2": 6}
+    sim.run(5)
+    assert {pod["spec"]["containers"][0]["image"] for pod in sim.pods()} == {"app:2"}
 
 
 def test_recreate_never_runs_both_versions() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload(strategy={"type": "Recreate"}))
-    world.run_until(lambda: settled(world))
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload(strategy={"type": "Recreate"}))
+    sim.run_until(lambda: is_rolled_out(sim))
     images: list[set[str]] = []
 
-    def look() -> None:
-        running = [pod for pod in world.pods() if "deletionTimestamp" not in pod["metadata"]]
+    def observe() -> None:
+        running = [pod for pod in sim.pods() if "deletionTimestamp" not in pod["metadata"]]
         images.append({pod["spec"]["containers"][0]["image"] for pod in running})
 
-    set_image(world, DEPLOYMENTS, "web", "app:2")
-    world.run_until(lambda: settled(world), look)
+    set_image(sim, DEPLOYMENTS, "web", "app:2")
+    sim.run_until(lambda: is_rolled_out(sim), observe)
     assert {"app:1", "app:2"} not in images
     assert images[-1] == {"app:2"}
 
 
 def test_rollback_reuses_old_replica_set() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload())
-    world.run_until(lambda: settled(world))
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload())
+    sim.run_until(lambda: is_rolled_out(sim))
     for image in ("app:2", "app:1"):
-        set_image(world, DEPLOYMENTS, "web", image)
-        world.run_until(lambda: settled(world))
-    assert len(sizes(world)) == 2
-    assert world.cluster.get(DEPLOYMENTS, "web")["metadata"]["annotations"][REVISION] == "3"
+        set_image(sim, DEPLOYMENTS, "web", image)
+        sim.run_until(lambda: is_rolled_out(sim))
+    assert len(sizes(sim)) == 2
+    assert sim.cluster.get(DEPLOYMENTS, "web")["metadata"]["annotations"][REVISION] == "3"
 
 
 def test_scaling_during_rollout_is_proportional() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload(replicas=10, strategy=rolling(3, 2)))
-    world.run_until(lambda: settled(world))
-    stuck(world)
-    world.run_until(lambda: sizes(world) == {"app:1": 8, "app:2": 5})
-    world.cluster.set_replicas(DEPLOYMENTS, "web", 15)
-    world.run_until(lambda: sizes(world) == {"app:1": 11, "app:2": 7})
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload(replicas=10, strategy=rolling(3, 2)))
+    sim.run_until(lambda: is_rolled_out(sim))
+    start_stuck_rollout(sim)
+    sim.run_until(lambda: sizes(sim) == {"app:1": 8, "app:2": 5})
+    sim.cluster.set_replicas(DEPLOYMENTS, "web", 15)
+    sim.run_until(lambda: sizes(sim) == {"app:1": 11, "app:2": 7})
 
 
 def test_stuck_rollout_exceeds_progress_deadline() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload(progressDeadlineSeconds=30))
-    world.run_until(lambda: settled(world))
-    stuck(world)
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload(progressDeadlineSeconds=30))
+    sim.run_until(lambda: is_rolled_out(sim))
+    start_stuck_rollout(sim)
 
     def exceeded() -> bool:
-        found = world.status(DEPLOYMENTS, "web")["conditions"]
-        return "ProgressDeadlineExceeded" in [item["reason"] for item in found]
+        result = sim.status(DEPLOYMENTS, "web")["conditions"]
+        return "ProgressDeadlineExceeded" in [item["reason"] for item in result]
 
     # Times in conditions are whole seconds, rounded down.
-    assert world.run_until(exceeded) >= 29
-    assert conditions(world.cluster.get(DEPLOYMENTS, "web")) == {"Available": "True", "Progressing": "False"}
+    assert sim.run_until(exceeded) >= 29
+    assert conditions(sim.cluster.get(DEPLOYMENTS, "web")) == {"Available": "True", "Progressing": "False"}
     healed: dict[str, str | None] = {"lab.hpa-controller.io/trouble": None}
-    world.cluster.modify(DEPLOYMENTS, "web", lambda obj: annotate(obj, healed))
-    world.run_until(lambda: settled(world))
-    assert conditions(world.cluster.get(DEPLOYMENTS, "web"))["Progressing"] == "True"
+    sim.cluster.modify(DEPLOYMENTS, "web", lambda obj: annotate(obj, healed))
+    sim.run_until(lambda: is_rolled_out(sim))
+    assert conditions(sim.cluster.get(DEPLOYMENTS, "web"))["Progressing"] == "True"
 
 
 def test_availability_waits_for_min_ready_seconds() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload(minReadySeconds=20))
-    world.run_until(lambda: world.status(DEPLOYMENTS, "web").get("readyReplicas") == 3)
-    assert "availableReplicas" not in world.status(DEPLOYMENTS, "web")
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload(minReadySeconds=20))
+    sim.run_until(lambda: sim.status(DEPLOYMENTS, "web").get("readyReplicas") == 3)
+    assert "availableReplicas" not in sim.status(DEPLOYMENTS, "web")
     # Ready timestamps are truncated to seconds.
-    assert 19 <= world.run_until(lambda: settled(world)) <= 21
+    assert 19 <= sim.run_until(lambda: is_rolled_out(sim)) <= 21
 
 
 def test_paused_deployment_scales_without_rolling_out() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload())
-    world.run_until(lambda: settled(world))
-    world.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=True))
-    set_image(world, DEPLOYMENTS, "web", "app:2")
-    world.cluster.set_replicas(DEPLOYMENTS, "web", 5)
-    world.run(10)
-    assert sizes(world) == {"app:1": 5}
-    world.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=False))
-    world.run_until(lambda: settled(world))
-    assert sizes(world) == {"app:1": 0, "app:2": 5}
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload())
+    sim.run_until(lambda: is_rolled_out(sim))
+    sim.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=True))
+    set_image(sim, DEPLOYMENTS, "web", "app:2")
+    sim.cluster.set_replicas(DEPLOYMENTS, "web", 5)
+    sim.run(10)
+    assert sizes(sim) == {"app:1": 5}
+    sim.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=False))
+    sim.run_until(lambda: is_rolled_out(sim))
+    assert sizes(sim) == {"app:1": 0, "app:2": 5}
 
 
 def test_deployment_created_paused_reports_condition() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload(paused=True))
-    world.run(1)
-    progressing = find_condition(world.status(DEPLOYMENTS, "web"), "Progressing")
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload(paused=True))
+    sim.run(1)
+    progressing = find_condition(sim.status(DEPLOYMENTS, "web"), "Progressing")
     assert progressing is not None
     assert progressing["reason"] == "DeploymentPaused"
-    world.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=False))
-    world.run_until(lambda: settled(world))
-    assert conditions(world.cluster.get(DEPLOYMENTS, "web"))["Progressing"] == "True"
+    sim.cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(paused=False))
+    sim.run_until(lambda: is_rolled_out(sim))
+    assert conditions(sim.cluster.get(DEPLOYMENTS, "web"))["Progressing"] == "True"
 
 
 def test_revision_history_is_limited() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload(revisionHistoryLimit=1))
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload(revisionHistoryLimit=1))
     for number in range(2, 5):
-        world.run_until(lambda: settled(world))
-        set_image(world, DEPLOYMENTS, "web", f"app:{number}")
-    world.run_until(lambda: settled(world))
-    world.run(5)
-    assert sizes(world) == {"app:3": 0, "app:4": 3}
+        sim.run_until(lambda: is_rolled_out(sim))
+        set_image(sim, DEPLOYMENTS, "web", f"app:{number}")
+    sim.run_until(lambda: is_rolled_out(sim))
+    sim.run(5)
+    assert sizes(sim) == {"app:3": 0, "app:4": 3}
 
 
 def test_recreated_deployment_adopts_orphaned_replica_set() -> None:
-    world = World()
-    world.cluster.create(DEPLOYMENTS, workload())
-    world.run_until(lambda: settled(world))
-    names = world.names()
-    [replica_set] = world.cluster.list(REPLICA_SETS, "default")
-    world.cluster.modify(
+    sim = Simulator()
+    sim.cluster.create(DEPLOYMENTS, workload())
+    sim.run_until(lambda: is_rolled_out(sim))
+    names = sim.names()
+    [replica_set] = sim.cluster.list(REPLICA_SETS, "default")
+    sim.cluster.modify(
         REPLICA_SETS, replica_set["metadata"]["name"], lambda obj: obj["metadata"].update(ownerReferences=[])
     )
-    world.cluster.delete(DEPLOYMENTS, "web")
-    world.run(2)
-    world.cluster.create(DEPLOYMENTS, workload())
-    world.run_until(lambda: settled(world))
-    assert world.names() == names
+    sim.cluster.delete(DEPLOYMENTS, "web")
+    sim.run(2)
+    sim.cluster.create(DEPLOYMENTS, workload())
+    sim.run_until(lambda: is_rolled_out(sim))
+    assert sim.names() == names
 
 
 def rolling(surge: int, unavailable: int) -> dict[str, Any]:
@@ -202,11 +202,11 @@ def annotate(obj: dict[str, Any], annotations: dict[str, str | None]) -> None:
     metadata["annotations"] = {key: text for key, text in merged.items() if text is not None}
 
 
-def stuck(world: World) -> None:
+def start_stuck_rollout(sim: Simulator) -> None:
     """Start a rollout whose pods never become ready."""
 
     def change(obj: dict[str, Any]) -> None:
         obj["spec"]["template"]["spec"]["containers"][0]["image"] = "app:2"
         annotate(obj, {**NEVER_READY})
 
-    world.cluster.modify(DEPLOYMENTS, "web", change)
+    sim.cluster.modify(DEPLOYMENTS, "web", change)

@@ -7,7 +7,7 @@ import pytest
 from controller.api.gates import resolve_gates
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.cluster import Cluster
-from tests.unit.lab.objects import HPAS, hpa
+from tests.support.lab.objects import HPAS, hpa
 
 
 @pytest.mark.parametrize(

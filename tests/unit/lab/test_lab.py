@@ -10,26 +10,26 @@ from typing import Any
 import pytest
 import yaml
 
-from controller.lab.lab import BUILT_IN, Happening, Lab
+from controller.lab.lab import BUILT_IN, Lab, LabEvent
 from controller.lab.prometheus.promql import evaluate
 from controller.lab.scenario.loader import load_scenario
-from controller.lab.snapshot import HpaView, Tally
-from tests.unit.lab.hands import run_in_virtual_time
-from tests.unit.lab.objects import rollout_definition
+from controller.lab.snapshot import HpaView, ReplicaStats
+from tests.support.lab.clock import run_in_virtual_time
+from tests.support.lab.objects import rollout_definition
 
 LAB = "apiVersion: lab.hpa-controller.io/v1alpha1\nkind: "
 
 
 @contextlib.asynccontextmanager
-async def moving(
+async def running_lab(
     path: Path,
-    folder: Path,
+    directory: Path,
     *,
     faults: Sequence[str] = (),
-    listener: Callable[[Happening], None] = lambda _: None,
+    listener: Callable[[LabEvent], None] = lambda _: None,
 ) -> AsyncIterator[Lab]:
     """Run the simulation in the background, without starting the servers."""
-    lab = Lab(load_scenario(path), folder, faults=faults, listener=listener, speed=40)
+    lab = Lab(load_scenario(path), directory, faults=faults, listener=listener, speed=40)
     task = asyncio.create_task(lab.run())
     try:
         yield lab
@@ -40,8 +40,8 @@ async def moving(
 
 
 def test_prometheus_series_reflect_load(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with moving(BUILT_IN, tmp_path) as lab:
+    async def main() -> None:
+        async with running_lab(BUILT_IN, tmp_path) as lab:
             await asyncio.sleep(20)
             for query, expected in {
                 'sum(rate(http_requests_total{service="api"}[9s]))': 20,
@@ -53,29 +53,29 @@ def test_prometheus_series_reflect_load(tmp_path: Path) -> None:
                 result = evaluate(query, lab.prometheus.store, lab.cluster.clock.now().timestamp())
                 assert result == pytest.approx({frozenset(): expected}, rel=0.1), query
 
-    run_in_virtual_time(story)
+    run_in_virtual_time(main)
 
 
 def test_metrics_empty_fault_hides_every_sample(tmp_path: Path) -> None:
-    async def story() -> tuple[list[bool], list[bool]]:
+    async def main() -> tuple[list[bool], list[bool]]:
         quiet: list[bool] = []
         hit: list[bool] = []
-        async with moving(BUILT_IN, tmp_path, faults=("metrics-empty",)) as lab:
+        async with running_lab(BUILT_IN, tmp_path, faults=("metrics-empty",)) as lab:
             feed = lab.cluster.metrics
-            while lab.passed_s < 45:
+            while lab.elapsed_s < 45:
                 known = bool(feed.pods or any(feed.external.values()) or any(feed.custom.values()))
-                if lab.passed_s > 10:
+                if lab.elapsed_s > 10:
                     (hit if lab.active_faults else quiet).append(known)
                 await asyncio.sleep(0.25)
         return quiet, hit
 
-    quiet, hit = run_in_virtual_time(story)
+    quiet, hit = run_in_virtual_time(main)
     assert len(hit) > 5
     assert not any(hit)
     assert any(quiet)
 
 
-MINE = """
+MANIFESTS = """
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: mine, namespace: shop}
@@ -101,28 +101,28 @@ spec: {scrapeInterval: 10s}
 """
 
 
-def write(folder: Path, text: str) -> Path:
-    path = folder / "mine.yaml"
+def write(directory: Path, text: str) -> Path:
+    path = directory / "mine.yaml"
     path.write_text(text)
     return path
 
 
 def test_default_load_crosses_target_in_both_directions(tmp_path: Path) -> None:
-    async def story() -> tuple[list[float], str]:
+    async def main() -> tuple[list[float], str]:
         ratios = []
-        async with moving(write(tmp_path, MINE), tmp_path) as lab:
+        async with running_lab(write(tmp_path, MANIFESTS), tmp_path) as lab:
             assert lab.notes == []
-            while lab.passed_s < 600:
+            while lab.elapsed_s < 600:
                 usages = [usage for (_, name), usage in lab.cluster.metrics.pods.items() if name.startswith("mine-")]
-                if lab.passed_s > 45:
+                if lab.elapsed_s > 45:
                     assert len(usages) == 3
                     total_s = sum(int(usage.containers["app"]["cpu"].removesuffix("n")) for usage in usages) / 1e9
                     ratios.append(total_s / 3 / 0.2 / 0.6)
                 await asyncio.sleep(10)
-            [view] = lab.look()
+            [view] = lab.snapshot()
         return ratios, view.load
 
-    ratios, load = run_in_virtual_time(story)
+    ratios, load = run_in_virtual_time(main)
     peak = ratios.index(max(ratios))
     assert min(ratios[:peak]) < 0.9
     assert ratios[peak] > 1.5
@@ -135,23 +135,23 @@ def view(replicas: int, most: int = 5) -> HpaView:
 
 
 def test_average_replicas_are_time_weighted() -> None:
-    tally = Tally()
-    assert tally.average == 0
+    stats = ReplicaStats()
+    assert stats.average == 0
     for replicas, step_s in ((1, 10), (1, 10), (5, 5), (5, 5), (2, 10)):
-        tally.note(view(replicas), step_s)
-    assert (tally.seen_s, tally.at_max_s, tally.average) == (40, 10, 2.25)
-    assert (tally.least, tally.most, tally.ups, tally.downs, tally.last) == (1, 5, 1, 1, 2)
+        stats.observe(view(replicas), step_s)
+    assert (stats.observed_s, stats.at_max_s, stats.average) == (40, 10, 2.25)
+    assert (stats.minimum, stats.maximum, stats.ups, stats.downs, stats.last) == (1, 5, 1, 1, 2)
 
 
 async def test_load_without_target_adds_note(tmp_path: Path) -> None:
     curve = "points: [{at: 0s, value: 1}]"
     text = LAB + "Load\nmetadata: {name: a}\nspec: {target: {kind: %s, name: b}, equivalent: {pods: {" + curve + "}}}"
-    said = {
+    messages = {
         "Deployment": "default/b not found",
         "Gadget": "does not support kind Gadget",
         "ConfigMap": "no scale subresource",
     }
-    for kind, why in said.items():
+    for kind, why in messages.items():
         lab = Lab(load_scenario(write(tmp_path, text % kind)), tmp_path)
         assert any("Load a" in note and why in note for note in lab.notes)
 
@@ -179,14 +179,14 @@ def test_malformed_custom_target_does_not_affect_others(tmp_path: Path, spec: di
         "metadata": {"name": "odd", "namespace": "shop"},
         "spec": {"scaleTargetRef": reference, "maxReplicas": 3, "metrics": [metric]},
     }
-    path = write(tmp_path, yaml.safe_dump_all([odd, hpa, definition]) + "---\n" + MINE)
+    path = write(tmp_path, yaml.safe_dump_all([odd, hpa, definition]) + "---\n" + MANIFESTS)
 
-    async def story() -> list[HpaView]:
-        async with moving(path, tmp_path) as lab:
+    async def main() -> list[HpaView]:
+        async with running_lab(path, tmp_path) as lab:
             await asyncio.sleep(20)
-            return lab.look()
+            return lab.snapshot()
 
-    mine, odd_view = run_in_virtual_time(story)
+    mine, odd_view = run_in_virtual_time(main)
     assert (odd_view.name, odd_view.ready) == ("odd", 0)
     assert (mine.name, mine.ready) == ("mine", 3)
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from controller.lab.load import equivalent
 from controller.lab.load.curves import Curve, Point, Wave
-from controller.lab.load.models import ExternalSeries, Outcome, Queue, Service, Work, drain, serve
+from controller.lab.load.models import ExternalSeries, LoadStats, PodCounters, Queue, Service, drain, serve
 
 RATE = Curve(points=(Point("0s", 1),))
 
@@ -60,8 +60,8 @@ def pod(limit: str | None = None, requests: dict[str, str] | None = None) -> dic
 
 def test_service_distributes_requests_over_ready_pods() -> None:
     service = Service(RATE, cpu_per_request="10m", idle_cpu="50m", start_up_cpu="200m")
-    works = [Work(), Work(), Work()]
-    total = Outcome()
+    works = [PodCounters(), PodCounters(), PodCounters()]
+    total = LoadStats()
     serve(service, 40, 2.0, [(pod(), True, works[0]), (pod(), True, works[1]), (pod(), False, works[2])], total)
     assert [work.requests for work in works] == [40, 40, 0]
     assert [work.cpu_s for work in works] == pytest.approx([0.5, 0.5, 0.5])
@@ -70,7 +70,7 @@ def test_service_distributes_requests_over_ready_pods() -> None:
 
 def test_requests_beyond_cpu_limit_are_unserved() -> None:
     service = Service(RATE, cpu_per_request="10m", idle_cpu="0")
-    work, total = Work(), Outcome()
+    work, total = PodCounters(), LoadStats()
     serve(service, 100, 1.0, [(pod(limit="500m"), True, work)], total)
     assert (work.cpu_s, work.requests, total.unserved) == (0.5, 50, 50)
     serve(service, 100, 1.0, [], total)
@@ -84,8 +84,8 @@ def test_requests_beyond_cpu_limit_are_unserved() -> None:
 )
 def test_queue_conserves_items(moments: list[tuple[float, float, int]], per_pod: float) -> None:
     queue = Queue(RATE, per_pod, ExternalSeries("backlog"))
-    works = [Work() for _ in range(5)]
-    total = Outcome()
+    works = [PodCounters() for _ in range(5)]
+    total = LoadStats()
     for rate, step_s, ready in moments:
         before = [work.requests for work in works]
         drain(queue, rate, step_s, [(pod(), index < ready, work) for index, work in enumerate(works)], total)

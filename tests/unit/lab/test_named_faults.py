@@ -7,36 +7,36 @@ import pytest
 from controller.lab.apiserver.server import LabServer
 from controller.lab.clock import LabClock
 from controller.lab.cluster import Cluster
-from controller.lab.scenario.faults import NAMED, RESTART, FaultSchedule
-from tests.unit.lab.hands import Hands
+from controller.lab.scenario.faults import NAMED_FAULTS, RESTART, FaultSchedule
+from tests.support.lab.clock import ManualClock
 
 STEP_S = 0.25
 LASTING = ["throttle", "metrics-empty"]
-MOMENTARY = sorted(name for name, named in NAMED.items() if named.once)
+MOMENTARY = sorted(name for name, named in NAMED_FAULTS.items() if named.once)
 
 
-class Watched:
+class ScheduleHarness:
     """Steps a `FaultSchedule` and records its transitions and restarts."""
 
     def __init__(self, *names: str, seed: int = 1) -> None:
-        self.hands = Hands()
-        self.server = LabServer(Cluster(LabClock(self.hands)))
+        self.clock = ManualClock()
+        self.server = LabServer(Cluster(LabClock(self.clock)))
         self.changes: list[tuple[float, str, str]] = []
         self.restarts = 0
-        self.schedule = FaultSchedule(names, self.server, self.restart, self.announce, seed)
+        self.schedule = FaultSchedule(names, self.server, self.restart, self.notify, seed)
 
     def restart(self) -> None:
         self.restarts += 1
 
-    def announce(self, name: str, change: str) -> None:
-        self.changes.append((self.hands.now_s, name, change))
+    def notify(self, name: str, change: str) -> None:
+        self.changes.append((self.clock.now_s, name, change))
 
     def injected(self) -> int:
         return len(self.server.faults._injections)
 
-    def run(self, seconds: float) -> "Watched":
+    def run(self, seconds: float) -> "ScheduleHarness":
         for _ in range(round(seconds / STEP_S)):
-            self.hands.now_s += STEP_S
+            self.clock.now_s += STEP_S
             self.schedule.step()
 
         return self
@@ -44,9 +44,9 @@ class Watched:
 
 @pytest.mark.parametrize("name", LASTING)
 async def test_fault_alternates_with_quiet_periods(name: str) -> None:
-    watched = Watched(name).run(300)
-    assert [change for _, _, change in watched.changes[:4]] == ["begins", "ends", "begins", "ends"]
-    times = [0.0, *(at_s for at_s, _, _ in watched.changes)]
+    harness = ScheduleHarness(name).run(300)
+    assert [change for _, _, change in harness.changes[:4]] == ["begins", "ends", "begins", "ends"]
+    times = [0.0, *(at_s for at_s, _, _ in harness.changes)]
     lengths = [later - earlier for earlier, later in itertools.pairwise(times)]
     assert all(15 <= length <= 25.25 for length in lengths[::2])
     assert all(6 <= length <= 10.25 for length in lengths[1::2])
@@ -55,15 +55,15 @@ async def test_fault_alternates_with_quiet_periods(name: str) -> None:
 
 @pytest.mark.parametrize("name", MOMENTARY)
 async def test_momentary_fault_ends_quickly(name: str) -> None:
-    watched = Watched(name).run(200)
-    times = [at_s for at_s, _, _ in watched.changes]
+    harness = ScheduleHarness(name).run(200)
+    times = [at_s for at_s, _, _ in harness.changes]
     assert all(end_s - begin_s <= 1.5 for begin_s, end_s in zip(times[::2], times[1::2], strict=False))
-    assert watched.restarts == (len(times[::2]) if name == RESTART else 0)
+    assert harness.restarts == (len(times[::2]) if name == RESTART else 0)
 
 
 async def test_schedule_depends_on_seed_and_fault() -> None:
     def times(name: str, seed: int) -> list[float]:
-        return [at_s for at_s, _, _ in Watched(name, seed=seed).run(200).changes]
+        return [at_s for at_s, _, _ in ScheduleHarness(name, seed=seed).run(200).changes]
 
     assert times("throttle", 1) == times("throttle", 1)
     assert times("throttle", 1) != times("throttle", 2)
@@ -71,13 +71,13 @@ async def test_schedule_depends_on_seed_and_fault() -> None:
 
 
 async def test_stop_ends_faults_permanently() -> None:
-    watched = Watched("metrics-fail")
-    watched.run(26)
-    assert watched.schedule.active == ("metrics-fail",)
-    assert watched.injected() > 0
-    watched.schedule.stop()
-    assert not watched.schedule.active
-    assert watched.injected() == 0
-    assert watched.changes[-1][2] == "ends"
-    watched.run(200)
-    assert watched.changes[-1][0] == 26
+    harness = ScheduleHarness("metrics-fail")
+    harness.run(26)
+    assert harness.schedule.active == ("metrics-fail",)
+    assert harness.injected() > 0
+    harness.schedule.stop()
+    assert not harness.schedule.active
+    assert harness.injected() == 0
+    assert harness.changes[-1][2] == "ends"
+    harness.run(200)
+    assert harness.changes[-1][0] == 26

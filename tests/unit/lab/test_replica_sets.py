@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from controller.lab.controllers.habits import TROUBLE
+from controller.lab.controllers.pod_behavior import TROUBLE
 from controller.lab.controllers.replica_sets import DELETION_COST, deletion_order
-from tests.unit.lab.objects import rollout_definition
-from tests.unit.lab.world import REPLICA_SETS, World, workload
+from tests.support.lab.objects import rollout_definition
+from tests.unit.lab.simulator import REPLICA_SETS, Simulator, workload
 
 CONTROLLERS = "replicationcontrollers"
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
@@ -15,8 +15,8 @@ ROLLOUTS = "rollouts.example.com"
 DEFINITION = rollout_definition(labelSelectorPath=".status.selector")
 
 
-def ready(world: World, resource: str, name: str = "web") -> int:
-    count: int = world.status(resource, name).get("readyReplicas", 0)
+def ready(sim: Simulator, resource: str, name: str = "web") -> int:
+    count: int = sim.status(resource, name).get("readyReplicas", 0)
     return count
 
 
@@ -65,43 +65,41 @@ def test_deletion_order(first: dict[str, Any], later: dict[str, Any]) -> None:
 
 @pytest.mark.parametrize("resource", [REPLICA_SETS, CONTROLLERS])
 def test_scales_up_down_and_to_zero(resource: str) -> None:
-    world = World()
+    sim = Simulator()
     body = workload()
     if resource == CONTROLLERS:
         body["spec"]["selector"] = body["spec"]["selector"]["matchLabels"]
-    world.cluster.create(resource, body)
-    for wanted in (3, 7, 2, 0, 1):
-        world.cluster.set_replicas(resource, "web", wanted)
-        world.run_until(lambda: ready(world, resource) == len(world.names()) == wanted)  # noqa: B023 - used at once
-        assert world.status(resource, "web")["replicas"] == wanted
-        assert world.cluster.scale(resource, "web")["status"].get("selector") == "app=web"
+    sim.cluster.create(resource, body)
+    for desired in (3, 7, 2, 0, 1):
+        sim.cluster.set_replicas(resource, "web", desired)
+        sim.run_until(lambda: ready(sim, resource) == len(sim.names()) == desired)  # noqa: B023 - used at once
+        assert sim.status(resource, "web")["replicas"] == desired
+        assert sim.cluster.scale(resource, "web")["status"].get("selector") == "app=web"
 
 
 def test_deleted_pod_is_replaced_and_unready_pod_is_removed_first() -> None:
-    world = World()
-    world.cluster.create(REPLICA_SETS, workload())
-    world.run_until(lambda: ready(world, REPLICA_SETS) == 3)
-    lost, sick, well = world.names()
-    world.cluster.delete("pods", lost)
-    world.run_until(lambda: ready(world, REPLICA_SETS) == 3 and lost not in world.names())
-    world.cluster.modify("pods", sick, lambda obj: obj["metadata"].update(annotations={TROUBLE: "unready"}))
-    world.run(1)
-    world.cluster.set_replicas(REPLICA_SETS, "web", 2)
-    world.run(5)
-    assert sick not in world.names()
-    assert well in world.names()
+    sim = Simulator()
+    sim.cluster.create(REPLICA_SETS, workload())
+    sim.run_until(lambda: ready(sim, REPLICA_SETS) == 3)
+    lost, unready, healthy = sim.names()
+    sim.cluster.delete("pods", lost)
+    sim.run_until(lambda: ready(sim, REPLICA_SETS) == 3 and lost not in sim.names())
+    sim.cluster.modify("pods", unready, lambda obj: obj["metadata"].update(annotations={TROUBLE: "unready"}))
+    sim.run(1)
+    sim.cluster.set_replicas(REPLICA_SETS, "web", 2)
+    sim.run(5)
+    assert unready not in sim.names()
+    assert healthy in sim.names()
 
 
 def test_matching_orphan_is_adopted() -> None:
-    world = World()
+    sim = Simulator()
     labels = {"labels": {"app": "web"}}
-    world.cluster.create(
-        "pods", {"metadata": {"name": "mine", **labels}, "spec": workload()["spec"]["template"]["spec"]}
-    )
-    world.cluster.create(REPLICA_SETS, workload(replicas=2))
-    world.run_until(lambda: ready(world, REPLICA_SETS) == 2)
-    assert len(world.names()) == 2
-    assert "mine" in world.names()
+    sim.cluster.create("pods", {"metadata": {"name": "mine", **labels}, "spec": workload()["spec"]["template"]["spec"]})
+    sim.cluster.create(REPLICA_SETS, workload(replicas=2))
+    sim.run_until(lambda: ready(sim, REPLICA_SETS) == 2)
+    assert len(sim.names()) == 2
+    assert "mine" in sim.names()
 
 
 def rollout(name: str = "web", **spec: Any) -> dict[str, Any]:
@@ -109,14 +107,14 @@ def rollout(name: str = "web", **spec: Any) -> dict[str, Any]:
 
 
 def test_scalable_custom_resource_gets_pods() -> None:
-    world = World()
-    world.cluster.create(DEFINITIONS, DEFINITION)
+    sim = Simulator()
+    sim.cluster.create(DEFINITIONS, DEFINITION)
     spec = workload()["spec"]
-    world.cluster.create(ROLLOUTS, rollout(replicas=2, selector=spec["selector"], template=spec["template"]))
-    world.run_until(lambda: len(world.names()) == 2 and ready(world, ROLLOUTS) == 2)
-    world.cluster.set_replicas(ROLLOUTS, "web", 4)
-    world.run_until(lambda: ready(world, ROLLOUTS) == 4)
-    scale = world.cluster.scale(ROLLOUTS, "web")
+    sim.cluster.create(ROLLOUTS, rollout(replicas=2, selector=spec["selector"], template=spec["template"]))
+    sim.run_until(lambda: len(sim.names()) == 2 and ready(sim, ROLLOUTS) == 2)
+    sim.cluster.set_replicas(ROLLOUTS, "web", 4)
+    sim.run_until(lambda: ready(sim, ROLLOUTS) == 4)
+    scale = sim.cluster.scale(ROLLOUTS, "web")
     assert scale["status"] == {"replicas": 4, "selector": "app=web"}
 
 
@@ -134,10 +132,10 @@ def test_scalable_custom_resource_gets_pods() -> None:
     ],
 )
 def test_malformed_custom_resource_is_ignored(spec: dict[str, Any]) -> None:
-    world = World()
-    world.cluster.create(DEFINITIONS, DEFINITION)
-    world.cluster.create(ROLLOUTS, rollout(**spec))
-    world.cluster.create(REPLICA_SETS, workload("other", replicas=1))
-    world.run_until(lambda: ready(world, REPLICA_SETS, "other") == 1)
-    assert world.names(app="web") == []
-    assert "status" not in world.cluster.get(ROLLOUTS, "web")
+    sim = Simulator()
+    sim.cluster.create(DEFINITIONS, DEFINITION)
+    sim.cluster.create(ROLLOUTS, rollout(**spec))
+    sim.cluster.create(REPLICA_SETS, workload("other", replicas=1))
+    sim.run_until(lambda: ready(sim, REPLICA_SETS, "other") == 1)
+    assert sim.names(app="web") == []
+    assert "status" not in sim.cluster.get(ROLLOUTS, "web")

@@ -2,7 +2,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from controller.lab.controllers.rollout import Bounds, Part, bounds, new_size, old_sizes, proportional_sizes, share
+from controller.lab.controllers.rollout import (
+    Bounds,
+    ReplicaSetState,
+    new_size,
+    old_sizes,
+    proportional_sizes,
+    resolve_bounds,
+    resolve_int_or_percent,
+)
 
 
 @pytest.mark.parametrize(
@@ -21,13 +29,13 @@ from controller.lab.controllers.rollout import Bounds, Part, bounds, new_size, o
     ],
 )
 def test_bounds(desired: int, surge: int | str, unavailable: int | str, expected: Bounds) -> None:
-    assert bounds(desired, surge, unavailable) == expected
+    assert resolve_bounds(desired, surge, unavailable) == expected
 
 
 @pytest.mark.parametrize("text", ["", "%", "ten", "10", "-5%", "1.5%"])
 def test_invalid_percentage_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="percentage"):
-        share(text, 10, up=True)
+        resolve_int_or_percent(text, 10, up=True)
 
 
 @pytest.mark.parametrize(
@@ -49,8 +57,8 @@ def test_invalid_percentage_is_rejected(text: str) -> None:
     ],
 )
 def test_new_replica_set_size(desired: int, surge: int, new: int, old: list[int], expected: int) -> None:
-    part = Part("new", new, new, 9)
-    parts = [part, *(Part(f"old{index}", size, size, index) for index, size in enumerate(old))]
+    part = ReplicaSetState("new", new, new, 9)
+    parts = [part, *(ReplicaSetState(f"old{index}", size, size, index) for index, size in enumerate(old))]
     assert new_size(desired, Bounds(surge, 0), part, parts) == expected
 
 
@@ -76,8 +84,8 @@ def test_new_replica_set_size(desired: int, surge: int, new: int, old: list[int]
 def test_old_replica_set_sizes(
     desired: int, unavailable: int, new: tuple[int, int], old: list[tuple[int, int]], expected: dict[str, int]
 ) -> None:
-    parts = [Part(f"old{index}", *sizes, index) for index, sizes in enumerate(old)]
-    assert old_sizes(desired, Bounds(3, unavailable), Part("new", *new, 9), parts) == expected
+    parts = [ReplicaSetState(f"old{index}", *sizes, index) for index, sizes in enumerate(old)]
+    assert old_sizes(desired, Bounds(3, unavailable), ReplicaSetState("new", *new, 9), parts) == expected
 
 
 @pytest.mark.parametrize(
@@ -97,18 +105,18 @@ def test_old_replica_set_sizes(
     ],
 )
 def test_proportional_sizes(desired: int, surge: int, sizes: list[int], most: int, expected: list[int]) -> None:
-    parts = [Part(f"set{index}", size, size, index, most) for index, size in enumerate(sizes)]
-    found = proportional_sizes(desired, Bounds(surge, 0), parts)
-    assert [found[part.name] for part in parts] == expected
+    parts = [ReplicaSetState(f"set{index}", size, size, index, most) for index, size in enumerate(sizes)]
+    result = proportional_sizes(desired, Bounds(surge, 0), parts)
+    assert [result[part.name] for part in parts] == expected
 
 
 @given(desired=st.integers(1, 30), surge=st.integers(0, 10), unavailable=st.integers(0, 10), old=st.integers(0, 40))
 def test_rollout_completes_within_bounds(desired: int, surge: int, unavailable: int, old: int) -> None:
-    limits = bounds(desired, surge, unavailable)
+    limits = resolve_bounds(desired, surge, unavailable)
     start = old = min(old, desired + limits.surge)
     new = available = 0
     for _ in range(4 * (desired + old) + 4):
-        part, before = Part("new", new, available, 1), Part("old", old, old, 0)
+        part, before = ReplicaSetState("new", new, available, 1), ReplicaSetState("old", old, old, 0)
         grown = new_size(desired, limits, part, [part, before])
         shrunk = old_sizes(desired, limits, part, [before]).get("old", old) if grown == new else old
         assert grown + shrunk <= max(desired + limits.surge, start)

@@ -35,14 +35,14 @@ def step(text: str) -> str:
     return f"{LAB}Timeline\nspec: {{steps: [{{at: 1s, {text.replace('%s', target)}}}]}}"
 
 
-def write(folder: Path, text: str) -> Path:
-    path = folder / "mine.yaml"
+def write(directory: Path, text: str) -> Path:
+    path = directory / "mine.yaml"
     path.write_text(text)
     return path
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "pattern"),
     [
         ("a: [1", "1: .*YAML"),
         ("- 1", "1: .*list"),
@@ -67,8 +67,8 @@ def write(folder: Path, text: str) -> Path:
         (load(EQUIVALENT) + "\n---\n" + load(EQUIVALENT, name="m"), "6: .*same target"),
     ],
 )
-def test_invalid_file_reports_line_and_cause(tmp_path: Path, text: str, said: str) -> None:
-    with pytest.raises(ScenarioError, match=f"mine.yaml:{said}"):
+def test_invalid_file_reports_line_and_cause(tmp_path: Path, text: str, pattern: str) -> None:
+    with pytest.raises(ScenarioError, match=f"mine.yaml:{pattern}"):
         load_scenario(write(tmp_path, text))
 
 
@@ -116,9 +116,9 @@ items:
 
 async def test_default_load_is_added_only_without_explicit_loads(tmp_path: Path) -> None:
     lab = Lab(load_scenario(write(tmp_path, HPA.replace("minReplicas: 4", "minReplicas: 1"))), tmp_path)
-    assert lab.look()[0].load == "0.0 pods"
+    assert lab.snapshot()[0].load == "0.0 pods"
     built_in = Lab(load_scenario(BUILT_IN), tmp_path)
-    assert {view.name: bool(view.load) for view in built_in.look()} == {
+    assert {view.name: bool(view.load) for view in built_in.snapshot()} == {
         "api": True,
         "legacy": False,
         "web": True,
@@ -132,7 +132,7 @@ async def test_documented_examples_load(tmp_path: Path) -> None:
     for block in blocks:
         lab = Lab(load_scenario(write(tmp_path, block)), tmp_path)
         assert lab.notes == []
-        assert all(view.load for view in lab.look())
+        assert all(view.load for view in lab.snapshot())
 
 
 async def test_scenario_without_hpas_adds_note(tmp_path: Path) -> None:

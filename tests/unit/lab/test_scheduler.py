@@ -6,12 +6,12 @@ import pytest
 
 from controller.lab.clock import LabClock
 from controller.lab.cluster import Cluster
-from controller.lab.controllers.scheduler import Refusal, Scheduler, make_node
-from tests.unit.lab.hands import Hands
+from controller.lab.controllers.scheduler import Scheduler, Unschedulable, make_node
+from tests.support.lab.clock import ManualClock
 
 
 def cluster_of(*nodes: dict[str, Any]) -> Cluster:
-    cluster = Cluster(LabClock(Hands()))
+    cluster = Cluster(LabClock(ManualClock()))
     for node in nodes:
         cluster.create("nodes", node, with_status=True)
     return cluster
@@ -32,7 +32,7 @@ def test_least_allocated_node_is_chosen() -> None:
         item = pod(str(number), cpu="1")
         node = scheduler.choose(item)
         assert isinstance(node, str)
-        scheduler.occupy(item, node)
+        scheduler.reserve(item, node)
         chosen.append(node)
     assert {node: chosen.count(node) for node in set(chosen)} == {"node-1": 2, "node-2": 4}
 
@@ -42,13 +42,13 @@ def test_capacity_is_reserved_and_released() -> None:
     for number in range(10):
         item = pod(str(number), cpu="100m")
         assert scheduler.choose(item) == "node-1"
-        scheduler.occupy(item, "node-1")
-    assert isinstance(scheduler.choose(pod("late", cpu="1m")), Refusal)
+        scheduler.reserve(item, "node-1")
+    assert isinstance(scheduler.choose(pod("late", cpu="1m")), Unschedulable)
     scheduler.release("3")
     scheduler.release("3")
     scheduler.release("never seen")
     assert scheduler.choose(pod("late", cpu="100m")) == "node-1"
-    assert isinstance(scheduler.choose(pod("late", cpu="101m")), Refusal)
+    assert isinstance(scheduler.choose(pod("late", cpu="101m")), Unschedulable)
 
 
 @pytest.mark.parametrize(
@@ -67,11 +67,11 @@ def test_failure_counts_nodes_by_reason(item: dict[str, Any], message: str) -> N
     cordoned = make_node(3, cpu="64")
     cordoned["spec"] = {"unschedulable": True}
     scheduler = Scheduler(cluster_of(fast, make_node(2, cpu="2", memory="2Gi"), cordoned))
-    assert scheduler.choose(item) == Refusal(message)
+    assert scheduler.choose(item) == Unschedulable(message)
 
 
 def test_pod_limit_is_enforced() -> None:
     scheduler = Scheduler(cluster_of(make_node(1, pods="1")))
-    scheduler.occupy(pod("a"), "node-1")
-    assert isinstance(scheduler.choose(pod("b")), Refusal)
-    assert Scheduler(cluster_of()).choose(pod()) == Refusal("there are no nodes")
+    scheduler.reserve(pod("a"), "node-1")
+    assert isinstance(scheduler.choose(pod("b")), Unschedulable)
+    assert Scheduler(cluster_of()).choose(pod()) == Unschedulable("there are no nodes")

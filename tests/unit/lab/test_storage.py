@@ -3,8 +3,8 @@ import pytest
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.clock import LabClock
 from controller.lab.cluster import Cluster
-from tests.unit.lab.hands import Hands
-from tests.unit.lab.objects import config_map, pod
+from tests.support.lab.clock import ManualClock
+from tests.support.lab.objects import config_map, pod
 
 
 def test_get_returns_copy(cluster: Cluster) -> None:
@@ -14,7 +14,7 @@ def test_get_returns_copy(cluster: Cluster) -> None:
 
 
 def test_snapshot_restores_past_revisions(cluster: Cluster) -> None:
-    store, resource = cluster.world.store, cluster.world.registry.preferred("configmaps").resource
+    store, resource = cluster.backend.store, cluster.backend.registry.preferred("configmaps").resource
     states = {}
     for step in range(6):
         if step % 3 == 2:
@@ -28,11 +28,11 @@ def test_snapshot_restores_past_revisions(cluster: Cluster) -> None:
         assert [(stored.name, stored.value["data"]) for stored in snapshot] == expected
 
 
-def test_history_expires_at_limit(hands: Hands) -> None:
-    cluster = Cluster(LabClock(hands), history_limit=5)
+def test_history_expires_at_limit(clock: ManualClock) -> None:
+    cluster = Cluster(LabClock(clock), history_limit=5)
     for index in range(50):
         cluster.create("configmaps", config_map(f"item-{index}"))
-    history = cluster.world.store.history(cluster.world.registry.preferred("configmaps").resource)
+    history = cluster.backend.store.history(cluster.backend.registry.preferred("configmaps").resource)
     known = history.after(cluster.revision - 5)
     assert [change.current.name for change in known] == [f"item-{index}" for index in range(45, 50)]
     with pytest.raises(ApiError) as caught:
@@ -41,53 +41,53 @@ def test_history_expires_at_limit(hands: Hands) -> None:
 
 
 def test_compaction_expires_only_earlier_revisions(cluster: Cluster) -> None:
-    resource = cluster.world.registry.preferred("configmaps").resource
+    resource = cluster.backend.registry.preferred("configmaps").resource
     cluster.create("configmaps", config_map("a"))
     before = cluster.revision - 1
     cluster.forget_history()
     with pytest.raises(ApiError):
-        cluster.world.store.history(resource).after(before)
+        cluster.backend.store.history(resource).after(before)
     after = cluster.revision
     cluster.create("configmaps", config_map("b"))
-    assert [change.current.name for change in cluster.world.store.history(resource).after(after)] == ["b"]
-    never_used = cluster.world.registry.preferred("secrets").resource
+    assert [change.current.name for change in cluster.backend.store.history(resource).after(after)] == ["b"]
+    never_used = cluster.backend.registry.preferred("secrets").resource
     with pytest.raises(ApiError):
-        cluster.world.store.history(never_used).after(before)
+        cluster.backend.store.history(never_used).after(before)
 
 
 def test_unused_resource_has_empty_history(cluster: Cluster) -> None:
     first = cluster.revision
     cluster.create("configmaps", config_map("a"))
-    never_used = cluster.world.registry.preferred("secrets").resource
-    assert cluster.world.store.history(never_used).after(first) == []
+    never_used = cluster.backend.registry.preferred("secrets").resource
+    assert cluster.backend.store.history(never_used).after(first) == []
 
 
 def test_subscriber_gets_changes_until_unsubscribed(cluster: Cluster) -> None:
-    heard: list[tuple[str, str]] = []
-    stop = cluster.subscribe("configmaps", lambda kind, obj: heard.append((kind, obj["metadata"]["name"])))
+    changes: list[tuple[str, str]] = []
+    stop = cluster.subscribe("configmaps", lambda kind, obj: changes.append((kind, obj["metadata"]["name"])))
     cluster.create("configmaps", config_map("a"))
     cluster.modify("configmaps", "a", lambda obj: obj["data"].update(more="yes"))
     cluster.delete("configmaps", "a")
     stop()
     cluster.create("configmaps", config_map("b"))
-    assert heard == [("ADDED", "a"), ("MODIFIED", "a"), ("DELETED", "a")]
+    assert changes == [("ADDED", "a"), ("MODIFIED", "a"), ("DELETED", "a")]
 
 
-def test_events_expire_after_ttl(cluster: Cluster, hands: Hands) -> None:
+def test_events_expire_after_ttl(cluster: Cluster, clock: ManualClock) -> None:
     def event(name: str) -> dict[str, object]:
         about = {"kind": "Pod", "name": "x", "namespace": "default"}
-        return {"metadata": {"name": name}, "involvedObject": about, "reason": "Told"}
+        return {"metadata": {"name": name}, "involvedObject": about, "reason": "Started"}
 
     cluster.create("events", event("old"))
     cluster.create("events", event("renewed"))
-    hands.now_s = 3000
+    clock.now_s = 3000
     cluster.modify("events", "renewed", lambda obj: obj.update(count=2))
-    heard: list[tuple[str, str]] = []
-    cluster.subscribe("events", lambda kind, obj: heard.append((kind, obj["metadata"]["name"])))
-    hands.now_s = 3601
+    changes: list[tuple[str, str]] = []
+    cluster.subscribe("events", lambda kind, obj: changes.append((kind, obj["metadata"]["name"])))
+    clock.now_s = 3601
     assert [item["metadata"]["name"] for item in cluster.list("events")] == ["renewed"]
-    assert heard == [("DELETED", "old")]
-    hands.now_s = 6601
+    assert changes == [("DELETED", "old")]
+    clock.now_s = 6601
     assert cluster.list("events") == []
 
 

@@ -7,106 +7,106 @@ import pytest
 
 from controller.lab.load.traffic import Traffic
 from controller.lab.scenario.model import Timeline, TimelineSpec
-from controller.lab.scenario.timeline import Steps
-from tests.unit.lab.world import DEPLOYMENTS, World, workload
+from controller.lab.scenario.timeline import TimelineRunner
+from tests.unit.lab.simulator import DEPLOYMENTS, Simulator, workload
 
 WEB = {"kind": "Deployment", "name": "web"}
 
 
-class Told:
+class TimelineHarness:
     """Runs a timeline and records its (time, subject, message) notifications."""
 
     def __init__(self, *steps: dict[str, Any], repeat_every: str = "", namespace: str = "") -> None:
-        self.world = World()
-        self.world.cluster.create("namespaces", {"metadata": {"name": "shop"}})
+        self.sim = Simulator()
+        self.sim.cluster.create("namespaces", {"metadata": {"name": "shop"}})
         for place in ("default", "shop"):
             body = workload()
             body["metadata"]["namespace"] = place
-            self.world.cluster.create(DEPLOYMENTS, body)
-        self.world.run(20)
-        self.begin_s = self.world.hands.now_s
-        self.said: list[tuple[float, str, str]] = []
+            self.sim.cluster.create(DEPLOYMENTS, body)
+        self.sim.run(20)
+        self.begin_s = self.sim.clock.now_s
+        self.messages: list[tuple[float, str, str]] = []
         spec = msgspec.convert({"steps": steps, "repeatEvery": repeat_every}, TimelineSpec)
-        traffic = Traffic(self.world.cluster, (), 15.0)
-        self.steps = Steps(self.world.cluster, traffic, [Timeline(namespace, spec)], "default", self.announce)
+        traffic = Traffic(self.sim.cluster, (), 15.0)
+        self.steps = TimelineRunner(self.sim.cluster, traffic, [Timeline(namespace, spec)], "default", self.notify)
 
-    def announce(self, subject: str, text: str) -> None:
-        self.said.append((self.world.hands.now_s - self.begin_s, subject, text))
+    def notify(self, subject: str, text: str) -> None:
+        self.messages.append((self.sim.clock.now_s - self.begin_s, subject, text))
 
     def run(self, seconds: float) -> list[tuple[float, str, str]]:
-        self.world.run(seconds, self.steps.step)
-        return self.said
+        self.sim.run(seconds, self.steps.step)
+        return self.messages
 
     def image(self, namespace: str = "default") -> str:
-        spec = self.world.cluster.get(DEPLOYMENTS, "web", namespace)["spec"]
+        spec = self.sim.cluster.get(DEPLOYMENTS, "web", namespace)["spec"]
         image: str = spec["template"]["spec"]["containers"][0]["image"]
         return image
 
 
 def test_steps_run_in_time_order() -> None:
-    told = Told(
+    harness = TimelineHarness(
         {"at": "9s", "setReplicas": {"target": WEB, "replicas": 1}},
         {"at": "2s", "setImage": {"target": WEB, "image": "app:2"}},
         {"at": "5s", "deletePods": {"target": WEB, "count": 2}},
     )
-    assert told.run(1.5) == []
-    assert told.image() == "app:1"
-    assert told.run(1) == [(2, "Deployment web", "image set to app:2")]
-    assert told.image() == "app:2"
-    assert [at_s for at_s, _, _ in told.run(10)] == [2, 5, 9]
-    told.run(60)
-    assert len(told.world.names()) == 1
-    assert len(told.said) == 3
+    assert harness.run(1.5) == []
+    assert harness.image() == "app:1"
+    assert harness.run(1) == [(2, "Deployment web", "image set to app:2")]
+    assert harness.image() == "app:2"
+    assert [at_s for at_s, _, _ in harness.run(10)] == [2, 5, 9]
+    harness.run(60)
+    assert len(harness.sim.names()) == 1
+    assert len(harness.messages) == 3
 
 
 def test_delete_pods_takes_oldest_and_skips_terminating() -> None:
-    told = Told(
+    harness = TimelineHarness(
         {"at": "1s", "deletePods": {"target": WEB}},
         {"at": "1250ms", "deletePods": {"target": WEB, "count": 9}},
         {"at": "1250ms", "deletePods": {"target": WEB, "count": 9}},
     )
-    before = told.world.names()
-    told.run(1)
-    leaving = [pod for pod in told.world.pods() if "deletionTimestamp" in pod["metadata"]]
+    before = harness.sim.names()
+    harness.run(1)
+    leaving = [pod for pod in harness.sim.pods() if "deletionTimestamp" in pod["metadata"]]
     assert [pod["metadata"]["name"] for pod in leaving] == before[:1]
-    told.run(0.25)
+    harness.run(0.25)
     # The second step deletes the two remaining pods and the first pod's replacement.
-    assert [text for _, _, text in told.said] == ["deleted 1 pod", "deleted 3 pods", "deleted 0 pods"]
-    told.run(30)
-    assert len(told.world.names()) == 3
-    assert set(told.world.names()).isdisjoint(before)
+    assert [text for _, _, text in harness.messages] == ["deleted 1 pod", "deleted 3 pods", "deleted 0 pods"]
+    harness.run(30)
+    assert len(harness.sim.names()) == 3
+    assert set(harness.sim.names()).isdisjoint(before)
 
 
 def test_timeline_repeats() -> None:
     off = {"at": "2s", "metrics": {"group": "metrics.k8s.io", "available": False}}
     on = {"at": "4s", "metrics": {"group": "metrics.k8s.io", "available": True}}
-    told = Told(off, on, repeat_every="10s")
-    assert [at_s for at_s, _, _ in told.run(25)] == [2, 4, 12, 14, 22, 24]
-    assert not told.world.cluster.metrics.unavailable
-    told.run(7.5)
-    assert told.world.cluster.metrics.unavailable == {"metrics.k8s.io"}
+    harness = TimelineHarness(off, on, repeat_every="10s")
+    assert [at_s for at_s, _, _ in harness.run(25)] == [2, 4, 12, 14, 22, 24]
+    assert not harness.sim.cluster.metrics.unavailable
+    harness.run(7.5)
+    assert harness.sim.cluster.metrics.unavailable == {"metrics.k8s.io"}
 
 
 def test_repetition_does_not_drift() -> None:
-    told = Told({"at": "2100ms", "deletePods": {"target": WEB}}, repeat_every="10100ms")
-    assert [at_s for at_s, _, _ in told.run(40)] == [2.25, 12.25, 22.5, 32.5]
+    harness = TimelineHarness({"at": "2100ms", "deletePods": {"target": WEB}}, repeat_every="10100ms")
+    assert [at_s for at_s, _, _ in harness.run(40)] == [2.25, 12.25, 22.5, 32.5]
 
 
 def test_overdue_steps_keep_their_order() -> None:
-    told = Told(
+    harness = TimelineHarness(
         {"at": "4s", "setImage": {"target": WEB, "image": "app:4"}},
         {"at": "3s", "setImage": {"target": WEB, "image": "app:3"}},
     )
-    told.world.hands.now_s += 100
-    told.steps.step()
-    assert told.image() == "app:4"
+    harness.sim.clock.now_s += 100
+    harness.steps.step()
+    assert harness.image() == "app:4"
 
 
 @pytest.mark.parametrize(("namespace", "images"), [("", ("app:2", "app:1")), ("shop", ("app:1", "app:2"))])
 def test_timeline_uses_its_namespace(namespace: str, images: tuple[str, str]) -> None:
-    told = Told({"at": "1s", "setImage": {"target": WEB, "image": "app:2"}}, namespace=namespace)
-    told.run(2)
-    assert (told.image("default"), told.image("shop")) == images
+    harness = TimelineHarness({"at": "1s", "setImage": {"target": WEB, "image": "app:2"}}, namespace=namespace)
+    harness.run(2)
+    assert (harness.image("default"), harness.image("shop")) == images
 
 
 @pytest.mark.parametrize(
@@ -119,9 +119,9 @@ def test_timeline_uses_its_namespace(namespace: str, images: tuple[str, str]) ->
     ],
 )
 def test_failed_step_is_reported_and_skipped(step: dict[str, Any], why: str) -> None:
-    told = Told({"at": "1s", **step}, {"at": "2s", "setReplicas": {"target": WEB, "replicas": 5}})
-    told.world.cluster.create("configmaps", {"metadata": {"name": "plain"}})
-    [(_, subject, text), (_, _, later)] = told.run(3)
+    harness = TimelineHarness({"at": "1s", **step}, {"at": "2s", "setReplicas": {"target": WEB, "replicas": 5}})
+    harness.sim.cluster.create("configmaps", {"metadata": {"name": "plain"}})
+    [(_, subject, text), (_, _, later)] = harness.run(3)
     assert subject == "timeline"
     assert why in text
     assert "scaled to 5" in later

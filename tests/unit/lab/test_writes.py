@@ -4,17 +4,17 @@ import pytest
 
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.cluster import Cluster
-from tests.unit.lab.hands import Hands
-from tests.unit.lab.objects import DEPLOYMENTS, HPAS, config_map, deployment, hpa, pod, rollout_definition
+from tests.support.lab.clock import ManualClock
+from tests.support.lab.objects import DEPLOYMENTS, HPAS, config_map, deployment, hpa, pod, rollout_definition
 
 
-def refused(code: int, reason: str) -> Any:
+def rejected(code: int, reason: str) -> Any:
     """Expect an `ApiError` with this code and reason."""
     return pytest.raises(ApiError, check=lambda error: (error.code, error.reason) == (code, reason))
 
 
-def test_server_owned_metadata_cannot_be_set(cluster: Cluster, hands: Hands) -> None:
-    hands.now_s = 61.5
+def test_server_owned_metadata_cannot_be_set(cluster: Cluster, clock: ManualClock) -> None:
+    clock.now_s = 61.5
     sent = config_map("a", uid="mine", creationTimestamp="2020-01-01T00:00:00Z", selfLink="/x")
     created = cluster.create("configmaps", sent)
     assert created["metadata"]["uid"] != "mine"
@@ -31,26 +31,26 @@ def test_generated_names_are_unique(cluster: Cluster) -> None:
 
 
 def test_create_rejects_resource_version(cluster: Cluster) -> None:
-    with refused(500, ""):
+    with rejected(500, ""):
         cluster.create("configmaps", config_map("a", resourceVersion="5"))
 
 
 def test_create_requires_active_namespace(cluster: Cluster) -> None:
-    with refused(404, "NotFound"):
+    with rejected(404, "NotFound"):
         cluster.create("configmaps", config_map("a", namespace="nowhere"))
     cluster.create("namespaces", {"metadata": {"name": "ending"}})
     cluster.create("configmaps", config_map("held", namespace="ending", finalizers=["example.com/hold"]))
     cluster.delete("namespaces", "ending")
-    with refused(403, "Forbidden"):
+    with rejected(403, "Forbidden"):
         cluster.create("configmaps", config_map("late", namespace="ending"))
 
 
 def test_update_checks_version_and_uid(cluster: Cluster) -> None:
     created = cluster.create("configmaps", config_map("a"))
     cluster.modify("configmaps", "a", lambda obj: obj["data"].update(more="yes"))
-    with refused(409, "Conflict"):
+    with rejected(409, "Conflict"):
         cluster.update("configmaps", created)
-    with refused(409, "Conflict"):
+    with rejected(409, "Conflict"):
         cluster.update("configmaps", config_map("a", uid="another"))
     assert cluster.update("configmaps", config_map("a"))["data"] == {"key": "value"}
 
@@ -134,16 +134,16 @@ def test_create_with_status(cluster: Cluster) -> None:
     ],
 )
 def test_quality_of_service(cluster: Cluster, requests: dict[str, str], limits: dict[str, str], expected: str) -> None:
-    wanted = pod("a")
-    wanted["spec"]["containers"][0]["resources"] = {"requests": requests, "limits": limits}
-    assert cluster.create("pods", wanted)["status"]["qosClass"] == expected
+    desired = pod("a")
+    desired["spec"]["containers"][0]["resources"] = {"requests": requests, "limits": limits}
+    assert cluster.create("pods", desired)["status"]["qosClass"] == expected
 
 
 def test_requests_default_to_limits_only_in_pods(cluster: Cluster) -> None:
     limits = {"resources": {"limits": {"cpu": "1"}}}
-    wanted = pod("a")
-    wanted["spec"]["containers"][0] |= limits
-    assert cluster.create("pods", wanted)["spec"]["containers"][0]["resources"]["requests"] == {"cpu": "1"}
+    desired = pod("a")
+    desired["spec"]["containers"][0] |= limits
+    assert cluster.create("pods", desired)["spec"]["containers"][0]["resources"]["requests"] == {"cpu": "1"}
     owner = deployment()
     owner["spec"]["template"]["spec"]["containers"][0] |= limits
     container = cluster.create(DEPLOYMENTS, owner)["spec"]["template"]["spec"]["containers"][0]
@@ -162,25 +162,25 @@ def test_requests_default_to_limits_only_in_pods(cluster: Cluster) -> None:
     ],
 )
 def test_default_image_pull_policy(cluster: Cluster, image: str, policy: str) -> None:
-    wanted = pod("a")
-    wanted["spec"]["containers"][0]["image"] = image
-    assert cluster.create("pods", wanted)["spec"]["containers"][0]["imagePullPolicy"] == policy
+    desired = pod("a")
+    desired["spec"]["containers"][0]["image"] = image
+    assert cluster.create("pods", desired)["spec"]["containers"][0]["imagePullPolicy"] == policy
 
 
 def test_selector_must_match_template_and_is_immutable(cluster: Cluster) -> None:
     for selector in (None, {}, {"matchLabels": {"app": "other"}}, {"matchLabels": {"app": "a b"}}):
-        with refused(422, "Invalid"):
+        with rejected(422, "Invalid"):
             cluster.create(DEPLOYMENTS, deployment(selector=selector))
     cluster.create(DEPLOYMENTS, deployment())
-    with refused(422, "Invalid"):
+    with rejected(422, "Invalid"):
         changed = {"matchExpressions": [{"key": "app", "operator": "Exists"}]}
         cluster.modify(DEPLOYMENTS, "web", lambda obj: obj["spec"].update(selector=changed))
 
 
 def test_replication_controller_selector_defaults_to_template_labels(cluster: Cluster) -> None:
-    wanted = deployment()
-    del wanted["spec"]["selector"]
-    created = cluster.create("replicationcontrollers", wanted)
+    desired = deployment()
+    del desired["spec"]["selector"]
+    created = cluster.create("replicationcontrollers", desired)
     assert created["spec"]["selector"] == {"app": "web"}
     assert cluster.scale("replicationcontrollers", "web")["status"]["selector"] == "app=web"
 
@@ -189,7 +189,7 @@ def test_pod_update_allows_only_image_change(cluster: Cluster) -> None:
     cluster.create("pods", pod("a"))
     changed = cluster.modify("pods", "a", lambda obj: obj["spec"]["containers"][0].update(image="app:2"))
     assert changed["metadata"]["generation"] == 2
-    with refused(422, "Invalid"):
+    with rejected(422, "Invalid"):
         cluster.modify("pods", "a", lambda obj: obj["spec"]["containers"][0].update(name="other"))
 
 
@@ -281,8 +281,8 @@ def test_template_requires_restart_policy_always(cluster: Cluster) -> None:
 
 def test_port_and_probe_defaults(cluster: Cluster) -> None:
     probe = {"httpGet": {"port": 80}}
-    wanted = _pod(_container(ports=[{"containerPort": 80}], readinessProbe=probe))
-    container = cluster.create("pods", wanted)["spec"]["containers"][0]
+    desired = _pod(_container(ports=[{"containerPort": 80}], readinessProbe=probe))
+    container = cluster.create("pods", desired)["spec"]["containers"][0]
     assert container["ports"] == [{"containerPort": 80, "protocol": "TCP"}]
     assert container["readinessProbe"]["httpGet"] == {"port": 80, "path": "/", "scheme": "HTTP"}
     assert container["readinessProbe"]["failureThreshold"] == 3

@@ -12,7 +12,7 @@ from typing import Any, Final, TextIO
 
 from controller.api.gates import LATEST_VERSION, RELEASES, parse_emulated_version
 from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
-from controller.lab.scenario.faults import NAMED
+from controller.lab.scenario.faults import NAMED_FAULTS
 from controller.lab.units import parse_duration_s
 from controller.manager import options as settings
 from controller.util.files import describe_error
@@ -25,7 +25,7 @@ SPEED_MAX: Final = 100.0
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the command's flags."""
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.epilog = "faults:\n" + "\n".join(f"  {name:<16} {named.text}" for name, named in NAMED.items())
+    parser.epilog = "faults:\n" + "\n".join(f"  {name:<16} {fault.description}" for name, fault in NAMED_FAULTS.items())
     parser.add_argument(
         "-f",
         "--filename",
@@ -44,16 +44,23 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help=f"Kubernetes version of the cluster: {' or '.join(RELEASES)} (default {LATEST_VERSION})",
     )
     parser.add_argument(
-        "--duration", type=_duration, metavar="DURATION", help="stop after this much simulated time (default: never)"
+        "--duration",
+        type=_parse_duration,
+        metavar="DURATION",
+        help="stop after this much simulated time (default: never)",
     )
     parser.add_argument(
-        "--speed", type=_speed, default=1.0, metavar="FACTOR", help="simulated seconds per real second (default 1)"
+        "--speed",
+        type=_parse_speed,
+        default=1.0,
+        metavar="FACTOR",
+        help="simulated seconds per real second (default 1)",
     )
     parser.add_argument(
         "--fault",
         action="append",
         default=[],
-        choices=tuple(NAMED),
+        choices=tuple(NAMED_FAULTS),
         metavar="NAME",
         help="inject one of the faults listed below about every 30s; repeatable",
     )
@@ -65,7 +72,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help="text: a live table on a terminal, otherwise log lines; json: one object per line (default text)",
     )
     parser.add_argument(
-        "--port", type=_port, default=0, metavar="PORT", help="API server port (default: any free port)"
+        "--port", type=_parse_port, default=0, metavar="PORT", help="API server port (default: any free port)"
     )
     parser.add_argument(
         "--seed", type=count, default=1, metavar="NUMBER", help="random seed for names, noise and faults (default 1)"
@@ -80,18 +87,18 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 def run(parsed: argparse.Namespace) -> int:
     """Run the lab until the duration elapses or a signal arrives. Return the exit code."""
-    from controller.cli.commands.lab.runner import LabEnded, Wanted, run_lab  # noqa: PLC0415 - keeps --help fast
+    from controller.cli.commands.lab.runner import LabError, LabOptions, run_lab  # noqa: PLC0415 - keeps --help fast
     from controller.kube.errors import ConfigurationError  # noqa: PLC0415
     from controller.lab.clock import ScaledLoop  # noqa: PLC0415
     from controller.lab.scenario.model import ScenarioError  # noqa: PLC0415
     from controller.server.listener import BindError  # noqa: PLC0415
     from controller.telemetry import log  # noqa: PLC0415
 
-    with tempfile.TemporaryDirectory(prefix="hpa-lab-") as folder:
+    with tempfile.TemporaryDirectory(prefix="hpa-lab-") as directory:
         try:
-            wanted = Wanted(
+            options = LabOptions(
                 files=tuple(parsed.filename),
-                folder=Path(folder),
+                directory=Path(directory),
                 version=parsed.emulated_version,
                 duration_s=parsed.duration,
                 speed=parsed.speed,
@@ -99,13 +106,13 @@ def run(parsed: argparse.Namespace) -> int:
                 output=parsed.output,
                 port=parsed.port,
                 seed=parsed.seed,
-                log_file=parsed.log_file or Path(folder) / "controller.log",
+                log_file=parsed.log_file or Path(directory) / "controller.log",
                 run_flags=tuple(parsed.run_flags),
             )
-            with _opened(wanted.log_file) as stream:
+            with _open_log(options.log_file) as stream:
                 log.configure("info", "json", stream)
                 with asyncio.Runner(loop_factory=lambda: ScaledLoop(parsed.speed)) as runner:
-                    runner.run(_until_signalled(lambda stop: run_lab(wanted, stop, sys.stdout)))
+                    runner.run(_run_until_signal(lambda stop: run_lab(options, stop, sys.stdout)))
         except (ScenarioError, settings.OptionsError, ConfigurationError, BindError) as error:
             return print_error(str(error), EXIT_USAGE)
         except OSError as error:
@@ -113,12 +120,12 @@ def run(parsed: argparse.Namespace) -> int:
                 raise  # main() reports errors on standard output
             where = error.filename or f"127.0.0.1:{parsed.port}"
             return print_error(f"{where}: {describe_error(error)}", EXIT_USAGE)
-        except LabEnded as error:
+        except LabError as error:
             return print_error(str(error), 1)
     return EXIT_OK
 
 
-async def _until_signalled(work: Callable[[asyncio.Event], Awaitable[None]]) -> None:
+async def _run_until_signal(work: Callable[[asyncio.Event], Awaitable[None]]) -> None:
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -128,11 +135,11 @@ async def _until_signalled(work: Callable[[asyncio.Event], Awaitable[None]]) -> 
     await work(stop)
 
 
-def _opened(path: Path) -> TextIO:
-    return io.TextIOWrapper(io.BufferedWriter(_Named(path, "a")), encoding="utf-8", line_buffering=True)
+def _open_log(path: Path) -> TextIO:
+    return io.TextIOWrapper(io.BufferedWriter(_LogFile(path, "a")), encoding="utf-8", line_buffering=True)
 
 
-class _Named(io.FileIO):
+class _LogFile(io.FileIO):
     """Adds the file name to write errors, so that they are not mistaken for errors on standard output."""
 
     def write(self, data: Any) -> int:
@@ -143,7 +150,7 @@ class _Named(io.FileIO):
             raise
 
 
-def _duration(text: str) -> float:
+def _parse_duration(text: str) -> float:
     try:
         seconds = parse_duration_s(text)
     except ValueError as error:
@@ -153,7 +160,7 @@ def _duration(text: str) -> float:
     return seconds
 
 
-def _speed(text: str) -> float:
+def _parse_speed(text: str) -> float:
     try:
         speed = float(text)
     except ValueError as error:
@@ -163,7 +170,7 @@ def _speed(text: str) -> float:
     return speed
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     port = parse_int_in_range(text, 0, 2**16 - 1)
     if port is None:
         raise argparse.ArgumentTypeError(f"invalid port {text!r}: expected a number from 0 to 65535")

@@ -10,8 +10,8 @@ from typing import Final, TextIO
 import msgspec
 from rich.console import Console
 
-from controller.cli.commands.lab.board import Board
-from controller.cli.commands.lab.options import asked_prometheus, pointed, settings_for
+from controller.cli.commands.lab.activity import Activity
+from controller.cli.commands.lab.options import build_options, describe_sources, with_prometheus_url
 from controller.cli.commands.lab.views import JsonView, LineView, LiveView, View
 from controller.cli.output import SafeWriter
 from controller.kube.config import load
@@ -29,15 +29,15 @@ _STOP_S: Final = 3.0
 _REFRESH_S: Final = 0.25
 
 
-class LabEnded(Exception):
+class LabError(Exception):
     """The lab or the controller stopped unexpectedly."""
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class LabOptions(msgspec.Struct, frozen=True):
     """The parsed flags. A `duration_s` of None runs until a signal arrives."""
 
     files: tuple[Path, ...]
-    folder: Path
+    directory: Path
     version: str
     duration_s: float | None
     speed: float
@@ -49,7 +49,7 @@ class Wanted(msgspec.Struct, frozen=True):
     run_flags: tuple[str, ...]
 
 
-class LabTime:
+class LabClockAdapter:
     """Adapts the lab's clock to the controller's `Clock` protocol."""
 
     def __init__(self, lab: Lab) -> None:
@@ -61,7 +61,7 @@ class LabTime:
         return Now(round(clock.now().timestamp() * NANOSECONDS), round(clock.monotonic_s() * NANOSECONDS))
 
 
-async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
+async def run_lab(options: LabOptions, stop: asyncio.Event, stream: TextIO) -> None:
     """Run until `stop` is set, the duration elapses or `stream` fails, then print a summary.
 
     Raises:
@@ -71,52 +71,52 @@ async def run_lab(wanted: Wanted, stop: asyncio.Event, stream: TextIO) -> None:
         LabError: The lab or the controller failed.
         OSError: The port is in use, or writing to `stream` failed.
     """
-    scenario = load_scenario(*(wanted.files or (BUILT_IN,)))
-    run_settings = settings_for(scenario, wanted.run_flags)
-    board = Board(run_settings.sync_period_s)
+    scenario = load_scenario(*(options.files or (BUILT_IN,)))
+    run_options = build_options(scenario, options.run_flags)
+    activity = Activity(run_options.sync_period_s)
     lab = Lab(
         scenario,
-        wanted.folder,
-        version=wanted.version,
+        options.directory,
+        version=options.version,
         start=datetime.fromtimestamp(SystemClock().now().wall_ns / NANOSECONDS, UTC),
-        speed=wanted.speed,
-        faults=wanted.faults,
-        port=wanted.port,
-        seed=wanted.seed,
-        listener=board.happened,
+        speed=options.speed,
+        faults=options.faults,
+        port=options.port,
+        seed=options.seed,
+        listener=activity.on_event,
     )
     outlet = SafeWriter(stream, stop.set)
-    view = _view(wanted, stream, outlet, board, lab)
+    view = _build_view(options, stream, outlet, activity, lab)
     async with lab:
-        access = load(str(lab.kubeconfig), environment={})
-        run_settings = pointed(run_settings, lab.prometheus.url)
-        board.sources = asked_prometheus(run_settings)
-        app = Manager(Components(run_settings, access, clock=LabTime(lab), observers=(board.synced,)))
-        board.explains_at = app.components.server.explains_at
-        view.begin()
-        app_stop = asyncio.Event()
-        controller = asyncio.create_task(app.run(app_stop))
-        others = [asyncio.create_task(lab.run()), asyncio.create_task(_refresh(view, wanted.speed))]
+        config = load(str(lab.kubeconfig), environment={})
+        run_options = with_prometheus_url(run_options, lab.prometheus.url)
+        activity.sources = describe_sources(run_options)
+        manager = Manager(Components(run_options, config, clock=LabClockAdapter(lab), observers=(activity.on_sync,)))
+        activity.introspection_address = manager.components.server.explains_at
+        view.start()
+        manager_stop = asyncio.Event()
+        controller = asyncio.create_task(manager.run(manager_stop))
+        others = [asyncio.create_task(lab.run()), asyncio.create_task(_refresh(view, options.speed))]
         stopped = asyncio.create_task(stop.wait())
         try:
             done, _ = await asyncio.wait(
-                (controller, stopped, *others), timeout=wanted.duration_s, return_when=asyncio.FIRST_COMPLETED
+                (controller, stopped, *others), timeout=options.duration_s, return_when=asyncio.FIRST_COMPLETED
             )
             for task in done - {stopped}:
                 error = task.exception()
                 if isinstance(error, NotRecordableError | BindError):
                     raise settings.OptionsError(str(error)) from error
-                raise LabEnded(f"{type(error).__name__}: {error}" if error else "the controller exited") from error
+                raise LabError(f"{type(error).__name__}: {error}" if error else "the controller exited") from error
         finally:
-            app_stop.set()
+            manager_stop.set()
             with suppress(TimeoutError):
-                await asyncio.wait_for(asyncio.wait((controller,)), _STOP_S * wanted.speed)
+                await asyncio.wait_for(asyncio.wait((controller,)), _STOP_S * options.speed)
             for task in (controller, stopped, *others):
                 task.cancel()
             await asyncio.gather(controller, stopped, *others, return_exceptions=True)
-            view.end()
+            view.stop()
     # Stopping the lab emits events for its active faults, and the summary must come after them.
-    view.summarise(lab.summary())
+    view.print_summary(lab.summary())
     if outlet.error is not None:
         raise outlet.error
 
@@ -127,9 +127,9 @@ async def _refresh(view: View, speed: float) -> None:
         await asyncio.sleep(_REFRESH_S * speed)
 
 
-def _view(wanted: Wanted, stream: TextIO, outlet: SafeWriter, board: Board, lab: Lab) -> View:
-    if wanted.output == "json":
-        return JsonView(outlet, board, lab)
+def _build_view(options: LabOptions, stream: TextIO, outlet: SafeWriter, activity: Activity, lab: Lab) -> View:
+    if options.output == "json":
+        return JsonView(outlet, activity, lab)
     if stream is sys.stdout and stream.isatty():
-        return LiveView(Console(), board, lab, wanted.speed)
-    return LineView(outlet, board, lab)
+        return LiveView(Console(), activity, lab, options.speed)
+    return LineView(outlet, activity, lab)

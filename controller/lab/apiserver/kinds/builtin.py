@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from controller.analysis.lint import names
 from controller.lab.apiserver.kinds import custom, fields, hpa, hpa_v1, validation
 from controller.lab.apiserver.kinds import workload_defaults as defaults
-from controller.lab.apiserver.objects.resources import Endpoint, Resource, Rules, ScalePaths
+from controller.lab.apiserver.objects.resources import Endpoint, Resource, ScalePaths, Strategy
 from controller.lab.apiserver.schema import autoscaling, cluster_kinds, control_plane, pods, workloads
 
 if TYPE_CHECKING:
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 _ALL = ("all",)
 
 
-def _resource(
+def _build_resource(
     plural: str,
     kind: str,
-    rules: Rules,
+    strategy: Strategy,
     *,
     group: str = "",
     namespaced: bool = True,
@@ -29,13 +29,13 @@ def _resource(
     scale: ScalePaths | None = None,
 ) -> Resource:
     labels = field_labels or fields.METADATA_FIELDS
-    return Resource(group, plural, kind, namespaced, rules, labels, scale)
+    return Resource(group, plural, kind, namespaced, strategy, labels, scale)
 
 
-HPA = _resource(
+HPA = _build_resource(
     "horizontalpodautoscalers",
     "HorizontalPodAutoscaler",
-    Rules(
+    Strategy(
         canonicalize=hpa.set_defaults,
         on_create=hpa.clear_status,
         validate=hpa.validate,
@@ -47,7 +47,7 @@ HPA = _resource(
 )
 
 
-def _workload(plural: str, kind: str, *, group: str = "apps", annotations: bool = False) -> Resource:
+def _build_workload(plural: str, kind: str, *, group: str = "apps", annotations: bool = False) -> Resource:
     status: Object = {} if kind == "Deployment" else {"replicas": 0}
     if kind == "StatefulSet":
         status["availableReplicas"] = 0
@@ -56,12 +56,12 @@ def _workload(plural: str, kind: str, *, group: str = "apps", annotations: bool 
         obj["status"] = dict(status)
 
     controller = kind == "ReplicationController"
-    return _resource(
+    return _build_resource(
         plural,
         kind,
-        Rules(
+        Strategy(
             on_create=clear_status,
-            validate=validation.replication_controller if controller else validation.validate_workload,
+            validate=validation.validate_replication_controller if controller else validation.validate_workload,
             generation="spec and annotations" if annotations else "spec",
             has_status=True,
             status_keeps=("labels",) if kind == "Deployment" else (),
@@ -72,13 +72,13 @@ def _workload(plural: str, kind: str, *, group: str = "apps", annotations: bool 
     )
 
 
-_POD = _resource(
+_POD = _build_resource(
     "pods",
     "Pod",
-    Rules(
-        on_create=defaults.start_pod,
-        on_status=defaults.keep_quality_of_service,
-        validate=validation.pod,
+    Strategy(
+        on_create=defaults.init_pod_status,
+        on_status=defaults.preserve_qos_class,
+        validate=validation.validate_pod,
         generation="spec",
         has_status=True,
         status_keeps=("ownerReferences", "deletionTimestamp"),
@@ -87,47 +87,47 @@ _POD = _resource(
     ),
     field_labels=fields.POD_FIELDS,
 )
-_EVENT = _resource(
+_EVENT = _build_resource(
     "events",
     "Event",
-    Rules(validate=validation.event, create_on_update=True, time_to_live_s=3600),
+    Strategy(validate=validation.validate_event, create_on_update=True, time_to_live_s=3600),
     field_labels=fields.EVENT_FIELDS,
 )
-_NAMESPACE = _resource(
+_NAMESPACE = _build_resource(
     "namespaces",
     "Namespace",
-    Rules(
-        on_create=defaults.start_namespace,
-        name_problems=names.validate_dns_label,
+    Strategy(
+        on_create=defaults.init_namespace,
+        validate_name=names.validate_dns_label,
         has_status=True,
         returns_deleted=True,
     ),
     namespaced=False,
     field_labels=fields.NAMESPACE_FIELDS,
 )
-_NODE = _resource("nodes", "Node", Rules(has_status=True), namespaced=False, field_labels=fields.NODE_FIELDS)
-_SERVICE = _resource(
+_NODE = _build_resource("nodes", "Node", Strategy(has_status=True), namespaced=False, field_labels=fields.NODE_FIELDS)
+_SERVICE = _build_resource(
     "services",
     "Service",
-    Rules(name_problems=names.validate_dns_label, has_status=True, create_on_update=True, returns_deleted=True),
+    Strategy(validate_name=names.validate_dns_label, has_status=True, create_on_update=True, returns_deleted=True),
 )
-_DEFINITION = _resource(
+_DEFINITION = _build_resource(
     "customresourcedefinitions",
     "CustomResourceDefinition",
-    Rules(validate=custom.validate, generation="spec", has_status=True, unconditional_update=False),
+    Strategy(validate=custom.validate, generation="spec", has_status=True, unconditional_update=False),
     group="apiextensions.k8s.io",
     namespaced=False,
 )
-_LEASE = _resource(
+_LEASE = _build_resource(
     "leases",
     "Lease",
-    Rules(validate=validation.lease, unconditional_update=False, create_on_update=True),
+    Strategy(validate=validation.validate_lease, unconditional_update=False, create_on_update=True),
     group="coordination.k8s.io",
 )
-_INGRESS = _resource(
+_INGRESS = _build_resource(
     "ingresses",
     "Ingress",
-    Rules(generation="spec", has_status=True, create_on_update=True),
+    Strategy(generation="spec", has_status=True, create_on_update=True),
     group="networking.k8s.io",
 )
 
@@ -135,49 +135,49 @@ _INGRESS = _resource(
 def endpoints() -> list[Endpoint]:
     """Return the built-in endpoints, with each group's preferred version first."""
     core = [
-        Endpoint("", "v1", _POD, "pod", pods.POD, ("po",), _ALL, default=defaults.pod),
-        Endpoint("", "v1", _SERVICE, "service", pods.SERVICE, ("svc",), _ALL, default=defaults.service),
+        Endpoint("", "v1", _POD, "pod", pods.POD, ("po",), _ALL, default=defaults.default_pod),
+        Endpoint("", "v1", _SERVICE, "service", pods.SERVICE, ("svc",), _ALL, default=defaults.default_service),
         Endpoint(
             "",
             "v1",
-            _workload("replicationcontrollers", "ReplicationController", group=""),
+            _build_workload("replicationcontrollers", "ReplicationController", group=""),
             "replicationcontroller",
             workloads.REPLICATION_CONTROLLER,
             ("rc",),
             _ALL,
-            default=defaults.replication_controller,
+            default=defaults.default_replication_controller,
         ),
         Endpoint("", "v1", _EVENT, "event", control_plane.EVENT, ("ev",)),
         Endpoint(
-            "", "v1", _NAMESPACE, "namespace", cluster_kinds.NAMESPACE, ("ns",), default=defaults.namespace,
+            "", "v1", _NAMESPACE, "namespace", cluster_kinds.NAMESPACE, ("ns",), default=defaults.default_namespace,
             verbs=("create", "delete", "get", "list", "patch", "update", "watch"),
         ),
-        Endpoint("", "v1", _NODE, "node", cluster_kinds.NODE, ("no",), default=defaults.node),
+        Endpoint("", "v1", _NODE, "node", cluster_kinds.NODE, ("no",), default=defaults.default_node),
         Endpoint(
-            "", "v1", _resource("secrets", "Secret", Rules(), field_labels=fields.SECRET_FIELDS),
-            "secret", cluster_kinds.SECRET, default=defaults.secret,
+            "", "v1", _build_resource("secrets", "Secret", Strategy(), field_labels=fields.SECRET_FIELDS),
+            "secret", cluster_kinds.SECRET, default=defaults.default_secret,
         ),
         Endpoint(
-            "", "v1", _resource("configmaps", "ConfigMap", Rules()),
+            "", "v1", _build_resource("configmaps", "ConfigMap", Strategy()),
             "configmap", cluster_kinds.CONFIG_MAP, ("cm",),
         ),
         Endpoint(
-            "", "v1", _resource("serviceaccounts", "ServiceAccount", Rules(returns_deleted=True)),
+            "", "v1", _build_resource("serviceaccounts", "ServiceAccount", Strategy(returns_deleted=True)),
             "serviceaccount", cluster_kinds.SERVICE_ACCOUNT, ("sa",),
         ),
     ]  # fmt: skip
     apps = [
         Endpoint(
-            "apps", "v1", _workload("deployments", "Deployment", annotations=True),
-            "deployment", workloads.DEPLOYMENT, ("deploy",), _ALL, default=defaults.deployment,
+            "apps", "v1", _build_workload("deployments", "Deployment", annotations=True),
+            "deployment", workloads.DEPLOYMENT, ("deploy",), _ALL, default=defaults.default_deployment,
         ),
         Endpoint(
-            "apps", "v1", _workload("replicasets", "ReplicaSet"),
-            "replicaset", workloads.REPLICA_SET, ("rs",), _ALL, default=defaults.replica_set,
+            "apps", "v1", _build_workload("replicasets", "ReplicaSet"),
+            "replicaset", workloads.REPLICA_SET, ("rs",), _ALL, default=defaults.default_replica_set,
         ),
         Endpoint(
-            "apps", "v1", _workload("statefulsets", "StatefulSet"),
-            "statefulset", workloads.STATEFUL_SET, ("sts",), _ALL, default=defaults.stateful_set,
+            "apps", "v1", _build_workload("statefulsets", "StatefulSet"),
+            "statefulset", workloads.STATEFUL_SET, ("sts",), _ALL, default=defaults.default_stateful_set,
         ),
     ]  # fmt: skip
     return core + apps + _other_groups()
@@ -185,10 +185,10 @@ def endpoints() -> list[Endpoint]:
 
 def _other_groups() -> list[Endpoint]:
     singular, short = "horizontalpodautoscaler", ("hpa",)
-    review = _resource(
+    review = _build_resource(
         "selfsubjectaccessreviews",
         "SelfSubjectAccessReview",
-        Rules(),
+        Strategy(),
         group="authorization.k8s.io",
         namespaced=False,
     )

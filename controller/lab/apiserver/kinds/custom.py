@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from controller.analysis.lint import names
 from controller.lab.apiserver.kinds.fields import METADATA_FIELDS
 from controller.lab.apiserver.objects.errors import FieldError, invalid, not_supported, required
-from controller.lab.apiserver.objects.resources import Endpoint, Object, Resource, Rules, ScalePaths, nested
+from controller.lab.apiserver.objects.resources import Endpoint, Object, Resource, ScalePaths, Strategy, get_nested
 
 if TYPE_CHECKING:
     from controller.api.spec import Gates
@@ -44,17 +44,17 @@ def validate(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
         text = "must have exactly one version marked as storage version"
         errors.append(invalid("spec.versions", [version.get("name") for version in versions], text))
     for index, version in enumerate(versions):
-        errors += _version(version, f"spec.versions[{index}]")
+        errors += _validate_version(version, f"spec.versions[{index}]")
     if old is not None and old["spec"]["scope"] != spec["scope"]:
         errors.append(invalid("spec.scope", spec["scope"], "field is immutable"))
     return errors
 
 
-def _version(version: Object, path: str) -> list[FieldError]:
+def _validate_version(version: Object, path: str) -> list[FieldError]:
     errors = [] if version.get("name") else [required(f"{path}.name")]
-    if nested(version, "schema", "openAPIV3Schema") is None:
+    if get_nested(version, "schema", "openAPIV3Schema") is None:
         errors.append(required(f"{path}.schema.openAPIV3Schema", "schemas are required"))
-    scale = nested(version, "subresources", "scale")
+    scale = get_nested(version, "subresources", "scale")
     if scale is None:
         return errors
     where = f"{path}.subresources.scale"
@@ -70,7 +70,7 @@ def _version(version: Object, path: str) -> list[FieldError]:
     return errors
 
 
-def established(definition: Object, timestamp: str) -> Object:
+def build_established_status(definition: Object, timestamp: str) -> Object:
     """Build the status of an established CRD. The lab establishes CRDs immediately."""
     spec = definition["spec"]
     conditions = [
@@ -95,26 +95,26 @@ def endpoints(definition: Object) -> list[Endpoint]:
     spec = definition["spec"]
     naming = spec["names"]
     served = [version for version in spec["versions"] if version.get("served")]
-    found = []
+    result = []
     for version in sorted(served, key=lambda version: _priority(version["name"]), reverse=True):
-        has_status = nested(version, "subresources", "status") is not None
+        has_status = get_nested(version, "subresources", "status") is not None
         resource = Resource(
             group=spec["group"],
             plural=naming["plural"],
             kind=naming["kind"],
             namespaced=spec["scope"] == "Namespaced",
-            rules=Rules(
+            strategy=Strategy(
                 generation="all but metadata",
-                on_create=_without_status if has_status else lambda _: None,
+                on_create=_drop_status if has_status else lambda _: None,
                 has_status=has_status,
                 status_keeps=("*",),
                 unconditional_update=False,
             ),
             field_labels=METADATA_FIELDS,
-            scale=_scale_paths(nested(version, "subresources", "scale")),
+            scale=_scale_paths(get_nested(version, "subresources", "scale")),
             custom=True,
         )
-        found.append(
+        result.append(
             Endpoint(
                 group=spec["group"],
                 version=version["name"],
@@ -122,13 +122,13 @@ def endpoints(definition: Object) -> list[Endpoint]:
                 singular=naming.get("singular", ""),
                 short_names=tuple(naming.get("shortNames") or ()),
                 categories=tuple(naming.get("categories") or ()),
-                published=nested(version, "schema", "openAPIV3Schema"),
+                published=get_nested(version, "schema", "openAPIV3Schema"),
             )
         )
-    return found
+    return result
 
 
-def _without_status(obj: Object) -> None:
+def _drop_status(obj: Object) -> None:
     obj.pop("status", None)
 
 

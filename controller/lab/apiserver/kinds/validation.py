@@ -20,10 +20,10 @@ _MISMATCH = "must match spec.selector"
 def validate_metadata(resource: Resource, new: Object) -> list[FieldError]:
     """Validate `metadata`, like upstream's `ValidateObjectMeta`."""
     errors = [from_lint(error) for error in metadata_rules.validate_metadata(new["metadata"])]
-    if errors or resource.rules.name_problems is None:
+    if errors or resource.strategy.validate_name is None:
         return errors
     name = new["metadata"]["name"]
-    return [invalid("metadata.name", name, problem) for problem in resource.rules.name_problems(name)]
+    return [invalid("metadata.name", name, problem) for problem in resource.strategy.validate_name(name)]
 
 
 def validate_metadata_update(new: Object, old: Object) -> list[FieldError]:
@@ -48,10 +48,10 @@ def validate_labels(labels: dict[str, str] | None, path: str) -> list[FieldError
 def validate_workload(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
     """Validate a Deployment, ReplicaSet or StatefulSet."""
     spec = new["spec"]
-    errors = _replicas(spec) + _validate_selector(spec.get("selector"), spec["template"])
+    errors = _validate_replicas(spec) + _validate_selector(spec.get("selector"), spec["template"])
     if old is not None and old["spec"].get("selector") != spec.get("selector"):
         errors.append(invalid("spec.selector", spec.get("selector"), _IMMUTABLE))
-    return errors + _template(spec["template"])
+    return errors + _validate_template(spec["template"])
 
 
 def _validate_selector(structured: Object | None, template: Object) -> list[FieldError]:
@@ -65,20 +65,20 @@ def _validate_selector(structured: Object | None, template: Object) -> list[Fiel
     return [] if selector.matches(labels) else [invalid("spec.template.metadata.labels", labels, _MISMATCH)]
 
 
-def replication_controller(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
+def validate_replication_controller(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
     """Validate a ReplicationController."""
     spec = new["spec"]
-    errors = _replicas(spec)
+    errors = _validate_replicas(spec)
     if "template" not in spec:
         return [*errors, required("spec.template")]
     errors += _validate_selector({"matchLabels": spec.get("selector")}, spec["template"])
-    return errors + _template(spec["template"])
+    return errors + _validate_template(spec["template"])
 
 
-def pod(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
+def validate_pod(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
     """Validate a pod. An update may change only container images and a few other spec fields."""
-    errors = _containers(new["spec"], "spec")
-    if old is not None and _frozen(new["spec"]) != _frozen(old["spec"]):
+    errors = _validate_containers(new["spec"], "spec")
+    if old is not None and _immutable_fields(new["spec"]) != _immutable_fields(old["spec"]):
         reason = (
             "pod updates may not change fields other than `spec.containers[*].image`,"
             "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations`,"
@@ -88,10 +88,10 @@ def pod(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
     return errors
 
 
-def _frozen(spec: Object) -> Object:
+def _immutable_fields(spec: Object) -> Object:
     """Return the immutable part of a pod spec. `nodeName` is mutable because the lab has no binding subresource."""
-    free = ("activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds", "nodeName")
-    frozen = {name: value for name, value in spec.items() if name not in free}
+    mutable = ("activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds", "nodeName")
+    frozen = {name: value for name, value in spec.items() if name not in mutable}
     for name in ("containers", "initContainers"):
         if name in frozen:
             frozen[name] = [
@@ -101,39 +101,39 @@ def _frozen(spec: Object) -> Object:
     return frozen
 
 
-def _replicas(spec: Object) -> list[FieldError]:
+def _validate_replicas(spec: Object) -> list[FieldError]:
     replicas = spec.get("replicas", 1)
     return [invalid("spec.replicas", replicas, "must be greater than or equal to 0")] if replicas < 0 else []
 
 
-def _template(template: Object) -> list[FieldError]:
+def _validate_template(template: Object) -> list[FieldError]:
     errors = validate_labels(template["metadata"].get("labels"), "spec.template.metadata.labels")
     policy = template["spec"].get("restartPolicy")
     if policy != "Always":
         errors.append(not_supported("spec.template.spec.restartPolicy", policy, ("Always",)))
-    return errors + _containers(template["spec"], "spec.template.spec")
+    return errors + _validate_containers(template["spec"], "spec.template.spec")
 
 
-def _containers(spec: Object, path: str) -> list[FieldError]:
+def _validate_containers(spec: Object, path: str) -> list[FieldError]:
     containers = spec.get("containers") or ()
     if not containers:
         return [required(f"{path}.containers")]
     errors = []
     seen: set[str] = set()
     for index, container in enumerate(containers):
-        where, name = f"{path}.containers[{index}]", container["name"]
+        item_path, name = f"{path}.containers[{index}]", container["name"]
         if not name:
-            errors.append(required(f"{where}.name"))
-        errors += [invalid(f"{where}.name", name, problem) for problem in names.validate_dns_label(name) if name]
+            errors.append(required(f"{item_path}.name"))
+        errors += [invalid(f"{item_path}.name", name, problem) for problem in names.validate_dns_label(name) if name]
         if name in seen:
-            errors.append(FieldError(f"{where}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
+            errors.append(FieldError(f"{item_path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
         seen.add(name)
         if not container.get("image"):
-            errors.append(required(f"{where}.image"))
+            errors.append(required(f"{item_path}.image"))
     return errors
 
 
-def lease(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
+def validate_lease(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
     """Validate a Lease."""
     duration = new["spec"].get("leaseDurationSeconds")
     if duration is not None and duration <= 0:
@@ -144,11 +144,11 @@ def lease(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
     return []
 
 
-def event(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
+def validate_event(new: Object, _: Object | None, __: Gates) -> list[FieldError]:
     """Validate an Event's namespace, and the fields that are required when `eventTime` is set."""
-    namespace, about = new["metadata"].get("namespace"), new["involvedObject"].get("namespace", "")
-    if (about and about != namespace) or (not about and namespace not in ("default", "kube-system")):
-        return [invalid("involvedObject.namespace", about, "does not match event.namespace")]
+    namespace, involved = new["metadata"].get("namespace"), new["involvedObject"].get("namespace", "")
+    if (involved and involved != namespace) or (not involved and namespace not in ("default", "kube-system")):
+        return [invalid("involvedObject.namespace", involved, "does not match event.namespace")]
     if new.get("eventTime") is None:
         return []
     needed = ("reportingComponent", "reportingInstance", "action", "reason")

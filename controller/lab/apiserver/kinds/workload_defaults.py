@@ -14,7 +14,7 @@ def _fill(target: Object, **defaults: object) -> None:
         target.setdefault(name, value)
 
 
-def pod_spec(spec: Object) -> None:
+def default_pod_spec(spec: Object) -> None:
     """Default the spec of a pod or pod template."""
     _fill(
         spec,
@@ -25,10 +25,10 @@ def pod_spec(spec: Object) -> None:
         schedulerName="default-scheduler",
     )
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
-        _container(container)
+        _default_container(container)
 
 
-def _container(container: Object) -> None:
+def _default_container(container: Object) -> None:
     image = container.get("image", "")
     tag = image.rpartition("/")[2].partition("@")[0].rpartition(":")[2] if ":" in image.rpartition("/")[2] else ""
     latest = tag in ("", "latest") and "@" not in image
@@ -47,10 +47,10 @@ def _container(container: Object) -> None:
             _fill(container[name], timeoutSeconds=1, periodSeconds=10, successThreshold=1, failureThreshold=3)
 
 
-def pod(obj: Object) -> None:
+def default_pod(obj: Object) -> None:
     """Default a pod. Unlike in a template, missing requests default to the limits."""
     spec = obj["spec"]
-    pod_spec(spec)
+    default_pod_spec(spec)
     _fill(spec, enableServiceLinks=True)
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         limits = container["resources"].get("limits")
@@ -58,22 +58,22 @@ def pod(obj: Object) -> None:
             container["resources"]["requests"] = {**limits, **container["resources"].get("requests", {})}
 
 
-def start_pod(obj: Object) -> None:
+def init_pod_status(obj: Object) -> None:
     """Set the initial status of a new pod."""
-    obj["status"] = {"phase": "Pending", "qosClass": quality_of_service(obj["spec"])}
+    obj["status"] = {"phase": "Pending", "qosClass": get_qos_class(obj["spec"])}
 
 
-def keep_quality_of_service(new: Object, old: Object) -> None:
+def preserve_qos_class(new: Object, old: Object) -> None:
     """Restore `qosClass` if a status update omits it."""
-    known = old["status"].get("qosClass")
-    if known:
-        new["status"].setdefault("qosClass", known)
+    qos_class = old["status"].get("qosClass")
+    if qos_class:
+        new["status"].setdefault("qosClass", qos_class)
 
 
-def quality_of_service(spec: Object) -> str:
+def get_qos_class(spec: Object) -> str:
     """Compute the QoS class from CPU and memory requests and limits."""
-    every = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
-    resources = [container.get("resources", {}) for container in every]
+    containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+    resources = [container.get("resources", {}) for container in containers]
     relevant = [
         {name: amounts.get(name) for name in ("cpu", "memory") if amounts.get(name)}
         for resource in resources
@@ -87,7 +87,7 @@ def quality_of_service(spec: Object) -> str:
     return "Guaranteed" if equal else "Burstable"
 
 
-def deployment(obj: Object) -> None:
+def default_deployment(obj: Object) -> None:
     """Default a Deployment."""
     spec = obj["spec"]
     _fill(spec, replicas=1, revisionHistoryLimit=10, progressDeadlineSeconds=600)
@@ -95,16 +95,16 @@ def deployment(obj: Object) -> None:
     if spec["strategy"]["type"] == "RollingUpdate":
         _fill(spec["strategy"], rollingUpdate={})
         _fill(spec["strategy"]["rollingUpdate"], maxUnavailable="25%", maxSurge="25%")
-    pod_spec(spec["template"]["spec"])
+    default_pod_spec(spec["template"]["spec"])
 
 
-def replica_set(obj: Object) -> None:
+def default_replica_set(obj: Object) -> None:
     """Default a ReplicaSet."""
     _fill(obj["spec"], replicas=1)
-    pod_spec(obj["spec"]["template"]["spec"])
+    default_pod_spec(obj["spec"]["template"]["spec"])
 
 
-def stateful_set(obj: Object) -> None:
+def default_stateful_set(obj: Object) -> None:
     """Default a StatefulSet."""
     spec = obj["spec"]
     _fill(spec, replicas=1, revisionHistoryLimit=10, podManagementPolicy="OrderedReady")
@@ -114,10 +114,10 @@ def stateful_set(obj: Object) -> None:
     rolling = spec["updateStrategy"].get("rollingUpdate")
     if rolling is not None and spec["updateStrategy"]["type"] == "RollingUpdate":
         _fill(rolling, partition=0)
-    pod_spec(spec["template"]["spec"])
+    default_pod_spec(spec["template"]["spec"])
 
 
-def replication_controller(obj: Object) -> None:
+def default_replication_controller(obj: Object) -> None:
     """Default a ReplicationController. Its selector and labels default to the template's labels."""
     spec = obj["spec"]
     _fill(spec, replicas=1)
@@ -128,10 +128,10 @@ def replication_controller(obj: Object) -> None:
     if labels:
         _fill(spec, selector=dict(labels))
         _fill(obj["metadata"], labels=dict(labels))
-    pod_spec(template["spec"])
+    default_pod_spec(template["spec"])
 
 
-def service(obj: Object) -> None:
+def default_service(obj: Object) -> None:
     """Default a Service."""
     spec = obj["spec"]
     _fill(spec, type="ClusterIP", sessionAffinity="None")
@@ -143,7 +143,7 @@ def service(obj: Object) -> None:
             port["targetPort"] = port["port"]
 
 
-def namespace(obj: Object) -> None:
+def default_namespace(obj: Object) -> None:
     """Default a Namespace's phase and add its name label."""
     _fill(obj["status"], phase="Active")
     name = obj["metadata"].get("name")
@@ -152,22 +152,22 @@ def namespace(obj: Object) -> None:
         obj["metadata"]["labels"] = {**labels, "kubernetes.io/metadata.name": name}
 
 
-def start_namespace(obj: Object) -> None:
+def init_namespace(obj: Object) -> None:
     """Set the initial status and finalizer of a new Namespace."""
     obj["status"] = {"phase": "Active"}
     obj["spec"]["finalizers"] = ["kubernetes"]
 
 
-def secret(obj: Object) -> None:
+def default_secret(obj: Object) -> None:
     """Default a Secret and merge `stringData` into `data`."""
     _fill(obj, type="Opaque")
-    texts = obj.pop("stringData", None)
-    if texts:
-        encoded = {key: base64.b64encode(value.encode()).decode() for key, value in texts.items()}
+    string_data = obj.pop("stringData", None)
+    if string_data:
+        encoded = {key: base64.b64encode(value.encode()).decode() for key, value in string_data.items()}
         obj["data"] = {**obj.get("data", {}), **encoded}
 
 
-def node(obj: Object) -> None:
+def default_node(obj: Object) -> None:
     """Default a Node's allocatable resources to its capacity."""
     capacity = obj["status"].get("capacity")
     if capacity:

@@ -107,7 +107,7 @@ class ApiError(Exception):
         return document
 
 
-def qualified(group: str, plural: str) -> str:
+def qualify(group: str, plural: str) -> str:
     """Return the group-qualified resource name, such as `deployments.apps` or `pods`."""
     return f"{plural}.{group}" if group else plural
 
@@ -118,7 +118,7 @@ def _details(group: str, kind: str, name: str) -> dict[str, Any]:
 
 def not_found(group: str, plural: str, name: str) -> ApiError:
     """Build a 404 error for a missing object."""
-    text = f'{qualified(group, plural)} "{name}" not found'
+    text = f'{qualify(group, plural)} "{name}" not found'
     return ApiError(404, "NotFound", text, details=_details(group, plural, name))
 
 
@@ -129,7 +129,7 @@ def unknown_resource() -> ApiError:
 
 def already_exists(group: str, plural: str, name: str) -> ApiError:
     """Build a 409 error for a duplicate name."""
-    text = f'{qualified(group, plural)} "{name}" already exists'
+    text = f'{qualify(group, plural)} "{name}" already exists'
     return ApiError(409, "AlreadyExists", text, details=_details(group, plural, name))
 
 
@@ -139,7 +139,7 @@ STALE = "the object has been modified; please apply your changes to the latest v
 
 def conflict(group: str, plural: str, name: str, cause: str = STALE) -> ApiError:
     """Build a 409 error for a failed precondition."""
-    text = f'Operation cannot be fulfilled on {qualified(group, plural)} "{name}": {cause}'
+    text = f'Operation cannot be fulfilled on {qualify(group, plural)} "{name}": {cause}'
     return ApiError(409, "Conflict", text, details=_details(group, plural, name))
 
 
@@ -150,8 +150,8 @@ def bad_request(message: str) -> ApiError:
 
 def forbidden_request(group: str, plural: str, name: str, cause: str) -> ApiError:
     """Build a 403 error."""
-    named = f'{qualified(group, plural)} "{name}"' if name else qualified(group, plural)
-    return ApiError(403, "Forbidden", f"{named} is forbidden: {cause}", details=_details(group, plural, name))
+    subject = f'{qualify(group, plural)} "{name}"' if name else qualify(group, plural)
+    return ApiError(403, "Forbidden", f"{subject} is forbidden: {cause}", details=_details(group, plural, name))
 
 
 def unauthorized() -> ApiError:
@@ -162,9 +162,9 @@ def unauthorized() -> ApiError:
 def unprocessable(group: str, kind: str, name: str, errors: Sequence[FieldError]) -> ApiError:
     """Build a 422 error with one cause per field error."""
     causes = [{"reason": error.kind, "message": error.text, "field": error.field} for error in errors]
-    texts = list(dict.fromkeys(str(error) for error in errors))
-    listing = texts[0] if len(texts) == 1 else "[" + ", ".join(texts) + "]"
-    message = f'{qualified(group, kind)} "{name}" is invalid: {listing}'
+    messages = list(dict.fromkeys(str(error) for error in errors))
+    listing = messages[0] if len(messages) == 1 else "[" + ", ".join(messages) + "]"
+    message = f'{qualify(group, kind)} "{name}" is invalid: {listing}'
     return ApiError(422, "Invalid", message, details={**_details(group, kind, name), "causes": causes})
 
 
@@ -173,9 +173,9 @@ def expired(message: str, *, continue_token: str = "") -> ApiError:
     return ApiError(410, "Expired", message, continue_token=continue_token)
 
 
-def too_large_resource_version(wanted: int, current: int) -> ApiError:
+def too_large_resource_version(requested: int, current: int) -> ApiError:
     """Build a 504 error for a resourceVersion that the server has not reached."""
-    text = f"Too large resource version: {wanted}, current: {current}"
+    text = f"Too large resource version: {requested}, current: {current}"
     causes = [{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}]
     return ApiError(504, "Timeout", f"Timeout: {text}", details={"causes": causes, "retryAfterSeconds": 1})
 

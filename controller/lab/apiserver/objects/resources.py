@@ -30,7 +30,7 @@ def _no_errors(*_: object) -> list[FieldError]:
     return []
 
 
-class Rules(msgspec.Struct, frozen=True, eq=False):
+class Strategy(msgspec.Struct, frozen=True, eq=False):
     """Create, update and delete rules for one resource, like upstream's REST strategies.
 
     Attributes:
@@ -54,7 +54,7 @@ class Rules(msgspec.Struct, frozen=True, eq=False):
     on_create: Callable[[Object], None] = _noop
     validate: Callable[[Object, Object | None, Gates], list[FieldError]] = _no_errors
     validate_status: Callable[[Object], list[FieldError]] = _no_errors
-    name_problems: Callable[[str], list[str]] | None = None
+    validate_name: Callable[[str], list[str]] | None = None
     generation: GenerationRule = "never"
     on_status: Callable[[Object, Object], None] = _noop
     has_status: bool = False
@@ -86,7 +86,7 @@ class Resource(msgspec.Struct, frozen=True, eq=False):
     plural: str
     kind: str
     namespaced: bool
-    rules: Rules
+    strategy: Strategy
     field_labels: Mapping[str, tuple[str, ...]]
     scale: ScalePaths | None = None
     custom: bool = False
@@ -94,7 +94,7 @@ class Resource(msgspec.Struct, frozen=True, eq=False):
     @property
     def key(self) -> str:
         """The group-qualified name, such as `pods` or `deployments.apps`."""
-        return errors.qualified(self.group, self.plural)
+        return errors.qualify(self.group, self.plural)
 
 
 class Endpoint(msgspec.Struct, frozen=True, eq=False):
@@ -141,7 +141,7 @@ class Endpoint(msgspec.Struct, frozen=True, eq=False):
     @property
     def subresources(self) -> tuple[str, ...]:
         """The names of the served subresources."""
-        served = (("scale", self.resource.scale is not None), ("status", self.resource.rules.has_status))
+        served = (("scale", self.resource.scale is not None), ("status", self.resource.strategy.has_status))
         return tuple(name for name, present in served if present)
 
 
@@ -177,11 +177,11 @@ class Registry:
 
     def by_kind(self, group: str, kind: str) -> Endpoint | None:
         """Return the preferred endpoint of a kind, or None."""
-        return next((found for found in self if (found.group, found.kind) == (group, kind)), None)
+        return next((endpoint for endpoint in self if (endpoint.group, endpoint.kind) == (group, kind)), None)
 
     def keys(self) -> set[str]:
         """Return the group-qualified names of all resources."""
-        return {errors.qualified(endpoint.group, endpoint.plural) for endpoint in self}
+        return {errors.qualify(endpoint.group, endpoint.plural) for endpoint in self}
 
     def group_versions(self) -> dict[str, list[str]]:
         """Return the versions of each group, preferred version first."""
@@ -190,7 +190,7 @@ class Registry:
             groups.setdefault(group, []).append(version)
         return groups
 
-    def of(self, group: str, version: str) -> list[Endpoint]:
+    def list_endpoints(self, group: str, version: str) -> list[Endpoint]:
         """Return the endpoints of an API version, sorted by name."""
         endpoints = self._endpoints.get((group, version), {})
         return [endpoints[plural] for plural in sorted(endpoints)]
@@ -204,7 +204,7 @@ class Registry:
             yield from list(endpoints.values())
 
 
-def nested(value: Any, *path: str) -> Any:
+def get_nested(value: Any, *path: str) -> Any:
     """Return the value at a field path, or None if any field is missing."""
     for name in path:
         if not isinstance(value, dict):
@@ -213,7 +213,7 @@ def nested(value: Any, *path: str) -> Any:
     return value
 
 
-def copied(value: Object) -> Object:
+def deep_copy(value: Object) -> Object:
     """Return a deep copy of a JSON object."""
     result: Object = msgspec.json.decode(msgspec.json.encode(value))
     return result

@@ -6,41 +6,41 @@ from typing import TYPE_CHECKING, Any
 
 from controller.lab.apiserver.objects import errors, selectors
 from controller.lab.apiserver.objects.errors import invalid
-from controller.lab.apiserver.objects.resources import Object, Resource, ScalePaths, copied, nested
+from controller.lab.apiserver.objects.resources import Object, Resource, ScalePaths, deep_copy, get_nested
 
 if TYPE_CHECKING:
-    from controller.lab.apiserver.storage.stored import Stored
+    from controller.lab.apiserver.storage.stored import StoredObject
 
 _COPIED_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 _UNSET = -(2**31)
 """Marks unset replicas in a custom resource, to detect a patch that leaves them unset."""
 
 
-def read_scale(resource: Resource, stored: Stored) -> Object:
+def read_scale(resource: Resource, stored: StoredObject) -> Object:
     """Return an object's Scale. Raise `ApiError` if the object has no replicas field."""
-    scale, found = _scale(resource, stored)
+    scale, found = _build_scale(resource, stored)
     if not found:
         path = "." + ".".join(_paths(resource, stored).spec_replicas)
         raise errors.internal_error(f'the spec replicas field "{path}" does not exist')
-    return _printed(scale)
+    return _omit_empty(scale)
 
 
-def read_for_update(resource: Resource, stored: Stored) -> Object:
+def read_for_update(resource: Resource, stored: StoredObject) -> Object:
     """Return the Scale to apply a patch to, with a sentinel for unset replicas."""
-    scale, found = _scale(resource, stored)
+    scale, found = _build_scale(resource, stored)
     if not found:
         scale["spec"]["replicas"] = _UNSET
     return scale
 
 
-def write_scale(resource: Resource, stored: Stored, scale: Object) -> Object:
+def write_scale(resource: Resource, stored: StoredObject, scale: Object) -> Object:
     """Return a copy of the object with the Scale's replicas, namespace and resourceVersion.
 
     Raises:
         ApiError: 422 for negative replicas, 409 for a UID mismatch.
     """
     metadata = scale.get("metadata") or {}
-    replicas = nested(scale, "spec", "replicas") or 0
+    replicas = get_nested(scale, "spec", "replicas") or 0
     path = _paths(resource, stored).spec_replicas
     if replicas == _UNSET:
         raise errors.bad_request(f'the spec replicas field ".{".".join(path)}" cannot be empty')
@@ -51,7 +51,7 @@ def write_scale(resource: Resource, stored: Stored, scale: Object) -> Object:
     if uid and uid != stored.uid:
         cause = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored.uid}"
         raise errors.conflict(resource.group, resource.plural, stored.name, cause)
-    changed = copied(stored.value)
+    changed = deep_copy(stored.value)
     parent: dict[str, Any] = changed
     for name in path[:-1]:
         parent = parent.setdefault(name, {})
@@ -62,15 +62,15 @@ def write_scale(resource: Resource, stored: Stored, scale: Object) -> Object:
     return changed
 
 
-def _paths(resource: Resource, stored: Stored) -> ScalePaths:
+def _paths(resource: Resource, stored: StoredObject) -> ScalePaths:
     if resource.scale is None:
         raise errors.not_found(resource.group, f"{resource.plural}/scale", stored.name)
     return resource.scale
 
 
-def _scale(resource: Resource, stored: Stored) -> tuple[Object, bool]:
+def _build_scale(resource: Resource, stored: StoredObject) -> tuple[Object, bool]:
     paths, value = _paths(resource, stored), stored.value
-    replicas = nested(value, *paths.spec_replicas)
+    replicas = get_nested(value, *paths.spec_replicas)
     if replicas is not None and type(replicas) is not int:
         path = ".".join(paths.spec_replicas)
         raise errors.internal_error(f'the spec replicas field ".{path}" is not an integer: {replicas}')
@@ -81,19 +81,19 @@ def _scale(resource: Resource, stored: Stored) -> tuple[Object, bool]:
         "metadata": {name: metadata[name] for name in _COPIED_METADATA if name in metadata},
         "spec": {"replicas": replicas or 0},
         "status": {
-            "replicas": nested(value, *paths.status_replicas) or 0,
+            "replicas": get_nested(value, *paths.status_replicas) or 0,
             "selector": selector_text(resource, stored),
         },
     }
     return scale, replicas is not None
 
 
-def selector_text(resource: Resource, stored: Stored) -> str:
+def selector_text(resource: Resource, stored: StoredObject) -> str:
     """Return the Scale's `status.selector`, or an empty string if the object has no selector."""
     paths = _paths(resource, stored)
     if paths.selector is None:
         return ""
-    found = nested(stored.value, *paths.selector)
+    found = get_nested(stored.value, *paths.selector)
     match paths.selector_form:
         case "text":
             return found if isinstance(found, str) else ""
@@ -103,7 +103,7 @@ def selector_text(resource: Resource, stored: Stored) -> str:
             return selectors.structured_selector(found).text
 
 
-def _printed(scale: Object) -> Object:
+def _omit_empty(scale: Object) -> Object:
     """Omit zero values, like Go's `omitempty`."""
     if not scale["spec"]["replicas"]:
         scale["spec"] = {}

@@ -22,7 +22,7 @@ class Body(msgspec.Struct, frozen=True):
     warnings: tuple[str, ...] = ()
 
 
-def checked(value: Object, kind: str, api_version: str, schema: Message | None, field_validation: str) -> Body:
+def decode_body(value: Object, kind: str, api_version: str, schema: Message | None, field_validation: str) -> Body:
     """Check field types, and drop unknown fields, apiVersion and kind.
 
     Raises:
@@ -33,9 +33,9 @@ def checked(value: Object, kind: str, api_version: str, schema: Message | None, 
         raise errors.bad_request(
             f"the API version in the data ({version}) does not match the expected API version ({api_version})"
         )
-    named = value.get("kind") or kind
-    origin = f'{named} in version "{api_version.rpartition("/")[2]}" cannot be handled as a {kind}'
-    if named != kind:
+    actual_kind = value.get("kind") or kind
+    origin = f'{actual_kind} in version "{api_version.rpartition("/")[2]}" cannot be handled as a {kind}'
+    if actual_kind != kind:
         raise errors.bad_request(f"{origin}: the request is for objects of kind {kind}")
     try:
         decoded = decode(schema, value) if schema else None
@@ -58,5 +58,5 @@ def checked(value: Object, kind: str, api_version: str, schema: Message | None, 
 
 def to_hub(endpoint: Endpoint, value: Object, field_validation: str) -> Body:
     """Decode an object with `decode_body` and convert it to the storage version."""
-    body = checked(value, endpoint.kind, endpoint.api_version, endpoint.schema, field_validation)
+    body = decode_body(value, endpoint.kind, endpoint.api_version, endpoint.schema, field_validation)
     return msgspec.structs.replace(body, value=endpoint.to_hub(body.value)) if endpoint.to_hub else body

@@ -11,15 +11,15 @@ import msgspec
 from controller.api.selectors import Selector
 from controller.api.selectors import parse as parse_label_selector
 from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.objects.resources import nested
+from controller.lab.apiserver.objects.resources import get_nested
 from controller.lab.apiserver.objects.selectors import FieldRequirement, parse_field_selector
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from controller.lab.apiserver.objects.resources import Endpoint
-    from controller.lab.apiserver.operations.world import World
-    from controller.lab.apiserver.storage.stored import Stored
+    from controller.lab.apiserver.operations.backend import Backend
+    from controller.lab.apiserver.storage.stored import StoredObject
 
 CONTINUE_EXPIRED = (
     "the continue token has expired: restart the list, or use the token in this response "
@@ -40,19 +40,19 @@ class Selection(msgspec.Struct, frozen=True):
         """Whether a label or field selector is set."""
         return bool(self.labels.requirements or self.fields)
 
-    def matches(self, stored: Stored) -> bool:
+    def matches(self, stored: StoredObject) -> bool:
         """Return whether the object is selected."""
         if self.namespace is not None and stored.namespace != self.namespace:
             return False
         if not self.labels.matches(stored.labels):
             return False
         return all(
-            (_text(nested(stored.value, *path)) == requirement.value) != requirement.negated
+            (_format_field(get_nested(stored.value, *path)) == requirement.value) != requirement.negated
             for requirement, path in self.fields
         )
 
 
-def _text(value: object) -> str:
+def _format_field(value: object) -> str:
     match value:
         case None:
             return ""
@@ -72,17 +72,19 @@ def select(endpoint: Endpoint, namespace: str | None, label_selector: str = "", 
         requirements = parse_field_selector(field_selector)
     except ValueError as error:
         raise errors.bad_request(str(error)) from error
-    known = endpoint.resource.field_labels
+    supported = endpoint.resource.field_labels
     for requirement in requirements:
-        if requirement.field not in known:
-            raise errors.bad_request(f"field label not supported: {requirement.field}; use one of {', '.join(known)}")
-    fields = tuple((requirement, known[requirement.field]) for requirement in requirements)
+        if requirement.field not in supported:
+            raise errors.bad_request(
+                f"field label not supported: {requirement.field}; use one of {', '.join(supported)}"
+            )
+    fields = tuple((requirement, supported[requirement.field]) for requirement in requirements)
     return Selection(namespace, labels, fields)
 
 
-def get(world: World, endpoint: Endpoint, namespace: str, name: str) -> Stored:
+def get(backend: Backend, endpoint: Endpoint, namespace: str, name: str) -> StoredObject:
     """Return an object, or raise a 404 `ApiError`."""
-    stored = world.store.get(endpoint.resource, namespace, name)
+    stored = backend.store.get(endpoint.resource, namespace, name)
     if stored is None:
         raise errors.not_found(endpoint.group, endpoint.plural, name)
     return stored
@@ -103,30 +105,30 @@ class Page(msgspec.Struct, frozen=True):
     `remaining` counts the items after this page. It is None on the last page and when selectors are set.
     """
 
-    items: Sequence[Stored]
+    items: Sequence[StoredObject]
     revision: int
     continue_token: str = ""
     remaining: int | None = None
 
 
-def list_objects(world: World, endpoint: Endpoint, selection: Selection, options: ListOptions) -> Page:
+def list_objects(backend: Backend, endpoint: Endpoint, selection: Selection, options: ListOptions) -> Page:
     """Return a page of the selected objects. Raise `ApiError` for invalid options or an expired revision."""
     if options.continue_token:
-        return _continued(world, endpoint, selection, options)
-    wanted = parse_revision(options.resource_version)
+        return _continue_list(backend, endpoint, selection, options)
+    requested = parse_revision(options.resource_version)
     _check_options(options)
-    world.store.check_reached(wanted)
-    if options.match == "Exact" or (not options.match and wanted > 0 and options.limit > 0):
-        everything = world.store.snapshot(endpoint.resource, wanted)
-        revision = wanted
+    backend.store.check_reached(requested)
+    if options.match == "Exact" or (not options.match and requested > 0 and options.limit > 0):
+        objects = backend.store.snapshot(endpoint.resource, requested)
+        revision = requested
     else:
         # Read the items first: reading removes expired objects, which advances the revision.
-        everything = world.store.items(endpoint.resource, selection.namespace)
-        revision = world.store.revision
-    found = [item for item in everything if selection.matches(item)]
+        objects = backend.store.items(endpoint.resource, selection.namespace)
+        revision = backend.store.revision
+    matches = [item for item in objects if selection.matches(item)]
     # kube-apiserver serves resourceVersion=0 from its watch cache and ignores the limit.
     limit = 0 if options.resource_version == "0" else options.limit
-    return _page(found, revision, limit, selection)
+    return _build_page(matches, revision, limit, selection)
 
 
 def _check_options(options: ListOptions) -> None:
@@ -150,28 +152,28 @@ def parse_revision(text: str) -> int:
     return int(text or 0)
 
 
-def _continued(world: World, endpoint: Endpoint, selection: Selection, options: ListOptions) -> Page:
+def _continue_list(backend: Backend, endpoint: Endpoint, selection: Selection, options: ListOptions) -> Page:
     if options.resource_version not in ("", "0"):
         raise errors.bad_request("specifying resource version is not allowed when using continue")
     revision, start = _decode_token(options.continue_token)
     if revision == _ANY_REVISION:
-        revision = world.store.revision
+        revision = backend.store.revision
     try:
-        everything = world.store.snapshot(endpoint.resource, revision)
+        objects = backend.store.snapshot(endpoint.resource, revision)
     except errors.ApiError as error:
         token = _encode_token(_ANY_REVISION, start)
         raise errors.expired(CONTINUE_EXPIRED, continue_token=token) from error
-    found = [item for item in everything if item.path >= start and selection.matches(item)]
-    return _page(found, revision, options.limit, selection)
+    matches = [item for item in objects if item.path >= start and selection.matches(item)]
+    return _build_page(matches, revision, options.limit, selection)
 
 
-def _page(found: list[Stored], revision: int, limit: int, selection: Selection) -> Page:
-    if not limit or len(found) <= limit:
-        return Page(found, revision)
-    shown = found[:limit]
-    token = _encode_token(revision, shown[-1].path + "\0")
-    remaining = None if selection.selects_by_content else len(found) - limit
-    return Page(shown, revision, token, remaining)
+def _build_page(matches: list[StoredObject], revision: int, limit: int, selection: Selection) -> Page:
+    if not limit or len(matches) <= limit:
+        return Page(matches, revision)
+    items = matches[:limit]
+    token = _encode_token(revision, items[-1].path + "\0")
+    remaining = None if selection.selects_by_content else len(matches) - limit
+    return Page(items, revision, token, remaining)
 
 
 def _encode_token(revision: int, start: str) -> str:

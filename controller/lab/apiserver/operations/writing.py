@@ -10,11 +10,11 @@ from controller.lab.apiserver.kinds import builtin, custom
 from controller.lab.apiserver.kinds.validation import validate_metadata, validate_metadata_update
 from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.operations import deletion
-from controller.lab.apiserver.storage.stored import Stored
+from controller.lab.apiserver.storage.stored import StoredObject
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Endpoint, GenerationRule, Object, Resource
-    from controller.lab.apiserver.operations.world import World
+    from controller.lab.apiserver.operations.backend import Backend
 
 _GENERATED_ATTEMPTS = 8
 _SET_BY_SERVER = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
@@ -28,11 +28,11 @@ class WriteOptions(msgspec.Struct, frozen=True):
     manager: str = ""
 
 
-def create(world: World, endpoint: Endpoint, value: Object, namespace: str, options: WriteOptions) -> Stored:
+def create(backend: Backend, endpoint: Endpoint, value: Object, namespace: str, options: WriteOptions) -> StoredObject:
     """Create an object, taking ownership of `value`. Raise `ApiError` if it is invalid or already exists."""
     resource, metadata = endpoint.resource, value["metadata"]
     _match_namespace(resource, metadata, namespace)
-    _check_namespace(world, endpoint, metadata)
+    _check_namespace(backend, endpoint, metadata)
     if metadata.get("resourceVersion", "") not in ("", "0"):
         raise errors.ApiError(500, "", "resourceVersion should not be set on objects to be created")
     for name in (*_SET_BY_SERVER, "managedFields"):
@@ -40,32 +40,34 @@ def create(world: World, endpoint: Endpoint, value: Object, namespace: str, opti
     generated = metadata.get("generateName", "") if not metadata.get("name") else ""
     for attempt in range(1, _GENERATED_ATTEMPTS + 1):
         if generated:
-            metadata["name"] = world.generated_name(generated)
-        if world.store.get(resource, metadata.get("namespace", ""), metadata.get("name", "")) is None:
+            metadata["name"] = backend.generated_name(generated)
+        if backend.store.get(resource, metadata.get("namespace", ""), metadata.get("name", "")) is None:
             break
         if not generated or attempt == _GENERATED_ATTEMPTS:
             break
     endpoint.default(value)
-    metadata["uid"] = world.new_uid()
-    metadata["creationTimestamp"] = world.clock.timestamp()
-    if _generation_rule(world, resource) != "never":
+    metadata["uid"] = backend.new_uid()
+    metadata["creationTimestamp"] = backend.clock.timestamp()
+    if _generation_rule(backend, resource) != "never":
         metadata["generation"] = 1
-    resource.rules.on_create(value)
-    problems = validate_metadata(resource, value) + resource.rules.validate(value, None, world.gates)
+    resource.strategy.on_create(value)
+    problems = validate_metadata(resource, value) + resource.strategy.validate(value, None, backend.gates)
     if problems:
         raise errors.unprocessable(resource.group, endpoint.kind, metadata.get("name", ""), problems)
-    if world.store.get(resource, metadata.get("namespace", ""), metadata["name"]) is not None:
+    if backend.store.get(resource, metadata.get("namespace", ""), metadata["name"]) is not None:
         raise errors.already_exists(endpoint.group, endpoint.plural, metadata["name"])
-    resource.rules.canonicalize(value)
-    _manage(world, endpoint, None, value, options)
+    resource.strategy.canonicalize(value)
+    _update_managed_fields(backend, endpoint, None, value, options)
     if options.dry_run:
-        return Stored(resource, value, 0)
+        return StoredObject(resource, value, 0)
     if resource.key == custom.DEFINITIONS:
-        value["status"] = custom.established(value, world.clock.timestamp())
-    return _put(world, resource, value)
+        value["status"] = custom.build_established_status(value, backend.clock.timestamp())
+    return _put(backend, resource, value)
 
 
-def update(world: World, endpoint: Endpoint, current: Stored, new: Object, options: WriteOptions) -> Stored:
+def update(
+    backend: Backend, endpoint: Endpoint, current: StoredObject, new: Object, options: WriteOptions
+) -> StoredObject:
     """Update an object, taking ownership of `new`.
 
     An update without changes returns `current`. Clearing the last finalizer of a terminating object removes it.
@@ -79,30 +81,30 @@ def update(world: World, endpoint: Endpoint, current: Stored, new: Object, optio
     metadata["resourceVersion"] = old["metadata"]["resourceVersion"]
     if not options.subresource:
         endpoint.default(new)
-    _keep(new, old, resource, options.subresource)
-    problems = _problems(world, resource, new, old, options.subresource)
+    _restore_protected_fields(new, old, resource, options.subresource)
+    problems = _validate_update(backend, resource, new, old, options.subresource)
     if problems:
         raise errors.unprocessable(resource.group, endpoint.kind, current.name, problems)
-    resource.rules.canonicalize(new)
-    if options.subresource != "status" and _increments_generation(new, old, _generation_rule(world, resource)):
+    resource.strategy.canonicalize(new)
+    if options.subresource != "status" and _increments_generation(new, old, _generation_rule(backend, resource)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
-    _manage(world, endpoint, old, new, options)
+    _update_managed_fields(backend, endpoint, old, new, options)
     if deletion.is_finished(new):
-        return deletion.finish(world, current, new, dry_run=options.dry_run)
+        return deletion.finish(backend, current, new, dry_run=options.dry_run)
     if new == old:
         return current
     if options.dry_run:
-        return Stored(resource, new, current.revision)
-    return _put(world, resource, new)
+        return StoredObject(resource, new, current.revision)
+    return _put(backend, resource, new)
 
 
-def _put(world: World, resource: Resource, value: Object) -> Stored:
+def _put(backend: Backend, resource: Resource, value: Object) -> StoredObject:
     # Register the endpoints first, so that subscribers notified of the CRD can use them.
     if resource.key == custom.DEFINITIONS:
-        world.registry.remove(value["spec"]["group"], value["spec"]["names"]["plural"])
+        backend.registry.remove(value["spec"]["group"], value["spec"]["names"]["plural"])
         for served in custom.endpoints(value):
-            world.registry.add(served)
-    return world.store.put(resource, value)
+            backend.registry.add(served)
+    return backend.store.put(resource, value)
 
 
 def _match_namespace(resource: Resource, metadata: Object, namespace: str) -> None:
@@ -115,53 +117,53 @@ def _match_namespace(resource: Resource, metadata: Object, namespace: str) -> No
         metadata["namespace"] = namespace
 
 
-def _check_namespace(world: World, endpoint: Endpoint, metadata: Object) -> None:
+def _check_namespace(backend: Backend, endpoint: Endpoint, metadata: Object) -> None:
     if not endpoint.resource.namespaced:
         return
     name = metadata["namespace"]
-    namespace = world.store.get(world.registry.preferred("namespaces").resource, "", name)
+    namespace = backend.store.get(backend.registry.preferred("namespaces").resource, "", name)
     if namespace is None:
         raise errors.not_found("", "namespaces", name)
     if namespace.value["metadata"].get("deletionTimestamp"):
         cause = f"unable to create new content in namespace {name} because it is being terminated"
-        refusal = errors.forbidden_request(endpoint.group, endpoint.plural, metadata.get("name", ""), cause)
+        error = errors.forbidden_request(endpoint.group, endpoint.plural, metadata.get("name", ""), cause)
         terminating = {
             "reason": "NamespaceTerminating",
             "message": f"namespace {name} is being terminated",
             "field": "metadata.namespace",
         }
-        refusal.details = {**(refusal.details or {}), "causes": [terminating]}
-        raise refusal
+        error.details = {**(error.details or {}), "causes": [terminating]}
+        raise error
 
 
-def _check_preconditions(endpoint: Endpoint, current: Stored, metadata: Object) -> None:
+def _check_preconditions(endpoint: Endpoint, current: StoredObject, metadata: Object) -> None:
     uid = metadata.get("uid", "")
     if uid and uid != current.uid:
         cause = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {current.uid}"
         raise errors.conflict(endpoint.group, endpoint.plural, current.name, cause)
     version = metadata.get("resourceVersion", "")
     if version in ("", "0"):
-        if not endpoint.resource.rules.unconditional_update:
+        if not endpoint.resource.strategy.unconditional_update:
             problem = errors.invalid("metadata.resourceVersion", 0, "must be specified for an update")
             raise errors.unprocessable(endpoint.group, endpoint.plural, current.name, [problem])
     elif version != current.value["metadata"]["resourceVersion"]:
         raise errors.conflict(endpoint.group, endpoint.plural, current.name)
 
 
-def _keep(new: Object, old: Object, resource: Resource, subresource: str) -> None:
+def _restore_protected_fields(new: Object, old: Object, resource: Resource, subresource: str) -> None:
     """Restore the fields that a write to this subresource cannot change."""
-    rules, metadata, before = resource.rules, new["metadata"], old["metadata"]
+    strategy, metadata, before = resource.strategy, new["metadata"], old["metadata"]
     if subresource == "status":
-        kept = [name for name in old if name not in ("metadata", "status")]
-        for name in [name for name in new if name not in ("metadata", "status") and name not in kept]:
+        protected = [name for name in old if name not in ("metadata", "status")]
+        for name in [name for name in new if name not in ("metadata", "status") and name not in protected]:
             del new[name]
-        new.update({name: old[name] for name in kept})
-        if rules.status_keeps == ("*",):
+        new.update({name: old[name] for name in protected})
+        if strategy.status_keeps == ("*",):
             new["metadata"] = metadata = dict(before)
-        for name in rules.status_keeps:
+        for name in strategy.status_keeps:
             _restore(metadata, before, name)
-        rules.on_status(new, old)
-    elif rules.has_status and subresource != "scale":
+        strategy.on_status(new, old)
+    elif strategy.has_status and subresource != "scale":
         if "status" in old:
             new["status"] = old["status"]
         else:
@@ -177,8 +179,8 @@ def _restore(metadata: Object, before: Object, name: str) -> None:
         del metadata[name]
 
 
-def _generation_rule(world: World, resource: Resource) -> GenerationRule:
-    return "never" if resource is builtin.HPA and not world.gates.generation else resource.rules.generation
+def _generation_rule(backend: Backend, resource: Resource) -> GenerationRule:
+    return "never" if resource is builtin.HPA and not backend.gates.generation else resource.strategy.generation
 
 
 def _increments_generation(new: Object, old: Object, rule: GenerationRule) -> bool:
@@ -194,20 +196,24 @@ def _increments_generation(new: Object, old: Object, rule: GenerationRule) -> bo
             return {**new, "metadata": None} != {**old, "metadata": None}
 
 
-def _problems(world: World, resource: Resource, new: Object, old: Object, subresource: str) -> list[errors.FieldError]:
+def _validate_update(
+    backend: Backend, resource: Resource, new: Object, old: Object, subresource: str
+) -> list[errors.FieldError]:
     problems = validate_metadata(resource, new) + validate_metadata_update(new, old)
     if old["metadata"].get("deletionTimestamp"):
-        known = set(old["metadata"].get("finalizers") or ())
-        added = [name for name in new["metadata"].get("finalizers") or () if name not in known]
+        existing = set(old["metadata"].get("finalizers") or ())
+        added = [name for name in new["metadata"].get("finalizers") or () if name not in existing]
         if added:
             reason = f"no new finalizers can be added if the object is being deleted, found new finalizers {added}"
             problems.append(errors.forbidden("metadata.finalizers", reason))
     if subresource == "status":
-        return problems + resource.rules.validate_status(new)
-    return problems + resource.rules.validate(new, old, world.gates)
+        return problems + resource.strategy.validate_status(new)
+    return problems + resource.strategy.validate(new, old, backend.gates)
 
 
-def _manage(world: World, endpoint: Endpoint, old: Object | None, new: Object, options: WriteOptions) -> None:
+def _update_managed_fields(
+    backend: Backend, endpoint: Endpoint, old: Object | None, new: Object, options: WriteOptions
+) -> None:
     """Record the manager, time and subresource of a write that changes the object.
 
     This is all that foreign-writer detection reads. The lab does not track ownership of individual fields.
@@ -220,7 +226,7 @@ def _manage(world: World, endpoint: Endpoint, old: Object | None, new: Object, o
         "manager": options.manager,
         "operation": "Update",
         "apiVersion": endpoint.api_version,
-        "time": world.clock.timestamp(),
+        "time": backend.clock.timestamp(),
     }
     if options.subresource:
         entry["subresource"] = options.subresource

@@ -5,7 +5,7 @@ from __future__ import annotations
 from jsonpath import JSONPatch, JSONPatchError
 
 from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.objects.resources import Object, copied
+from controller.lab.apiserver.objects.resources import Object, deep_copy
 
 
 def apply_merge_patch(original: Object, patch: Object) -> Object:
@@ -27,7 +27,7 @@ def apply_json_patch(original: Object, operations: object) -> Object:
     if not isinstance(operations, list) or not all(isinstance(item, dict) for item in operations):
         raise errors.bad_request("error decoding patch: expected a list of operations")
     try:
-        document = JSONPatch(operations, unicode_escape=False).apply(copied(original))
+        document = JSONPatch(operations, unicode_escape=False).apply(deep_copy(original))
     except JSONPatchError as error:
         raise errors.ApiError(422, "Invalid", f"cannot apply the JSON patch: {error}", details={}) from error
     if not isinstance(document, dict):

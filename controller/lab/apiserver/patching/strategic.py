@@ -6,7 +6,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 from controller.lab.apiserver.objects import errors
-from controller.lab.apiserver.schema.decode import field_of
+from controller.lab.apiserver.schema.decode import get_field_type
 from controller.lab.apiserver.schema.types import ListOf
 
 if TYPE_CHECKING:
@@ -51,7 +51,9 @@ def _merge(original: Object, patch: Object, schema: Type | None, path: str) -> O
     for name, value in patch.items():
         field = name.removeprefix(_ELEMENT_ORDER)
         if name.startswith(_ELEMENT_ORDER) and field not in content and isinstance(result.get(field), list):
-            result[field] = _arranged(result[field], value, result[field], _merge_key(field_of(schema, field)))
+            result[field] = _order_elements(
+                result[field], value, result[field], _merge_key(get_field_type(schema, field))
+            )
     return result
 
 
@@ -59,7 +61,7 @@ def _merge_field(
     result: Object, name: str, value: Any, schema: Type | None, context: tuple[list[Any] | None, str]
 ) -> None:
     order, path = context
-    kind, before = field_of(schema, name), result.get(name)
+    kind, before = get_field_type(schema, name), result.get(name)
     if value is None:
         result.pop(name, None)
     elif isinstance(value, dict):
@@ -69,7 +71,7 @@ def _merge_field(
     elif isinstance(value, list):
         original, key = before if isinstance(before, list) else [], _merge_key(kind)
         merged = _merge_list(original, value, kind, path)
-        result[name] = _arranged(merged, order or value, original, key)
+        result[name] = _order_elements(merged, order or value, original, key)
     else:
         result[name] = value
 
@@ -90,9 +92,9 @@ def _merge_list(original: list[Any], patch: list[Any], kind: Type | None, path: 
     for item in patch:
         if not isinstance(item, dict) or key not in item:
             raise errors.bad_request(f"{path}: a list element is missing the merge key {key!r}")
-        index = next((index for index, found in enumerate(result) if found.get(key) == item[key]), None)
+        index = next((index for index, element in enumerate(result) if element.get(key) == item[key]), None)
         if item.get(_PATCH) == "delete":
-            result = [found for found in result if found.get(key) != item[key]]
+            result = [element for element in result if element.get(key) != item[key]]
         elif index is None:
             result.append(_merge({}, item, kind.item, path))
         else:
@@ -100,7 +102,7 @@ def _merge_list(original: list[Any], patch: list[Any], kind: Type | None, path: 
     return result
 
 
-def _arranged(items: list[Any], wanted: list[Any], original: list[Any], key: str) -> list[Any]:
+def _order_elements(items: list[Any], patch_order: list[Any], original: list[Any], key: str) -> list[Any]:
     """Order a merged list, like upstream's `normalizeElementOrder`.
 
     Patched items follow the order of the patch. Other items stay ahead of the items that they originally preceded.
@@ -111,16 +113,16 @@ def _arranged(items: list[Any], wanted: list[Any], original: list[Any], key: str
     def identity(item: Any) -> Any:
         return item.get(key) if isinstance(item, dict) else item
 
-    def place(item: Any) -> int:
+    def position(item: Any) -> int:
         return before.index(identity(item)) if identity(item) in before else -1
 
-    order = [identity(item) for item in wanted]
+    order = [identity(item) for item in patch_order]
     before = [identity(item) for item in original]
     patched = [item for item in items if identity(item) in order]
     others = deque(item for item in items if identity(item) not in order)
     result: list[Any] = []
     for item in sorted(patched, key=lambda item: order.index(identity(item))):
-        while others and place(others[0]) < place(item):
+        while others and position(others[0]) < position(item):
             result.append(others.popleft())
         result.append(item)
     return [*result, *others]

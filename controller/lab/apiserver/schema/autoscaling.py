@@ -64,22 +64,22 @@ _CURRENT = Message(
 
 
 def _sources(measure_name: str, measure: Message, suffix: str) -> dict[str, Type]:
-    wanted = always(measure, "Target or current value.", required=True)
+    value_field = always(measure, "Target or current value.", required=True)
     metric = always(_IDENTIFIER, "The metric.", required=True)
     resource_name = always(STRING, "cpu, memory or another resource.", required=True)
     described = always(_reference(_V2), "The object that the metric describes.", required=True)
     container = always(STRING, "Name of the container.", required=True)
     return {
         "object": Message(
-            f"{_V2}.ObjectMetric{suffix}", {"describedObject": described, measure_name: wanted, "metric": metric}
+            f"{_V2}.ObjectMetric{suffix}", {"describedObject": described, measure_name: value_field, "metric": metric}
         ),
-        "pods": Message(f"{_V2}.PodsMetric{suffix}", {"metric": metric, measure_name: wanted}),
-        "resource": Message(f"{_V2}.ResourceMetric{suffix}", {"name": resource_name, measure_name: wanted}),
+        "pods": Message(f"{_V2}.PodsMetric{suffix}", {"metric": metric, measure_name: value_field}),
+        "resource": Message(f"{_V2}.ResourceMetric{suffix}", {"name": resource_name, measure_name: value_field}),
         "containerResource": Message(
             f"{_V2}.ContainerResourceMetric{suffix}",
-            {"name": resource_name, measure_name: wanted, "container": container},
+            {"name": resource_name, measure_name: value_field, "container": container},
         ),
-        "external": Message(f"{_V2}.ExternalMetric{suffix}", {"metric": metric, measure_name: wanted}),
+        "external": Message(f"{_V2}.ExternalMetric{suffix}", {"metric": metric, measure_name: value_field}),
     }
 
 

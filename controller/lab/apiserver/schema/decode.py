@@ -39,53 +39,53 @@ def decode(message: Message, value: object) -> Decoded:
         DecodeError: A field has the wrong type or format.
     """
     unknown: list[str] = []
-    decoded = _message(message, value, "", unknown)
+    decoded = _decode_message(message, value, "", unknown)
     return Decoded(decoded, tuple(unknown))
 
 
-def _message(message: Message, value: object, path: str, unknown: list[str]) -> dict[str, Any]:
+def _decode_message(message: Message, value: object, path: str, unknown: list[str]) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise DecodeError(_mismatch(path, "an object", value))
     result: dict[str, Any] = {}
     for name, field in message.fields.items():
-        given = value.get(name)
-        where = f"{path}.{name}" if path else name
-        if given is None:
+        raw = value.get(name)
+        field_path = f"{path}.{name}" if path else name
+        if raw is None:
             if field.presence == "always":
                 result[name] = _zero(field.type)
             continue
-        decoded = _value(field.type, given, where, unknown)
-        if field.presence != "plain" or _is_something(field.type, decoded):
+        decoded = _decode_value(field.type, raw, field_path, unknown)
+        if field.presence != "plain" or _is_nonzero(field.type, decoded):
             result[name] = decoded
-    for name, given in value.items():
+    for name, raw in value.items():
         if name in message.fields:
             continue
         if message.open:
-            if given is not None:
-                result[name] = given
+            if raw is not None:
+                result[name] = raw
         else:
             unknown.append(f"{path}.{name}" if path else name)
     return result
 
 
-def _value(kind: Type, value: object, path: str, unknown: list[str]) -> object:
+def _decode_value(kind: Type, value: object, path: str, unknown: list[str]) -> object:
     match kind:
         case Scalar():
-            return _scalar(kind, value, path)
+            return _decode_scalar(kind, value, path)
         case Message():
-            return _message(kind, value, path, unknown)
+            return _decode_message(kind, value, path, unknown)
         case ListOf():
             if not isinstance(value, list):
                 raise DecodeError(_mismatch(path, "a list", value))
             return [
-                _zero(kind.item) if item is None else _value(kind.item, item, f"{path}[{index}]", unknown)
+                _zero(kind.item) if item is None else _decode_value(kind.item, item, f"{path}[{index}]", unknown)
                 for index, item in enumerate(value)
             ]
         case MapOf():
             if not isinstance(value, dict):
                 raise DecodeError(_mismatch(path, "an object", value))
             return {
-                key: _zero(kind.item) if item is None else _value(kind.item, item, f"{path}.{key}", unknown)
+                key: _zero(kind.item) if item is None else _decode_value(kind.item, item, f"{path}.{key}", unknown)
                 for key, item in value.items()
             }
         case _:
@@ -103,30 +103,30 @@ def _zero(kind: Type) -> object:
         case Scalar("quantity"):
             return "0"
         case Message():
-            return _message(kind, {}, "", [])
+            return _decode_message(kind, {}, "", [])
         case MapOf():
             return {}
         case _:
             return None
 
 
-def _is_something(kind: Type, value: object) -> bool:
+def _is_nonzero(kind: Type, value: object) -> bool:
     return bool(value) or isinstance(kind, Message) or (kind == Scalar("quantity") and value is not None)
 
 
-def _scalar(kind: Scalar, value: object, path: str) -> object:
+def _decode_scalar(kind: Scalar, value: object, path: str) -> object:
     if kind.kind == "any":
         return value
     return _SCALARS[kind.kind](kind, value, path)
 
 
-def _string(_: Scalar, value: object, path: str) -> str:
+def _decode_string(_: Scalar, value: object, path: str) -> str:
     if not isinstance(value, str):
         raise DecodeError(_mismatch(path, "a string", value))
     return value
 
 
-def _integer(kind: Scalar, value: object, path: str) -> int:
+def _decode_integer(kind: Scalar, value: object, path: str) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
         raise DecodeError(_mismatch(path, f"an integer ({kind.kind})", value))
     limit = _INT_LIMITS[kind.kind]
@@ -135,13 +135,13 @@ def _integer(kind: Scalar, value: object, path: str) -> int:
     return value
 
 
-def _boolean(_: Scalar, value: object, path: str) -> bool:
+def _decode_boolean(_: Scalar, value: object, path: str) -> bool:
     if not isinstance(value, bool):
         raise DecodeError(_mismatch(path, "true or false", value))
     return value
 
 
-def _quantity(_: Scalar, value: object, path: str) -> str:
+def _decode_quantity(_: Scalar, value: object, path: str) -> str:
     if isinstance(value, bool) or not isinstance(value, str | int | float):
         raise DecodeError(_mismatch(path, "a quantity", value))
     text = value.strip() if isinstance(value, str) else json.dumps(value)
@@ -151,8 +151,8 @@ def _quantity(_: Scalar, value: object, path: str) -> str:
         raise DecodeError(f"{path}: {error}") from error
 
 
-def _time(kind: Scalar, value: object, path: str) -> str:
-    text = _string(kind, value, path)
+def _decode_time(kind: Scalar, value: object, path: str) -> str:
+    text = _decode_string(kind, value, path)
     micro = kind.kind == "microtime"
     example = "2026-01-31T12:00:00.000000Z" if micro else "2026-01-31T12:00:00Z"
     try:
@@ -164,14 +164,14 @@ def _time(kind: Scalar, value: object, path: str) -> str:
     return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ") if micro else format_timestamp(moment)
 
 
-def _int_or_string(_: Scalar, value: object, path: str) -> int | str:
+def _decode_int_or_string(_: Scalar, value: object, path: str) -> int | str:
     if isinstance(value, bool) or not isinstance(value, int | str):
         raise DecodeError(_mismatch(path, "an integer or a string", value))
     return value
 
 
-def _bytes(kind: Scalar, value: object, path: str) -> str:
-    text = _string(kind, value, path)
+def _decode_bytes(kind: Scalar, value: object, path: str) -> str:
+    text = _decode_string(kind, value, path)
     try:
         base64.b64decode(text, validate=True)
     except binascii.Error as error:
@@ -180,24 +180,31 @@ def _bytes(kind: Scalar, value: object, path: str) -> str:
 
 
 _SCALARS: dict[str, Callable[[Scalar, object, str], object]] = {
-    "string": _string,
-    "int32": _integer,
-    "int64": _integer,
-    "boolean": _boolean,
-    "quantity": _quantity,
-    "time": _time,
-    "microtime": _time,
-    "int-or-string": _int_or_string,
-    "bytes": _bytes,
+    "string": _decode_string,
+    "int32": _decode_integer,
+    "int64": _decode_integer,
+    "boolean": _decode_boolean,
+    "quantity": _decode_quantity,
+    "time": _decode_time,
+    "microtime": _decode_time,
+    "int-or-string": _decode_int_or_string,
+    "bytes": _decode_bytes,
 }
 
 
 def _mismatch(path: str, expected: str, value: object) -> str:
-    found = {dict: "an object", list: "a list", str: "a string", bool: "a boolean", int: "a number", float: "a number"}
-    return f"{path or 'the object'}: expected {expected}, got {found.get(type(value), 'null')}"
+    type_names = {
+        dict: "an object",
+        list: "a list",
+        str: "a string",
+        bool: "a boolean",
+        int: "a number",
+        float: "a number",
+    }
+    return f"{path or 'the object'}: expected {expected}, got {type_names.get(type(value), 'null')}"
 
 
-def field_of(kind: Type | None, name: str) -> Type | None:
+def get_field_type(kind: Type | None, name: str) -> Type | None:
     """Return the type of a field or map entry, or None if the schema does not define it."""
     match kind:
         case Message():

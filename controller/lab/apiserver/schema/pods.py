@@ -26,18 +26,19 @@ from controller.lab.apiserver.schema.types import (
 _CORE = "io.k8s.api.core.v1"
 
 
-def _unread(*names: str) -> dict[str, Field]:
+def _unchecked(*names: str) -> dict[str, Field]:
     return {name: pointer(ANY) for name in names}
 
 
 _REQUIREMENTS = Message(
-    f"{_CORE}.ResourceRequirements", {"limits": plain(QUANTITIES), "requests": plain(QUANTITIES), **_unread("claims")}
+    f"{_CORE}.ResourceRequirements",
+    {"limits": plain(QUANTITIES), "requests": plain(QUANTITIES), **_unchecked("claims")},
 )
 
 _PROBE = Message(
     f"{_CORE}.Probe",
     {
-        **_unread("exec", "httpGet", "tcpSocket", "grpc"),
+        **_unchecked("exec", "httpGet", "tcpSocket", "grpc"),
         "initialDelaySeconds": plain(INT32),
         "timeoutSeconds": plain(INT32),
         "periodSeconds": plain(INT32),
@@ -59,7 +60,7 @@ _PORT = Message(
 )
 
 _ENVIRONMENT = Message(
-    f"{_CORE}.EnvVar", {"name": always(STRING, required=True), "value": plain(STRING), **_unread("valueFrom")}
+    f"{_CORE}.EnvVar", {"name": always(STRING, required=True), "value": plain(STRING), **_unchecked("valueFrom")}
 )
 
 CONTAINER = Message(
@@ -84,7 +85,7 @@ CONTAINER = Message(
         "stdin": plain(BOOLEAN),
         "stdinOnce": plain(BOOLEAN),
         "tty": plain(BOOLEAN),
-        **_unread("envFrom", "resizePolicy", "restartPolicyRules", "volumeDevices", "lifecycle", "securityContext"),
+        **_unchecked("envFrom", "resizePolicy", "restartPolicyRules", "volumeDevices", "lifecycle", "securityContext"),
     },
 )
 
@@ -125,7 +126,7 @@ POD_SPEC = Message(
         "resources": pointer(_REQUIREMENTS),
         "readinessGates": plain(ListOf(ANY)),
         "tolerations": plain(ListOf(ANY)),
-        **_unread(
+        **_unchecked(
             "affinity", "hostAliases", "dnsConfig", "runtimeClassName", "topologySpreadConstraints",
             "setHostnameAsFQDN", "os", "hostUsers", "schedulingGates", "resourceClaims", "hostnameOverride",
             "schedulingGroup",
@@ -149,7 +150,7 @@ _CONTAINER_STATUS = Message(
         "started": pointer(BOOLEAN),
         "allocatedResources": plain(QUANTITIES),
         "resources": pointer(_REQUIREMENTS),
-        **_unread("volumeMounts", "user", "allocatedResourcesStatus", "stopSignal"),
+        **_unchecked("volumeMounts", "user", "allocatedResourcesStatus", "stopSignal"),
     },
 )
 
@@ -178,7 +179,7 @@ POD_STATUS = Message(
         "qosClass": plain(STRING),
         "allocatedResources": plain(QUANTITIES),
         "resources": pointer(_REQUIREMENTS),
-        **_unread(
+        **_unchecked(
             "ephemeralContainerStatuses", "resize", "resourceClaimStatuses", "extendedResourceClaimStatus",
             "nodeAllocatableResourceClaimStatuses",
         ),
@@ -217,7 +218,7 @@ SERVICE = top_level(
                     "externalIPs": plain(STRINGS),
                     "sessionAffinity": plain(STRING),
                     "externalName": plain(STRING),
-                    **_unread(
+                    **_unchecked(
                         "loadBalancerIP", "loadBalancerSourceRanges", "externalTrafficPolicy",
                         "healthCheckNodePort", "publishNotReadyAddresses", "sessionAffinityConfig",
                         "ipFamilies", "ipFamilyPolicy", "allocateLoadBalancerNodePorts", "loadBalancerClass",
@@ -229,7 +230,7 @@ SERVICE = top_level(
         "status": always(
             Message(
                 f"{_CORE}.ServiceStatus",
-                {"loadBalancer": always(MapOf(ANY)), **_unread("conditions")},
+                {"loadBalancer": always(MapOf(ANY)), **_unchecked("conditions")},
             ),
         ),
     },

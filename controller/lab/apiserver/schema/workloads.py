@@ -47,9 +47,10 @@ def _kind(package: str, kind: str, spec: dict[str, Field], status: dict[str, Fie
     )
 
 
-def _rolling(owner: str, pace: str, fields: dict[str, Field]) -> Message:
+def _rolling(owner: str, rolling_update: str, fields: dict[str, Field]) -> Message:
     return Message(
-        f"{_APPS}.{owner}", {"type": plain(STRING), "rollingUpdate": pointer(Message(f"{_APPS}.{pace}", fields))}
+        f"{_APPS}.{owner}",
+        {"type": plain(STRING), "rollingUpdate": pointer(Message(f"{_APPS}.{rolling_update}", fields))},
     )
 
 

@@ -9,7 +9,7 @@ from controller.lab.metrics_feed import CUSTOM_METRICS, EXTERNAL_METRICS, RESOUR
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Endpoint, Object
-    from controller.lab.apiserver.serving.service import Service
+    from controller.lab.apiserver.serving.context import ServerContext
     from controller.lab.metrics_feed import MetricsFeed
 
 _READ_VERBS = ["get", "list"]
@@ -17,29 +17,35 @@ _SUBRESOURCE_VERBS = ["get", "patch", "update"]
 _SCALE_KIND = {"group": "autoscaling", "version": "v1", "kind": "Scale"}
 
 
-def version_info(service: Service) -> Object:
+def version_info(context: ServerContext) -> Object:
     """Return the `/version` document."""
-    major, minor = service.world.gates.version.split(".")
+    major, minor = context.backend.gates.version.split(".")
     build = dict.fromkeys(("gitCommit", "gitTreeState", "buildDate", "goVersion", "compiler"), "")
-    return {"major": major, "minor": minor, "gitVersion": service.world.git_version, "platform": "linux/amd64", **build}
+    return {
+        "major": major,
+        "minor": minor,
+        "gitVersion": context.backend.git_version,
+        "platform": "linux/amd64",
+        **build,
+    }
 
 
-def get_document(service: Service, path: str) -> Object | None:
+def get_document(context: ServerContext, path: str) -> Object | None:
     """Return the discovery document at `path`, or None. Raise a 503 `ApiError` for an unavailable metrics API."""
     match path.strip("/").split("/"):
         case ["api"]:
             return _core_versions()
         case ["apis"]:
-            return _group_list(service)
+            return _group_list(context)
         case ["api", "v1"]:
-            return _resource_list(service, "", "v1")
+            return _resource_list(context, "", "v1")
         case ["apis", group]:
-            matches = [item for item in _groups(service) if item["name"] == group]
+            matches = [item for item in _groups(context) if item["name"] == group]
             return {"kind": "APIGroup", "apiVersion": "v1", **matches[0]} if matches else None
-        case ["apis", group, version] if version in _versions(service).get(group, ()):
-            if group in service.feed.unavailable:
+        case ["apis", group, version] if version in _versions(context).get(group, ()):
+            if group in context.feed.unavailable:
                 raise errors.service_unavailable("the server is currently unable to handle the request")
-            return _resource_list(service, group, version)
+            return _resource_list(context, group, version)
         case _:
             return None
 
@@ -49,29 +55,31 @@ def _core_versions() -> Object:
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": addresses}
 
 
-def _versions(service: Service) -> dict[str, list[str]]:
-    versions = service.world.registry.group_versions()
+def _versions(context: ServerContext) -> dict[str, list[str]]:
+    versions = context.backend.registry.group_versions()
     versions.pop("", None)
-    return {**versions, **{group: list(served) for group, served in service.feed.groups().items()}}
+    return {**versions, **{group: list(served) for group, served in context.feed.groups().items()}}
 
 
-def _groups(service: Service) -> list[Object]:
+def _groups(context: ServerContext) -> list[Object]:
     groups = []
-    for group, versions in _versions(service).items():
+    for group, versions in _versions(context).items():
         listed = [{"groupVersion": f"{group}/{version}", "version": version} for version in versions]
         groups.append({"name": group, "versions": listed, "preferredVersion": listed[0]})
     return groups
 
 
-def _group_list(service: Service) -> Object:
-    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": _groups(service)}
+def _group_list(context: ServerContext) -> Object:
+    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": _groups(context)}
 
 
-def _resource_list(service: Service, group: str, version: str) -> Object:
-    if group in service.feed.groups():
-        resources = _metrics_resources(service.feed, group)
+def _resource_list(context: ServerContext, group: str, version: str) -> Object:
+    if group in context.feed.groups():
+        resources = _metrics_resources(context.feed, group)
     else:
-        resources = [entry for item in service.world.registry.of(group, version) for entry in _entries(item)]
+        resources = [
+            entry for item in context.backend.registry.list_endpoints(group, version) for entry in _entries(item)
+        ]
     return {
         "kind": "APIResourceList",
         "apiVersion": "v1",

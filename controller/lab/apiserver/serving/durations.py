@@ -42,7 +42,7 @@ def human_duration(seconds: float) -> str:
     return f"{whole // (_YEAR_DAYS * _DAY_S)}y"
 
 
-def age(timestamp: str | None, now: datetime) -> str:
+def format_age(timestamp: str | None, now: datetime) -> str:
     """Format the time since `timestamp`, or return `<unknown>` if it is unset."""
     if not timestamp:
         return "<unknown>"

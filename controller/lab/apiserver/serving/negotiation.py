@@ -30,40 +30,40 @@ _FORMS: dict[str, Form] = {
 }
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class ResponseFormat(msgspec.Struct, frozen=True):
     """The response format. `include` is a table's `includeObject`: `Metadata`, `Object` or `None`."""
 
     form: Form = "object"
     include: str = "Metadata"
 
 
-class Clause(msgspec.Struct, frozen=True):
+class MediaRange(msgspec.Struct, frozen=True):
     """One media range of an Accept header."""
 
     media_type: str
     parameters: dict[str, str]
 
 
-def clauses(accept: str) -> Iterator[Clause]:
+def parse_accept(accept: str) -> Iterator[MediaRange]:
     """Yield the media ranges of an Accept header. An empty header means `*/*`."""
     for part in (accept or "*/*").split(","):
         media_type, *parameters = [piece.strip() for piece in part.split(";")]
         pairs = (parameter.partition("=") for parameter in parameters)
-        yield Clause(media_type.lower(), {name.strip(): value.strip() for name, _, value in pairs})
+        yield MediaRange(media_type.lower(), {name.strip(): value.strip() for name, _, value in pairs})
 
 
-def accepts_json(clause: Clause) -> bool:
+def accepts_json(clause: MediaRange) -> bool:
     """Return whether the media range includes JSON."""
     return clause.media_type in (JSON, "application/*", "*/*")
 
 
-def wanted_form(accept: str, query: Mapping[str, str]) -> Wanted:
+def negotiate_format(accept: str, query: Mapping[str, str]) -> ResponseFormat:
     """Return the first supported format that the client accepts, or raise a 406 `ApiError`."""
-    for clause in clauses(accept):
+    for clause in parse_accept(accept):
         target = clause.parameters.get("as", "")
         known = not target or clause.parameters.get("g") == "meta.k8s.io"
         if accepts_json(clause) and known and target in _FORMS:
-            return Wanted(_FORMS[target], query.get("includeObject") or "Metadata")
+            return ResponseFormat(_FORMS[target], query.get("includeObject") or "Metadata")
     raise errors.not_acceptable(_PRODUCED)
 
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from controller.lab.apiserver.objects.resources import Endpoint, Object
-    from controller.lab.apiserver.serving.service import Service
+    from controller.lab.apiserver.serving.context import ServerContext
 
 _SCALARS: dict[str, Object] = {
     "string": {"type": "string"},
@@ -31,19 +31,19 @@ _PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _KIND_EXTENSION = "x-kubernetes-group-version-kind"
 
 
-def openapi_v3_index(service: Service) -> Object:
+def openapi_v3_index(context: ServerContext) -> Object:
     """Return the URL of each API version's document. Its hash is derived from the resource names."""
     paths = {}
-    for group, versions in service.world.registry.group_versions().items():
+    for group, versions in context.backend.registry.group_versions().items():
         for version in versions:
-            where = f"apis/{group}/{version}" if group else f"api/{version}"
-            plurals = "-".join(item.plural for item in service.world.registry.of(group, version))
+            path = f"apis/{group}/{version}" if group else f"api/{version}"
+            plurals = "-".join(item.plural for item in context.backend.registry.list_endpoints(group, version))
             digest = f"{sum(plurals.encode()):X}{len(plurals):X}"
-            paths[where] = {"serverRelativeURL": f"/openapi/v3/{where}?hash={digest}"}
+            paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={digest}"}
     return {"paths": paths}
 
 
-def openapi_v3(service: Service, path: str) -> Object | None:
+def openapi_v3(context: ServerContext, path: str) -> Object | None:
     """Return the document for a path such as `apis/apps/v1`, or None."""
     match path.strip("/").split("/"):
         case ["api", version]:
@@ -52,7 +52,7 @@ def openapi_v3(service: Service, path: str) -> Object | None:
             pass
         case _:
             return None
-    endpoints: Sequence[Endpoint] = service.world.registry.of(group, version)
+    endpoints: Sequence[Endpoint] = context.backend.registry.list_endpoints(group, version)
     if not endpoints:
         return None
     schemas: dict[str, Object] = {}
@@ -60,7 +60,7 @@ def openapi_v3(service: Service, path: str) -> Object | None:
     for endpoint in endpoints:
         _define(endpoint, schemas)
         paths.update(_paths(endpoint))
-    info = {"title": "Kubernetes", "version": service.world.git_version}
+    info = {"title": "Kubernetes", "version": context.backend.git_version}
     return {"openapi": "3.0.0", "info": info, "paths": paths, "components": {"schemas": schemas}}
 
 
@@ -71,11 +71,11 @@ def _kind_of(endpoint: Endpoint) -> Object:
 def _define(endpoint: Endpoint, schemas: dict[str, Object]) -> None:
     """Add the schema of a kind and every schema that it references."""
     if endpoint.schema is not None:
-        _message(endpoint.schema, schemas)
+        _define_message(endpoint.schema, schemas)
         name = endpoint.schema.name
     else:
         name = ".".join([*reversed(endpoint.group.split(".")), endpoint.version, endpoint.kind])
-        _message(OBJECT_META, schemas)
+        _define_message(OBJECT_META, schemas)
         published = dict(endpoint.published or {"type": "object"})
         properties = {
             "apiVersion": {"type": "string", "description": "Group and version of the API."},
@@ -87,7 +87,7 @@ def _define(endpoint: Endpoint, schemas: dict[str, Object]) -> None:
     schemas[name] = {**schemas[name], _KIND_EXTENSION: [_kind_of(endpoint)]}
 
 
-def _message(message: Message, schemas: dict[str, Object]) -> None:
+def _define_message(message: Message, schemas: dict[str, Object]) -> None:
     if message.name in schemas:
         return
     schema: Object = {"type": "object"}
@@ -101,16 +101,16 @@ def _message(message: Message, schemas: dict[str, Object]) -> None:
 
 
 def _field(field: Field, schemas: dict[str, Object]) -> Object:
-    described = _type(field.type, schemas)
-    if "$ref" in described:
-        described = {"allOf": [described]}
+    schema = _type(field.type, schemas)
+    if "$ref" in schema:
+        schema = {"allOf": [schema]}
     extensions: Object = {}
     if isinstance(field.type, ListOf):
         if field.type.merge_key:
             extensions["x-kubernetes-patch-strategy"] = "merge"
         if field.type.merge_key not in ("", "*"):
             extensions["x-kubernetes-patch-merge-key"] = field.type.merge_key
-    return {"description": field.description, **described, **extensions}
+    return {"description": field.description, **schema, **extensions}
 
 
 def _type(kind: Type, schemas: dict[str, Object]) -> Object:
@@ -122,7 +122,7 @@ def _type(kind: Type, schemas: dict[str, Object]) -> Object:
         case MapOf():
             return {"type": "object", "additionalProperties": _type(kind.item, schemas)}
         case Message():
-            _message(kind, schemas)
+            _define_message(kind, schemas)
             return {"$ref": _REF_PREFIX + kind.name}
         case _:
             assert_never(kind)

@@ -9,17 +9,16 @@ from controller.lab.apiserver.operations import bodies, writing
 from controller.lab.apiserver.patching.json_patch import apply_json_patch, apply_merge_patch
 from controller.lab.apiserver.patching.strategic import apply_strategic_patch
 from controller.lab.apiserver.schema.metadata import SCALE
+from controller.lab.apiserver.serving.context import object_namespace
 from controller.lab.apiserver.serving.negotiation import parse_json
-from controller.lab.apiserver.serving.parameters import check_parameters
-from controller.lab.apiserver.serving.service import object_namespace
-from controller.lab.apiserver.serving.writes import write_options, write_scale, written
+from controller.lab.apiserver.serving.writes import build_write_response, check_parameters, write_options, write_scale
 
 if TYPE_CHECKING:
     from aiohttp import web
 
     from controller.lab.apiserver.objects.resources import Endpoint, Object
     from controller.lab.apiserver.schema.types import Message
-    from controller.lab.apiserver.serving.service import Exchange, Service
+    from controller.lab.apiserver.serving.context import ApiCall, ServerContext
 
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
@@ -32,32 +31,32 @@ def patch_types(*, custom: bool) -> tuple[str, ...]:
     return (JSON_PATCH, MERGE_PATCH, *(() if custom else (STRATEGIC_PATCH,)))
 
 
-def patch(service: Service, exchange: Exchange, endpoint: Endpoint) -> web.Response:
+def patch(context: ServerContext, call: ApiCall, endpoint: Endpoint) -> web.Response:
     """Patch an object or its status or scale subresource."""
-    route = exchange.route
-    media_type = exchange.content_type.partition(";")[0].strip().lower()
+    route = call.route
+    media_type = call.content_type.partition(";")[0].strip().lower()
     if media_type == APPLY_PATCH:
         raise errors.bad_request("the lab does not support server-side apply: use kubectl apply without --server-side")
     accepted = patch_types(custom=endpoint.resource.custom)
     if media_type not in accepted:
         raise errors.unsupported_media_type(accepted, None if endpoint.resource.custom else {})
     namespace = object_namespace(route, endpoint)
-    check_parameters(exchange)
-    current = service.world.store.get(endpoint.resource, namespace, route.name)
+    check_parameters(call)
+    current = context.backend.store.get(endpoint.resource, namespace, route.name)
     if current is None:
         raise errors.not_found(endpoint.group, endpoint.plural, route.name)
     if route.subresource == "scale":
         before = scale.read_for_update(endpoint.resource, current)
-        after = _patched(before, exchange.body, media_type, SCALE)
-        return write_scale(service, exchange, endpoint, current, after)
-    after = _patched(current.as_object(endpoint), exchange.body, media_type, endpoint.schema)
-    body = bodies.to_hub(endpoint, after, exchange.query.get("fieldValidation", ""))
-    options = write_options(exchange, route.subresource)
-    stored = writing.update(service.world, endpoint, current, body.value, options)
-    return written(service, exchange, endpoint, stored, body.warnings)
+        after = _apply_patch(before, call.body, media_type, SCALE)
+        return write_scale(context, call, endpoint, current, after)
+    after = _apply_patch(current.as_object(endpoint), call.body, media_type, endpoint.schema)
+    body = bodies.to_hub(endpoint, after, call.query.get("fieldValidation", ""))
+    options = write_options(call, route.subresource)
+    stored = writing.update(context.backend, endpoint, current, body.value, options)
+    return build_write_response(context, call, endpoint, stored, body.warnings)
 
 
-def _patched(before: Object, body: bytes, media_type: str, schema: Message | None) -> Object:
+def _apply_patch(before: Object, body: bytes, media_type: str, schema: Message | None) -> Object:
     content = parse_json(body)
     if media_type == JSON_PATCH:
         return apply_json_patch(before, content)

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.apiserver.objects.resources import nested
-from controller.lab.apiserver.serving.durations import age
+from controller.lab.apiserver.objects.resources import get_nested
+from controller.lab.apiserver.serving.durations import format_age
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -66,18 +66,18 @@ def _initial_reason(spec: Object, status: Object) -> str:
     sidecars = {item["name"] for item in spec.get("initContainers") or () if _is_sidecar(item)}
     states = status.get("initContainerStatuses") or []
     for index, item in enumerate(states):
-        terminated, waiting = nested(item, "state", "terminated"), nested(item, "state", "waiting")
+        terminated, waiting = get_nested(item, "state", "terminated"), get_nested(item, "state", "waiting")
         if (terminated or {}).get("exitCode") == 0 or (item["name"] in sidecars and item.get("started")):
             continue
         if terminated is not None:
-            return "Init:" + _ended(terminated)
+            return "Init:" + _termination_reason(terminated)
         if waiting and waiting.get("reason") not in (None, "", "PodInitializing"):
             return f"Init:{waiting['reason']}"
         return f"Init:{index}/{len(spec.get('initContainers') or ())}"
     return ""
 
 
-def _ended(terminated: Object) -> str:
+def _termination_reason(terminated: Object) -> str:
     if terminated.get("reason"):
         return str(terminated["reason"])
     if terminated.get("signal"):
@@ -88,11 +88,11 @@ def _ended(terminated: Object) -> str:
 def _container_reason(reason: str, containers: Sequence[Object], status: Object, running: list[Object]) -> str:
     failure = ""
     for item in reversed(containers):
-        terminated, waiting = nested(item, "state", "terminated"), nested(item, "state", "waiting")
+        terminated, waiting = get_nested(item, "state", "terminated"), get_nested(item, "state", "waiting")
         if waiting and waiting.get("reason"):
             reason = waiting["reason"]
         elif terminated is not None:
-            reason = _ended(terminated)
+            reason = _termination_reason(terminated)
             failure = reason if terminated.get("exitCode") else failure
     if reason != "Completed":
         return reason
@@ -103,9 +103,9 @@ def _container_reason(reason: str, containers: Sequence[Object], status: Object,
 
 def _restarts(containers: Sequence[Object], now: datetime) -> str:
     count = sum(item["restartCount"] for item in containers)
-    ends = [nested(item, "lastState", "terminated", "finishedAt") for item in containers]
+    ends = [get_nested(item, "lastState", "terminated", "finishedAt") for item in containers]
     last = max((end for end in ends if end), default="")
-    return f"{count} ({age(last, now)} ago)" if count and last else str(count)
+    return f"{count} ({format_age(last, now)} ago)" if count and last else str(count)
 
 
 def _wide(spec: Object, status: Object) -> tuple[str, ...]:

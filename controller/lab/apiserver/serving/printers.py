@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from controller.lab.apiserver.objects import selectors
-from controller.lab.apiserver.objects.resources import nested
-from controller.lab.apiserver.serving.durations import age
-from controller.lab.apiserver.serving.hpa_targets import targets
+from controller.lab.apiserver.objects.resources import get_nested
+from controller.lab.apiserver.serving.durations import format_age
 from controller.lab.apiserver.serving.pod_state import READINESS_COLUMNS, describe_pod
 
 if TYPE_CHECKING:
@@ -51,8 +50,8 @@ def _wide(*names: str) -> tuple[Column, ...]:
     return tuple(Column(name, wide=True) for name in names)
 
 
-def _created(obj: Object, now: datetime) -> str:
-    return age(obj["metadata"].get("creationTimestamp"), now)
+def _age(obj: Object, now: datetime) -> str:
+    return format_age(obj["metadata"].get("creationTimestamp"), now)
 
 
 def _name(obj: Object) -> str:
@@ -61,7 +60,7 @@ def _name(obj: Object) -> str:
 
 
 def _containers(spec: Object | None) -> tuple[str, str]:
-    containers = nested(spec, "containers") or []
+    containers = get_nested(spec, "containers") or []
     names = ",".join(container["name"] for container in containers)
     return names, ",".join(container.get("image", "") for container in containers)
 
@@ -77,15 +76,15 @@ def _labels(labels: dict[str, str] | None) -> str:
 def _hpa(obj: Object, now: datetime) -> list[Any]:
     spec, status = obj["spec"], obj["status"]
     reference = spec["scaleTargetRef"]
-    fewest = spec.get("minReplicas")
+    min_replicas = spec.get("minReplicas")
     return [
         _name(obj),
         f"{reference['kind']}/{reference['name']}",
-        targets(spec.get("metrics") or [], status.get("currentMetrics") or []),
-        _UNSET if fewest is None else str(fewest),
+        format_targets(spec.get("metrics") or [], status.get("currentMetrics") or []),
+        _UNSET if min_replicas is None else str(min_replicas),
         spec["maxReplicas"],
         status.get("currentReplicas", 0),
-        _created(obj, now),
+        _age(obj, now),
     ]
 
 
@@ -96,15 +95,15 @@ def _deployment(obj: Object, now: datetime) -> list[Any]:
         f"{status.get('readyReplicas', 0)}/{spec['replicas']}",
         status.get("updatedReplicas", 0),
         status.get("availableReplicas", 0),
-        _created(obj, now),
+        _age(obj, now),
         *_containers(spec["template"]["spec"]),
         _selector(spec.get("selector")),
     ]
 
 
 def _scale(obj: Object, now: datetime) -> list[Any]:
-    replicas = nested(obj, "spec", "replicas") or 0, nested(obj, "status", "replicas") or 0
-    return [_name(obj), *replicas, _created(obj, now)]
+    replicas = get_nested(obj, "spec", "replicas") or 0, get_nested(obj, "status", "replicas") or 0
+    return [_name(obj), *replicas, _age(obj, now)]
 
 
 def _replica_set(obj: Object, now: datetime) -> list[Any]:
@@ -116,8 +115,8 @@ def _replica_set(obj: Object, now: datetime) -> list[Any]:
         spec["replicas"],
         status.get("replicas", 0),
         status.get("readyReplicas", 0),
-        _created(obj, now),
-        *_containers(nested(spec, "template", "spec")),
+        _age(obj, now),
+        *_containers(get_nested(spec, "template", "spec")),
         _selector(selector) if structured else _labels(selector),
     ]
 
@@ -125,26 +124,26 @@ def _replica_set(obj: Object, now: datetime) -> list[Any]:
 def _stateful_set(obj: Object, now: datetime) -> list[Any]:
     spec, status = obj["spec"], obj["status"]
     ready = f"{status.get('readyReplicas', 0)}/{spec['replicas']}"
-    return [_name(obj), ready, _created(obj, now), *_containers(spec["template"]["spec"])]
+    return [_name(obj), ready, _age(obj, now), *_containers(spec["template"]["spec"])]
 
 
 def _pod(obj: Object, now: datetime) -> list[Any]:
     state = describe_pod(obj, now)
-    return [_name(obj), state.ready, state.reason, state.restarts, _created(obj, now), *state.wide]
+    return [_name(obj), state.ready, state.reason, state.restarts, _age(obj, now), *state.wide]
 
 
 def _namespace(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), obj["status"].get("phase", ""), _created(obj, now)]
+    return [_name(obj), obj["status"].get("phase", ""), _age(obj, now)]
 
 
 def _event(obj: Object, now: datetime) -> list[Any]:
-    first = age(obj.get("firstTimestamp") or obj.get("eventTime"), now)
-    last = age(obj["lastTimestamp"], now) if obj.get("lastTimestamp") else first
+    first = format_age(obj.get("firstTimestamp") or obj.get("eventTime"), now)
+    last = format_age(obj["lastTimestamp"], now) if obj.get("lastTimestamp") else first
     series = obj.get("series")
     if series:
-        last = age(series.get("lastObservedTime"), now)
-    about = obj["involvedObject"]
-    target = about.get("kind", "").lower() + (f"/{about['name']}" if about.get("name") else "")
+        last = format_age(series.get("lastObservedTime"), now)
+    involved = obj["involvedObject"]
+    target = involved.get("kind", "").lower() + (f"/{involved['name']}" if involved.get("name") else "")
     source = obj.get("source") or {}
     component = source.get("component") or obj.get("reportingComponent", "")
     host = source.get("host") or obj.get("reportingInstance", "")
@@ -153,7 +152,7 @@ def _event(obj: Object, now: datetime) -> list[Any]:
         obj.get("type", ""),
         obj.get("reason", ""),
         target,
-        about.get("fieldPath", ""),
+        involved.get("fieldPath", ""),
         f"{component}, {host}" if host else component,
         obj.get("message", "").strip(),
         first,
@@ -164,8 +163,8 @@ def _event(obj: Object, now: datetime) -> list[Any]:
 
 def _node(obj: Object, now: datetime) -> list[Any]:
     status = obj["status"]
-    found = [item for item in status.get("conditions") or () if item["type"] == "Ready"]
-    states = [("" if item["status"] == "True" else "Not") + "Ready" for item in found] or ["Unknown"]
+    ready = [item for item in status.get("conditions") or () if item["type"] == "Ready"]
+    states = [("" if item["status"] == "True" else "Not") + "Ready" for item in ready] or ["Unknown"]
     if obj["spec"].get("unschedulable"):
         states.append("SchedulingDisabled")
     prefix = "node-role.kubernetes.io/"
@@ -177,7 +176,7 @@ def _node(obj: Object, now: datetime) -> list[Any]:
         _name(obj),
         ",".join(states),
         ",".join(roles) or _NONE,
-        _created(obj, now),
+        _age(obj, now),
         information.get("kubeletVersion", ""),
         addresses.get("InternalIP", _NONE),
         addresses.get("ExternalIP", _NONE),
@@ -195,32 +194,32 @@ def _service(obj: Object, now: datetime) -> list[Any]:
         spec.get("clusterIP") or _NONE,
         external or _NONE,
         ports or _NONE,
-        _created(obj, now),
+        _age(obj, now),
         _labels(spec.get("selector")),
     ]
 
 
 def _secret(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), obj.get("type", ""), len(obj.get("data") or {}), _created(obj, now)]
+    return [_name(obj), obj.get("type", ""), len(obj.get("data") or {}), _age(obj, now)]
 
 
 def _config_map(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), len(obj.get("data") or {}) + len(obj.get("binaryData") or {}), _created(obj, now)]
+    return [_name(obj), len(obj.get("data") or {}) + len(obj.get("binaryData") or {}), _age(obj, now)]
 
 
 def _lease(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), obj["spec"].get("holderIdentity", ""), _created(obj, now)]
+    return [_name(obj), obj["spec"].get("holderIdentity", ""), _age(obj, now)]
 
 
-def _plain(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), _created(obj, now)]
+def _name_and_age(obj: Object, now: datetime) -> list[Any]:
+    return [_name(obj), _age(obj, now)]
 
 
 def _created_at(obj: Object, _: datetime) -> list[Any]:
     return [_name(obj), obj["metadata"].get("creationTimestamp", "")]
 
 
-def _texts(*names: str) -> tuple[Column, ...]:
+def _strings(*names: str) -> tuple[Column, ...]:
     return tuple(Column(name) for name in names)
 
 
@@ -232,19 +231,19 @@ FALLBACK = Printer((NAME, Column("Created At", "date")), _created_at)
 
 PRINTERS: dict[str, Printer] = {
     "horizontalpodautoscalers.autoscaling": Printer(
-        (NAME, *_texts("Reference", "Targets", "MinPods", "MaxPods", "Replicas"), AGE), _hpa
+        (NAME, *_strings("Reference", "Targets", "MinPods", "MaxPods", "Replicas"), AGE), _hpa
     ),
-    "deployments.apps": Printer((NAME, *_texts("Ready", "Up-to-date", "Available"), AGE, *_TEMPLATE), _deployment),
+    "deployments.apps": Printer((NAME, *_strings("Ready", "Up-to-date", "Available"), AGE, *_TEMPLATE), _deployment),
     "replicasets.apps": Printer((NAME, *_REPLICAS, AGE, *_TEMPLATE), _replica_set),
     "replicationcontrollers": Printer((NAME, *_REPLICAS, AGE, *_TEMPLATE), _replica_set),
-    "statefulsets.apps": Printer((NAME, *_texts("Ready"), AGE, *_wide("Containers", "Images")), _stateful_set),
-    "pods": Printer((NAME, *_texts("Ready", "Status", "Restarts"), AGE, *_wide(*READINESS_COLUMNS)), _pod),
-    "namespaces": Printer((NAME, *_texts("Status"), AGE), _namespace),
+    "statefulsets.apps": Printer((NAME, *_strings("Ready"), AGE, *_wide("Containers", "Images")), _stateful_set),
+    "pods": Printer((NAME, *_strings("Ready", "Status", "Restarts"), AGE, *_wide(*READINESS_COLUMNS)), _pod),
+    "namespaces": Printer((NAME, *_strings("Status"), AGE), _namespace),
     "events": Printer(
         (
-            *_texts("Last Seen", "Type", "Reason", "Object"),
+            *_strings("Last Seen", "Type", "Reason", "Object"),
             *_wide("Subobject", "Source"),
-            *_texts("Message"),
+            *_strings("Message"),
             *_wide("First Seen", "Count"),
             Column("Name", wide=True, format="name"),
         ),
@@ -253,24 +252,75 @@ PRINTERS: dict[str, Printer] = {
     "nodes": Printer(
         (
             NAME,
-            *_texts("Status", "Roles"),
+            *_strings("Status", "Roles"),
             AGE,
-            *_texts("Version"),
+            *_strings("Version"),
             *_wide("Internal-IP", "External-IP", "OS-Image", "Kernel-Version", "Container-Runtime"),
         ),
         _node,
     ),
     "services": Printer(
-        (NAME, *_texts("Type", "Cluster-IP", "External-IP", "Port(s)"), AGE, *_wide("Selector")), _service
+        (NAME, *_strings("Type", "Cluster-IP", "External-IP", "Port(s)"), AGE, *_wide("Selector")), _service
     ),
-    "secrets": Printer((NAME, *_texts("Type", "Data"), AGE), _secret),
-    "configmaps": Printer((NAME, *_texts("Data"), AGE), _config_map),
-    "serviceaccounts": Printer((NAME, AGE), _plain),
-    "leases.coordination.k8s.io": Printer((NAME, *_texts("Holder"), AGE), _lease),
+    "secrets": Printer((NAME, *_strings("Type", "Data"), AGE), _secret),
+    "configmaps": Printer((NAME, *_strings("Data"), AGE), _config_map),
+    "serviceaccounts": Printer((NAME, AGE), _name_and_age),
+    "leases.coordination.k8s.io": Printer((NAME, *_strings("Holder"), AGE), _lease),
 }
 
 SCALE = Printer((NAME, *_numbers("Desired", "Available"), AGE), _scale)
 """The printer for the scale subresource."""
 
-CUSTOM = Printer((NAME, Column("Age", "date")), _plain)
+CUSTOM = Printer((NAME, Column("Age", "date")), _name_and_age)
 """The printer for custom resources."""
+
+
+if TYPE_CHECKING:
+    from controller.lab.apiserver.objects.resources import Object
+
+_METRICS_SHOWN_MAX = 2
+_UNKNOWN = "<unknown>"
+_FIELD_OF_TYPE = {
+    "Object": "object",
+    "Pods": "pods",
+    "Resource": "resource",
+    "ContainerResource": "containerResource",
+    "External": "external",
+}
+
+
+def format_targets(specs: list[Object], statuses: list[Object]) -> str:
+    """Format `current/target` for the first two metrics, followed by a count of the rest."""
+    if not specs:
+        return "<none>"
+    texts = [_format_metric(spec, statuses[index] if index < len(statuses) else {}) for index, spec in enumerate(specs)]
+    included = ", ".join(texts[:_METRICS_SHOWN_MAX])
+    return included if len(texts) <= _METRICS_SHOWN_MAX else f"{included} + {len(texts) - _METRICS_SHOWN_MAX} more..."
+
+
+def _format_metric(spec: Object, status: Object) -> str:
+    field = _FIELD_OF_TYPE.get(spec["type"])
+    if field is None:
+        return "<unknown type>"
+    spec_target = get_nested(spec, field, "target") or {}
+    current = get_nested(status, field, "current")
+    if field in ("resource", "containerResource"):
+        return f"{spec[field]['name']}: {_format_resource(spec_target, current)}"
+    if field == "pods":
+        return f"{_format_value(current, 'averageValue')}/{spec_target.get('averageValue', '0')}"
+    if spec_target.get("averageValue") is not None:
+        return f"{_format_value(current, 'averageValue')}/{spec_target['averageValue']} (avg)"
+    return f"{_format_value(current, 'value')}/{spec_target.get('value', '0')}"
+
+
+def _format_resource(spec_target: Object, current: Object | None) -> str:
+    if spec_target.get("averageValue") is not None:
+        return f"{_format_value(current, 'averageValue')}/{spec_target['averageValue']}"
+    used = get_nested(current, "averageUtilization")
+    target = spec_target.get("averageUtilization")
+    return f"{_UNKNOWN if used is None else f'{used}%'}/{'<auto>' if target is None else f'{target}%'}"
+
+
+def _format_value(current: Object | None, name: str) -> str:
+    value = get_nested(current, name)
+    return _UNKNOWN if value is None else str(value)

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, assert_never
 
 from controller.lab.apiserver.objects import errors
+from controller.lab.apiserver.schema.protobuf_fields import FIELD_NAMES
 from controller.lab.apiserver.schema.types import ListOf, MapOf, Message, Scalar, Type
-from controller.lab.apiserver.schema.wire_numbers import FIELD_NAMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -85,16 +85,16 @@ def _message(data: bytes, schema: Message, path: str) -> Object:
     for number, value in _fields(data):
         name = names.get(number)
         field = schema.fields.get(name) if name else None
-        where = f"{path}.{name or number}"
+        field_path = f"{path}.{name or number}"
         if name is None or field is None:
             if value:
-                raise _WireError(f"{where}: the lab does not support this field in protobuf; send JSON")
+                raise _WireError(f"{field_path}: the lab does not support this field in protobuf; send JSON")
         elif isinstance(field.type, ListOf):
-            result.setdefault(name, []).append(_value(value, field.type.item, where))
+            result.setdefault(name, []).append(_value(value, field.type.item, field_path))
         elif isinstance(field.type, MapOf) and isinstance(value, bytes):
-            result.setdefault(name, {}).update(_entry(value, field.type.item, where))
+            result.setdefault(name, {}).update(_entry(value, field.type.item, field_path))
         else:
-            result[name] = _value(value, field.type, where)
+            result[name] = _value(value, field.type, field_path)
     return result
 
 

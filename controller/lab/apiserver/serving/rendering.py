@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
     from controller.lab.apiserver.objects.resources import Endpoint, Object
     from controller.lab.apiserver.operations.reading import Page
-    from controller.lab.apiserver.serving.negotiation import Wanted
-    from controller.lab.apiserver.storage.stored import Stored
+    from controller.lab.apiserver.serving.negotiation import ResponseFormat
+    from controller.lab.apiserver.storage.stored import StoredObject
 
 _META = "meta.k8s.io/v1"
 _COMPLETED = {
@@ -24,44 +24,44 @@ _COMPLETED = {
 }
 
 
-def render_object(endpoint: Endpoint, stored: Stored, wanted: Wanted, now: datetime) -> bytes:
+def render_object(endpoint: Endpoint, stored: StoredObject, output: ResponseFormat, now: datetime) -> bytes:
     """Encode an object in the requested format."""
-    match wanted.form:
+    match output.form:
         case "object":
-            return stored.full(endpoint)
+            return stored.encode(endpoint)
         case "metadata":
             return msgspec.json.encode(_metadata_only(stored))
         case "table":
             metadata = {"resourceVersion": str(stored.revision)}
-            return render_table(endpoint, [stored], metadata, wanted, now)
+            return render_table(endpoint, [stored], metadata, output, now)
 
 
-def render_scale(scale: Object, wanted: Wanted, now: datetime) -> bytes:
+def render_scale(scale: Object, output: ResponseFormat, now: datetime) -> bytes:
     """Encode a Scale in the requested format."""
     metadata = {"kind": "PartialObjectMetadata", "apiVersion": _META, "metadata": scale["metadata"]}
-    if wanted.form != "table":
-        return msgspec.json.encode(scale if wanted.form == "object" else metadata)
-    shown = {"Metadata": metadata, "Object": scale}.get(wanted.include)
+    if output.form != "table":
+        return msgspec.json.encode(scale if output.form == "object" else metadata)
+    included = {"Metadata": metadata, "Object": scale}.get(output.include)
     table = {
         "kind": "Table",
         "apiVersion": _META,
         "metadata": {"resourceVersion": scale["metadata"]["resourceVersion"]},
         "columnDefinitions": _columns(SCALE),
-        "rows": [{"cells": SCALE.cells(scale, now), "object": shown}],
+        "rows": [{"cells": SCALE.cells(scale, now), "object": included}],
     }
     return msgspec.json.encode(table)
 
 
-def render_list(endpoint: Endpoint, page: Page, wanted: Wanted, now: datetime) -> bytes:
+def render_list(endpoint: Endpoint, page: Page, output: ResponseFormat, now: datetime) -> bytes:
     """Encode a list. As in kube-apiserver, only custom resource items include apiVersion and kind."""
     metadata: Object = {"resourceVersion": str(page.revision)}
     if page.continue_token:
         metadata["continue"] = page.continue_token
     if page.remaining is not None:
         metadata["remainingItemCount"] = page.remaining
-    if wanted.form == "table":
-        return render_table(endpoint, page.items, metadata, wanted, now)
-    if wanted.form == "metadata":
+    if output.form == "table":
+        return render_table(endpoint, page.items, metadata, output, now)
+    if output.form == "metadata":
         kind, version = "PartialObjectMetadataList", _META
         items = [msgspec.json.encode(_metadata_only(item)) for item in page.items]
     else:
@@ -69,33 +69,33 @@ def render_list(endpoint: Endpoint, page: Page, wanted: Wanted, now: datetime) -
         if endpoint.resource.custom:
             metadata.setdefault("continue", "")
         custom = endpoint.resource.custom
-        items = [item.full(endpoint) if custom else item.bare(endpoint) for item in page.items]
+        items = [item.encode(endpoint) if custom else item.encode_list_item(endpoint) for item in page.items]
     head = f'{{"kind":"{kind}","apiVersion":"{version}","metadata":'.encode()
     return b"".join((head, msgspec.json.encode(metadata), b',"items":[', b",".join(items), b"]}"))
 
 
 def render_table(
     endpoint: Endpoint,
-    items: Sequence[Stored],
+    items: Sequence[StoredObject],
     metadata: Object,
-    wanted: Wanted,
+    output: ResponseFormat,
     now: datetime,
     *,
     headers: bool = True,
 ) -> bytes:
     """Encode a Table. A watch sends `headers` only in its first event."""
-    printer = printer_of(endpoint)
+    printer = get_printer(endpoint)
     table = {
         "kind": "Table",
         "apiVersion": _META,
         "metadata": metadata,
         "columnDefinitions": _columns(printer) if headers else None,
-        "rows": [_row(endpoint, printer, item, wanted, now) for item in items],
+        "rows": [_row(endpoint, printer, item, output, now) for item in items],
     }
     return msgspec.json.encode(table)
 
 
-def printer_of(endpoint: Endpoint) -> Printer:
+def get_printer(endpoint: Endpoint) -> Printer:
     """Return the table printer for an endpoint."""
     return PRINTERS.get(endpoint.resource.key, CUSTOM if endpoint.resource.custom else FALLBACK)
 
@@ -113,20 +113,20 @@ def _columns(printer: Printer) -> list[Object]:
     ]
 
 
-def _row(endpoint: Endpoint, printer: Printer, stored: Stored, wanted: Wanted, now: datetime) -> Object:
+def _row(endpoint: Endpoint, printer: Printer, stored: StoredObject, output: ResponseFormat, now: datetime) -> Object:
     row: dict[str, Any] = {"cells": printer.cells(stored.value, now)}
     phase = _COMPLETED.get((stored.value.get("status") or {}).get("phase", ""))
     if phase and stored.resource.key == "pods":
         reason, message = phase
         row["conditions"] = [{"type": "Completed", "status": "True", "reason": reason, "message": message}]
-    if wanted.include == "Metadata":
+    if output.include == "Metadata":
         row["object"] = _metadata_only(stored)
-    elif wanted.include == "Object":
-        row["object"] = msgspec.Raw(stored.full(endpoint))
+    elif output.include == "Object":
+        row["object"] = msgspec.Raw(stored.encode(endpoint))
     else:
         row["object"] = None
     return row
 
 
-def _metadata_only(stored: Stored) -> Object:
+def _metadata_only(stored: StoredObject) -> Object:
     return {"kind": "PartialObjectMetadata", "apiVersion": _META, "metadata": stored.value["metadata"]}

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
-    from controller.lab.apiserver.storage.stored import Stored
+    from controller.lab.apiserver.storage.stored import StoredObject
 
 ChangeType = Literal["ADDED", "MODIFIED", "DELETED"]
 
@@ -23,8 +23,8 @@ class Change(msgspec.Struct, frozen=True, eq=False):
 
     type: ChangeType
     revision: int
-    current: Stored
-    previous: Stored | None
+    current: StoredObject
+    previous: StoredObject | None
 
 
 class History:

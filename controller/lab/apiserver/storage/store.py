@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects import errors
 from controller.lab.apiserver.storage.history import Change, History
-from controller.lab.apiserver.storage.stored import Stored
+from controller.lab.apiserver.storage.stored import StoredObject
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -18,14 +18,14 @@ _SNAPSHOTS = 16
 """The number of past states to cache for paginated lists."""
 
 
-class _Shelf:
+class _Table:
     """The objects of one resource, by namespace and name."""
 
     def __init__(self, history: History) -> None:
-        self.namespaces: dict[str, dict[str, Stored]] = {}
+        self.namespaces: dict[str, dict[str, StoredObject]] = {}
         self.history = history
 
-    def everything(self) -> list[Stored]:
+    def list_all(self) -> list[StoredObject]:
         return [item for objects in self.namespaces.values() for item in objects.values()]
 
 
@@ -42,77 +42,77 @@ class Store:
         self.revision = self._floor = first_revision
         self._now_s = now_s
         self._history_limit = history_limit
-        self._shelves: dict[str, _Shelf] = {}
-        self._snapshots: dict[tuple[str, int], list[Stored]] = {}
-        self._expiry: list[tuple[float, int, Stored]] = []
-        self._owners: dict[str, dict[tuple[str, str], Stored]] = {}
+        self._tables: dict[str, _Table] = {}
+        self._snapshots: dict[tuple[str, int], list[StoredObject]] = {}
+        self._expiry: list[tuple[float, int, StoredObject]] = []
+        self._owners: dict[str, dict[tuple[str, str], StoredObject]] = {}
 
-    def get(self, resource: Resource, namespace: str, name: str) -> Stored | None:
+    def get(self, resource: Resource, namespace: str, name: str) -> StoredObject | None:
         """Return an object, or None."""
-        return self._shelf(resource).namespaces.get(namespace, {}).get(name)
+        return self._table(resource).namespaces.get(namespace, {}).get(name)
 
-    def items(self, resource: Resource, namespace: str | None = None) -> list[Stored]:
+    def items(self, resource: Resource, namespace: str | None = None) -> list[StoredObject]:
         """Return the objects in a namespace (None for all), sorted by `namespace/name`."""
         self._expire()
-        shelf = self._shelf(resource)
-        found = shelf.everything() if namespace is None else list(shelf.namespaces.get(namespace, {}).values())
-        found.sort(key=_sort_key)
-        return found
+        table = self._table(resource)
+        objects = table.list_all() if namespace is None else list(table.namespaces.get(namespace, {}).values())
+        objects.sort(key=_sort_key)
+        return objects
 
-    def put(self, resource: Resource, value: Object) -> Stored:
+    def put(self, resource: Resource, value: Object) -> StoredObject:
         """Create or replace an object, taking ownership of `value` and setting its resourceVersion."""
         self._expire()
-        shelf = self._shelf(resource)
+        table = self._table(resource)
         self.revision += 1
         value["metadata"]["resourceVersion"] = str(self.revision)
-        stored = Stored(resource, value, self.revision)
-        objects = shelf.namespaces.setdefault(stored.namespace, {})
+        stored = StoredObject(resource, value, self.revision)
+        objects = table.namespaces.setdefault(stored.namespace, {})
         previous = objects.get(stored.name)
         objects[stored.name] = stored
         self._index_owners(previous, stored)
-        if resource.rules.time_to_live_s:
-            deadline_s = self._now_s() + resource.rules.time_to_live_s
+        if resource.strategy.time_to_live_s:
+            deadline_s = self._now_s() + resource.strategy.time_to_live_s
             heapq.heappush(self._expiry, (deadline_s, self.revision, stored))
-        shelf.history.append(Change("MODIFIED" if previous else "ADDED", self.revision, stored, previous))
+        table.history.append(Change("MODIFIED" if previous else "ADDED", self.revision, stored, previous))
         return stored
 
-    def remove(self, stored: Stored) -> Stored:
+    def remove(self, stored: StoredObject) -> StoredObject:
         """Remove an object and return its final state, at the revision of the removal."""
-        shelf = self._shelf(stored.resource)
-        objects = shelf.namespaces[stored.namespace]
+        table = self._table(stored.resource)
+        objects = table.namespaces[stored.namespace]
         del objects[stored.name]
         if not objects:
-            del shelf.namespaces[stored.namespace]
+            del table.namespaces[stored.namespace]
         self._index_owners(stored, None)
         self.revision += 1
-        last = stored.at(self.revision)
-        shelf.history.append(Change("DELETED", self.revision, last, stored))
+        last = stored.with_revision(self.revision)
+        table.history.append(Change("DELETED", self.revision, last, stored))
         return last
 
-    def dependents(self, uid: str) -> list[Stored]:
+    def dependents(self, uid: str) -> list[StoredObject]:
         """Return the objects with an owner reference to `uid`."""
         return list(self._owners.get(uid, {}).values())
 
     def history(self, resource: Resource) -> History:
         """Return the change log of a resource."""
-        return self._shelf(resource).history
+        return self._table(resource).history
 
     def forget_history(self, resource: Resource | None = None) -> None:
         """Compact the history of one resource, or of all if None. Reads at earlier revisions then fail with 410."""
         if resource is None:
             self._floor = self.revision
-        for key, shelf in self._shelves.items():
+        for key, table in self._tables.items():
             if resource is None or resource.key == key:
-                shelf.history.forget(self.revision)
+                table.history.forget(self.revision)
         self._snapshots.clear()
 
-    def snapshot(self, resource: Resource, revision: int) -> Sequence[Stored]:
+    def snapshot(self, resource: Resource, revision: int) -> Sequence[StoredObject]:
         """Return the sorted objects at a past revision. Raise a 410 `ApiError` if it has expired."""
         cached = self._snapshots.get((resource.key, revision))
         if cached is not None:
             return cached
         state = {item.path: item for item in self.items(resource)}
-        for change in reversed(self._shelf(resource).history.after(revision)):
+        for change in reversed(self._table(resource).history.after(revision)):
             if change.previous is None:
                 state.pop(change.current.path, None)
             else:
@@ -128,13 +128,13 @@ class Store:
         if revision > self.revision:
             raise errors.too_large_resource_version(revision, self.revision)
 
-    def _shelf(self, resource: Resource) -> _Shelf:
-        shelf = self._shelves.get(resource.key)
-        if shelf is None:
-            shelf = self._shelves[resource.key] = _Shelf(History(self._history_limit, self._floor))
-        return shelf
+    def _table(self, resource: Resource) -> _Table:
+        table = self._tables.get(resource.key)
+        if table is None:
+            table = self._tables[resource.key] = _Table(History(self._history_limit, self._floor))
+        return table
 
-    def _index_owners(self, previous: Stored | None, current: Stored | None) -> None:
+    def _index_owners(self, previous: StoredObject | None, current: StoredObject | None) -> None:
         for uid in _owner_uids(previous):
             owned = self._owners.get(uid, {})
             owned.pop(_identity(previous), None)
@@ -152,14 +152,14 @@ class Store:
                 self.remove(stored)
 
 
-def _identity(stored: Stored | None) -> tuple[str, str]:
+def _identity(stored: StoredObject | None) -> tuple[str, str]:
     return (stored.resource.key, stored.path) if stored else ("", "")
 
 
-def _owner_uids(stored: Stored | None) -> list[str]:
+def _owner_uids(stored: StoredObject | None) -> list[str]:
     references = stored.value["metadata"].get("ownerReferences") if stored else None
     return [reference.get("uid", "") for reference in references or ()]
 
 
-def _sort_key(stored: Stored) -> str:
+def _sort_key(stored: StoredObject) -> str:
     return stored.path

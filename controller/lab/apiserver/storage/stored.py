@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.apiserver.objects.resources import Object, copied
+from controller.lab.apiserver.objects.resources import Object, deep_copy
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _EMPTY: Mapping[str, str] = {}
 
 
-class Stored:
+class StoredObject:
     """An object at one revision.
 
     `value` excludes apiVersion and kind, which depend on the endpoint. `namespace` is empty for cluster-scoped
@@ -47,7 +47,7 @@ class Stored:
         labels: Mapping[str, str] | None = self.value["metadata"].get("labels")
         return labels or _EMPTY
 
-    def bare(self, endpoint: Endpoint) -> bytes:
+    def encode_list_item(self, endpoint: Endpoint) -> bytes:
         """Encode the object without apiVersion and kind, for lists of built-in kinds."""
         encoded = self._encoded.get(endpoint.api_version)
         if encoded is None:
@@ -56,17 +56,17 @@ class Stored:
             self._encoded[endpoint.api_version] = encoded
         return encoded
 
-    def full(self, endpoint: Endpoint) -> bytes:
+    def encode(self, endpoint: Endpoint) -> bytes:
         """Encode the object with apiVersion and kind."""
         head = f'{{"kind":"{endpoint.kind}","apiVersion":"{endpoint.api_version}",'
-        return head.encode() + self.bare(endpoint)[1:]
+        return head.encode() + self.encode_list_item(endpoint)[1:]
 
     def as_object(self, endpoint: Endpoint) -> Object:
         """Return a mutable copy in the endpoint's version, with apiVersion and kind."""
         converted = endpoint.from_hub(self.value) if endpoint.from_hub else self.value
-        return {"apiVersion": endpoint.api_version, "kind": endpoint.kind, **copied(converted)}
+        return {"apiVersion": endpoint.api_version, "kind": endpoint.kind, **deep_copy(converted)}
 
-    def at(self, revision: int) -> Stored:
+    def with_revision(self, revision: int) -> StoredObject:
         """Return a copy with another resourceVersion, for DELETED events."""
         metadata = {**self.value["metadata"], "resourceVersion": str(revision)}
-        return Stored(self.resource, {**self.value, "metadata": metadata}, revision)
+        return StoredObject(self.resource, {**self.value, "metadata": metadata}, revision)

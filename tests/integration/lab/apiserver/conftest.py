@@ -4,7 +4,7 @@ import aiohttp
 import pytest
 
 from controller.lab.apiserver.server import LabServer
-from tests.unit.lab.client import Client
+from tests.integration.lab.apiserver.client import Client
 
 
 @pytest.fixture

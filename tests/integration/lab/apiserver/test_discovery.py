@@ -4,8 +4,8 @@ from typing import Any
 
 from controller.lab.apiserver.server import LabServer
 from controller.lab.metrics_feed import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS, ObjectKey, Sample
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import rollout_definition
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import rollout_definition
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
@@ -66,12 +66,12 @@ async def test_crd_versions_are_sorted_by_priority(lab: LabServer, client: Clien
 
 async def test_invalid_crd_is_rejected(client: Client) -> None:
     path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    wrong = rollout_definition(specReplicasPath="replicas", labelSelectorPath="x")
-    wrong["metadata"]["name"] = "other"
-    wrong["spec"]["scope"] = "Everywhere"
-    answer = await client.request("POST", path, wrong)
-    assert answer.status == 422
-    fields = [cause["field"].rpartition(".")[2] for cause in answer.body["details"]["causes"]]
+    invalid = rollout_definition(specReplicasPath="replicas", labelSelectorPath="x")
+    invalid["metadata"]["name"] = "other"
+    invalid["spec"]["scope"] = "Everywhere"
+    response = await client.request("POST", path, invalid)
+    assert response.status == 422
+    fields = [cause["field"].rpartition(".")[2] for cause in response.body["details"]["causes"]]
     assert fields == ["name", "scope", "specReplicasPath", "labelSelectorPath"]
 
 
@@ -97,7 +97,7 @@ async def test_openapi_v3_is_complete(lab: LabServer, client: Client) -> None:
         assert references(document) <= {f"#/components/schemas/{name}" for name in schemas}
         for schema in schemas.values():
             kinds |= {item["kind"] for item in schema.get("x-kubernetes-group-version-kind", [])}
-    assert kinds == {endpoint.kind for endpoint in lab.cluster.world.registry}
+    assert kinds == {endpoint.kind for endpoint in lab.cluster.backend.registry}
 
 
 async def test_openapi_describes_patch_support(client: Client) -> None:
@@ -117,6 +117,6 @@ async def test_health_and_version(client: Client) -> None:
 
 async def test_access_review_is_always_allowed(client: Client) -> None:
     review = {"spec": {"resourceAttributes": {"verb": "delete", "resource": "nodes"}}}
-    answer = await client.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
-    assert (answer.status, answer.body["status"]) == (201, {"allowed": True})
+    response = await client.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
+    assert (response.status, response.body["status"]) == (201, {"allowed": True})
     assert (await client.request("GET", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews")).status == 405

@@ -5,14 +5,14 @@ import aiohttp
 import pytest
 
 from controller.lab.apiserver.faults import (
-    Cut,
     Delay,
+    Disconnect,
     Drop,
     Duplicate,
     Expire,
-    Faults,
+    FaultInjector,
     Garbage,
-    Refuse,
+    Reject,
     Reorder,
     Silence,
     Target,
@@ -20,15 +20,15 @@ from controller.lab.apiserver.faults import (
 )
 from controller.lab.apiserver.server import LabServer
 from controller.lab.apiserver.serving.route import parse_route
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH, HPAS, config_map, deployment, hpa
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH, HPAS, config_map, deployment, hpa
 
 
 @pytest.mark.parametrize(("code", "reason"), [(409, "Conflict"), (429, "TooManyRequests")])
 async def test_rejected_request_is_not_executed(lab: LabServer, client: Client, code: int, reason: str) -> None:
-    lab.faults.inject(Refuse(code, retry_after_s=7), times=1)
-    answer = await client.request("POST", HPA_PATH, hpa())
-    assert (answer.status, answer.body["reason"], answer.headers["Retry-After"]) == (code, reason, "7")
+    lab.faults.inject(Reject(code, retry_after_s=7), times=1)
+    response = await client.request("POST", HPA_PATH, hpa())
+    assert (response.status, response.body["reason"], response.headers["Retry-After"]) == (code, reason, "7")
     assert lab.cluster.find(HPAS, "web") is None
     assert (await client.request("POST", HPA_PATH, hpa())).status == 201
 
@@ -68,7 +68,7 @@ async def test_delay_does_not_block_other_requests(lab: LabServer, client: Clien
 
 async def test_delay_combines_with_other_faults(lab: LabServer, client: Client) -> None:
     lab.faults.inject(Delay(0.01))
-    lab.faults.inject(Refuse(503))
+    lab.faults.inject(Reject(503))
     assert (await client.request("GET", HPA_PATH)).status == 503
 
 
@@ -116,7 +116,7 @@ async def test_expire_ends_open_watch(lab: LabServer, client: Client) -> None:
 
 async def test_disconnect_resets_open_watch(lab: LabServer, client: Client) -> None:
     async with client.watch(CONFIG_MAP_PATH) as events:
-        lab.faults.inject(Cut(), times=1)
+        lab.faults.inject(Disconnect(), times=1)
         with pytest.raises(aiohttp.ClientError):
             await events.next()
 
@@ -135,7 +135,7 @@ async def test_garbage_and_truncation_apply_to_watches(lab: LabServer, client: C
 
 async def test_fault_affects_only_its_target(lab: LabServer, client: Client) -> None:
     lab.cluster.create("deployments.apps", deployment())
-    lab.faults.inject(Refuse(500), Target(verb="update", resource="deployments.apps", subresource="scale", name="web"))
+    lab.faults.inject(Reject(500), Target(verb="update", resource="deployments.apps", subresource="scale", name="web"))
     scale = await client.get(DEPLOYMENT_PATH + "/web/scale")
     assert (await client.request("PUT", DEPLOYMENT_PATH + "/web/scale", scale)).status == 500
     assert (await client.request("PUT", DEPLOYMENT_PATH + "/web", deployment())).status == 200
@@ -156,30 +156,30 @@ async def test_fault_affects_only_its_target(lab: LabServer, client: Client) -> 
     ],
 )
 def test_target_matching(target: Target, hit: bool) -> None:  # noqa: FBT001 - a table
-    assert target.hits(parse_route("GET", "/api/v1/namespaces/default/pods", {})) is hit
+    assert target.matches(parse_route("GET", "/api/v1/namespaces/default/pods", {})) is hit
 
 
 async def test_fault_can_target_discovery(lab: LabServer, client: Client) -> None:
-    lab.faults.inject(Refuse(503), Target(path_prefix="/apis/custom.metrics.k8s.io"))
+    lab.faults.inject(Reject(503), Target(path_prefix="/apis/custom.metrics.k8s.io"))
     assert (await client.request("GET", "/apis/custom.metrics.k8s.io/v1beta1")).status == 503
     assert (await client.request("GET", "/apis/apps/v1")).status == 200
 
 
 def test_probability_is_reproducible() -> None:
     def hits() -> list[int]:
-        faults = Faults(random.Random(1))  # noqa: S311  # seeded for reproducibility
-        faults.inject(Refuse(500), probability=0.3)
+        faults = FaultInjector(random.Random(1))  # noqa: S311  # seeded for reproducibility
+        faults.inject(Reject(500), probability=0.3)
         route = parse_route("GET", "/api/v1/pods", {})
-        return [len(faults.of_request(route)) for _ in range(200)]
+        return [len(faults.for_request(route)) for _ in range(200)]
 
     assert hits() == hits()
     assert 30 < sum(hits()) < 90
 
 
 def test_clear_deactivates_all_faults() -> None:
-    faults = Faults(random.Random(1))  # noqa: S311  # seeded for reproducibility
+    faults = FaultInjector(random.Random(1))  # noqa: S311  # seeded for reproducibility
     route = parse_route("GET", "/api/v1/pods", {})
-    injection = faults.inject(Refuse(500))
+    injection = faults.inject(Reject(500))
     faults.clear()
     injection.remove()
-    assert faults.of_request(route) == []
+    assert faults.for_request(route) == []

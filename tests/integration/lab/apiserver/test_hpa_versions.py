@@ -3,9 +3,9 @@
 import json
 from typing import Any
 
-from controller.lab.apiserver.objects.resources import copied
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import HPA_PATH, hpa
+from controller.lab.apiserver.objects.resources import deep_copy
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import HPA_PATH, hpa
 
 V1_PATH = HPA_PATH.replace("/v2/", "/v1/")
 A = "autoscaling.alpha.kubernetes.io/"
@@ -57,12 +57,12 @@ def v1(name: str, annotations: dict[str, str] | None = None, **spec: Any) -> dic
 
 async def test_v1_moves_other_metrics_to_annotations(client: Client) -> None:
     await client.request("POST", HPA_PATH, hpa(metrics=METRICS, behavior={"scaleDown": {"selectPolicy": "Disabled"}}))
-    shown = await client.get(V1_PATH + "/web")
-    assert shown["spec"]["targetCPUUtilizationPercentage"] == 60
-    assert "metrics" not in shown["spec"]
-    kinds = [metric["type"] for metric in json.loads(shown["metadata"]["annotations"][A + "metrics"])]
+    v1_hpa = await client.get(V1_PATH + "/web")
+    assert v1_hpa["spec"]["targetCPUUtilizationPercentage"] == 60
+    assert "metrics" not in v1_hpa["spec"]
+    kinds = [metric["type"] for metric in json.loads(v1_hpa["metadata"]["annotations"][A + "metrics"])]
     assert kinds == ["Resource", "Pods", "Object", "ContainerResource", "External"]
-    behavior = json.loads(shown["metadata"]["annotations"][A + "behavior"])
+    behavior = json.loads(v1_hpa["metadata"]["annotations"][A + "behavior"])
     assert behavior["ScaleDown"]["SelectPolicy"] == "Disabled"
     assert behavior["ScaleUp"]["Policies"][0] == {"Type": "Pods", "Value": 4, "PeriodSeconds": 15}
 
@@ -70,11 +70,11 @@ async def test_v1_moves_other_metrics_to_annotations(client: Client) -> None:
 async def test_v1_round_trip_only_reorders_cpu_metric(client: Client) -> None:
     await client.request("POST", HPA_PATH, hpa(metrics=METRICS))
     before = await client.get(HPA_PATH + "/web")
-    shown = await client.get(V1_PATH + "/web")
-    answer = await client.request("PUT", V1_PATH + "/web", shown)
-    assert answer.status == 200
+    v1_hpa = await client.get(V1_PATH + "/web")
+    response = await client.request("PUT", V1_PATH + "/web", v1_hpa)
+    assert response.status == 200
     after = await client.get(HPA_PATH + "/web")
-    expected = copied(before)
+    expected = deep_copy(before)
     expected["spec"]["metrics"] = [*METRICS[1:], CPU]
     for ignored in ("resourceVersion", "managedFields", "generation"):
         expected["metadata"].pop(ignored)
@@ -84,12 +84,12 @@ async def test_v1_round_trip_only_reorders_cpu_metric(client: Client) -> None:
 
 async def test_v1_behavior_is_validated_before_defaulting(client: Client) -> None:
     incomplete = {A + "behavior": '{"ScaleUp":{"StabilizationWindowSeconds":5}}'}
-    answer = await client.request("POST", V1_PATH, v1("web", incomplete))
-    assert [cause["field"] for cause in answer.body["details"]["causes"]] == ["spec.behavior.scaleUp.policies"]
+    response = await client.request("POST", V1_PATH, v1("web", incomplete))
+    assert [cause["field"] for cause in response.body["details"]["causes"]] == ["spec.behavior.scaleUp.policies"]
     policy = '{"Type":"Pods","Value":1,"PeriodSeconds":5}'
     complete = {A + "behavior": '{"ScaleUp":{"StabilizationWindowSeconds":5,"Policies":[' + policy + "]}}"}
-    answer = await client.request("POST", V1_PATH, v1("web", complete))
-    assert answer.status == 201
+    response = await client.request("POST", V1_PATH, v1("web", complete))
+    assert response.status == 201
     behavior = (await client.get(HPA_PATH + "/web"))["spec"]["behavior"]
     assert behavior["scaleUp"]["policies"] == [{"type": "Pods", "value": 1, "periodSeconds": 5}]
     assert behavior["scaleDown"]["selectPolicy"] == "Max"
@@ -98,13 +98,13 @@ async def test_v1_behavior_is_validated_before_defaulting(client: Client) -> Non
 async def test_v2_drops_round_trip_annotations(client: Client) -> None:
     manifest = hpa()
     manifest["metadata"]["annotations"] = {A + "metrics": "[]", A + "scale-up-tolerance": "1", "kept": "yes"}
-    answer = await client.request("POST", HPA_PATH, manifest)
-    assert answer.body["metadata"]["annotations"] == {"kept": "yes"}
+    response = await client.request("POST", HPA_PATH, manifest)
+    assert response.body["metadata"]["annotations"] == {"kept": "yes"}
 
 
 async def test_v1_errors_use_v2_field_paths(client: Client) -> None:
-    answer = await client.request("POST", V1_PATH, v1("web", targetCPUUtilizationPercentage=0))
-    fields = [cause["field"] for cause in answer.body["details"]["causes"]]
+    response = await client.request("POST", V1_PATH, v1("web", targetCPUUtilizationPercentage=0))
+    fields = [cause["field"] for cause in response.body["details"]["causes"]]
     assert fields == ["spec.metrics[0].resource.target.averageUtilization"]
 
 
@@ -122,15 +122,15 @@ async def test_status_round_trips_through_v1(client: Client) -> None:
         "conditions": [{"type": "AbleToScale", "status": "True", "lastTransitionTime": None}],
     }
     await client.request("PUT", HPA_PATH + "/web/status", created)
-    shown = await client.get(V1_PATH + "/web")
-    assert shown["status"] == {
+    v1_hpa = await client.get(V1_PATH + "/web")
+    assert v1_hpa["status"] == {
         "currentReplicas": 2,
         "desiredReplicas": 3,
         "currentCPUUtilizationPercentage": 33,
     }
-    assert json.loads(shown["metadata"]["annotations"][A + "conditions"]) == created["status"]["conditions"]
+    assert json.loads(v1_hpa["metadata"]["annotations"][A + "conditions"]) == created["status"]["conditions"]
     before = await client.get(HPA_PATH + "/web")
-    await client.request("PUT", V1_PATH + "/web/status", shown)
+    await client.request("PUT", V1_PATH + "/web/status", v1_hpa)
     assert (await client.get(HPA_PATH + "/web"))["status"] == before["status"]
 
 

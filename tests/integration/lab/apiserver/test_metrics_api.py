@@ -4,8 +4,8 @@ import pytest
 
 from controller.lab.apiserver.server import LabServer
 from controller.lab.metrics_feed import RESOURCE_METRICS, ObjectKey, Sample, Usage
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import pod
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import pod
 
 RESOURCE = "/apis/metrics.k8s.io/v1beta1"
 CUSTOM = "/apis/custom.metrics.k8s.io/v1beta2/namespaces/default"
@@ -21,8 +21,8 @@ def pods(lab: LabServer) -> list[str]:
     return ["a", "b", "c"]
 
 
-def _names(answer: dict[str, Any]) -> list[str]:
-    return [item["metadata"]["name"] for item in answer["items"]]
+def _names(response: dict[str, Any]) -> list[str]:
+    return [item["metadata"]["name"] for item in response["items"]]
 
 
 @pytest.mark.usefixtures("pods")
@@ -45,15 +45,15 @@ async def test_pod_metrics_include_only_existing_pods(lab: LabServer, client: Cl
 async def test_usage_can_override_labels_and_timestamp(lab: LabServer, client: Client) -> None:
     usage = Usage({"app": {"cpu": "1"}}, window="1m0s", timestamp="2026-01-02T03:04:05Z", labels={"x": "y"})
     lab.cluster.metrics.pods["default", "free"] = usage
-    found = await client.get(f"{RESOURCE}/pods", labelSelector="x=y")
-    assert (found["items"][0]["timestamp"], found["items"][0]["window"]) == ("2026-01-02T03:04:05Z", "1m0s")
+    result = await client.get(f"{RESOURCE}/pods", labelSelector="x=y")
+    assert (result["items"][0]["timestamp"], result["items"][0]["window"]) == ("2026-01-02T03:04:05Z", "1m0s")
 
 
 @pytest.mark.usefixtures("pods")
 async def test_get_pod_metrics_and_list_node_metrics(lab: LabServer, client: Client) -> None:
     assert (await client.get(f"{RESOURCE}/namespaces/default/pods/a"))["kind"] == "PodMetrics"
-    answer = await client.request("GET", f"{RESOURCE}/namespaces/default/pods/gone")
-    assert (answer.status, answer.body["details"]["kind"]) == (404, "podmetrics")
+    response = await client.request("GET", f"{RESOURCE}/namespaces/default/pods/gone")
+    assert (response.status, response.body["details"]["kind"]) == (404, "podmetrics")
     lab.cluster.metrics.nodes["n1"] = Usage({"n1": {"cpu": "2"}})
     nodes = await client.get(f"{RESOURCE}/nodes")
     assert [(item["metadata"]["name"], item["usage"]) for item in nodes["items"]] == [("n1", {"cpu": "2"})]
@@ -111,28 +111,28 @@ async def test_custom_metrics_v1beta1_format(lab: LabServer, client: Client) -> 
 
 async def test_namespace_metrics(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.set_custom("load", ObjectKey("namespaces", "", "default"), Sample("7"))
-    found = await client.get(f"{CUSTOM}/metrics/load")
-    assert [(item["describedObject"]["kind"], item["value"]) for item in found["items"]] == [("Namespace", "7")]
+    result = await client.get(f"{CUSTOM}/metrics/load")
+    assert [(item["describedObject"]["kind"], item["value"]) for item in result["items"]] == [("Namespace", "7")]
 
 
 async def test_unknown_custom_metrics_are_not_found(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.set_custom("rps", ObjectKey("pods", "default", "a"))
     assert (await client.get(f"{CUSTOM}/pods/*/rps"))["items"] == []
     for path in ("pods/*/nothing", "services/*/rps", "services/web/rps", "pods/gone/rps", "metrics/nothing"):
-        answer = await client.request("GET", f"{CUSTOM}/{path}")
-        assert (answer.status, answer.body["reason"]) == (404, "NotFound"), path
+        response = await client.request("GET", f"{CUSTOM}/{path}")
+        assert (response.status, response.body["reason"]) == (404, "NotFound"), path
 
 
 async def test_external_metrics(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.set_external(
         "default", "queue", Sample("3", {"name": "x"}, window_s=60), Sample("4", {"name": "y"})
     )
-    found = await client.get(f"{EXTERNAL}/queue")
-    assert [(item["value"], item["metricLabels"]) for item in found["items"]] == [
+    result = await client.get(f"{EXTERNAL}/queue")
+    assert [(item["value"], item["metricLabels"]) for item in result["items"]] == [
         ("3", {"name": "x"}),
         ("4", {"name": "y"}),
     ]
-    assert found["items"][0]["window"] == 60
+    assert result["items"][0]["window"] == 60
     selected = await client.get(f"{EXTERNAL}/queue", labelSelector="name in (y)")
     assert [item["value"] for item in selected["items"]] == ["4"]
     assert (await client.request("GET", f"{EXTERNAL}/nothing")).status == 404
@@ -140,8 +140,8 @@ async def test_external_metrics(lab: LabServer, client: Client) -> None:
 
 async def test_unavailable_api_is_503_and_absent_api_is_404(lab: LabServer, client: Client) -> None:
     lab.cluster.metrics.unavailable.add(RESOURCE_METRICS)
-    answer = await client.request("GET", f"{RESOURCE}/pods")
-    assert (answer.status, answer.body["reason"]) == (503, "ServiceUnavailable")
+    response = await client.request("GET", f"{RESOURCE}/pods")
+    assert (response.status, response.body["reason"]) == (503, "ServiceUnavailable")
     lab.cluster.metrics.absent.add(RESOURCE_METRICS)
     assert (await client.request("GET", f"{RESOURCE}/pods")).status == 404
 

@@ -7,8 +7,8 @@ from controller.lab.apiserver.patching.json_patch import apply_json_patch, apply
 from controller.lab.apiserver.patching.strategic import apply_strategic_patch
 from controller.lab.apiserver.schema.autoscaling import HPA_V2
 from controller.lab.apiserver.schema.workloads import DEPLOYMENT
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, config_map, deployment
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, config_map, deployment
 
 DOCUMENT: dict[str, Any] = {"a": {"b": [1, 2, 3], "c/d": "x", "~": 0}}
 
@@ -140,12 +140,12 @@ def test_missing_merge_key_is_rejected() -> None:
 async def test_patches_over_http(client: Client) -> None:
     await client.request("POST", DEPLOYMENT_PATH, deployment())
     path = DEPLOYMENT_PATH + "/web"
-    answer = await client.patch(path, {"metadata": {"labels": {"a": "b"}}}, "merge-patch+json")
-    assert answer.body["metadata"]["labels"] == {"a": "b"}
-    version = answer.body["metadata"]["resourceVersion"]
+    response = await client.patch(path, {"metadata": {"labels": {"a": "b"}}}, "merge-patch+json")
+    assert response.body["metadata"]["labels"] == {"a": "b"}
+    version = response.body["metadata"]["resourceVersion"]
     container = {"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "app:2"}]}}}}
-    answer = await client.patch(path, container, "strategic-merge-patch+json")
-    assert answer.body["spec"]["template"]["spec"]["containers"][0]["image"] == "app:2"
+    response = await client.patch(path, container, "strategic-merge-patch+json")
+    assert response.body["spec"]["template"]["spec"]["containers"][0]["image"] == "app:2"
     stale = {"metadata": {"resourceVersion": version}, "spec": {"replicas": 9}}
     assert (await client.patch(path, stale, "merge-patch+json")).status == 409
     operations = [{"op": "replace", "path": "/spec/replicas", "value": 3}]
@@ -158,6 +158,6 @@ async def test_patches_over_http(client: Client) -> None:
 
 
 async def test_server_side_apply_is_rejected_with_hint(client: Client) -> None:
-    answer = await client.patch(CONFIG_MAP_PATH + "/a", config_map("a"), "apply-patch+yaml", fieldManager="kubectl")
-    assert answer.status == 400
-    assert "--server-side" in answer.body["message"]
+    response = await client.patch(CONFIG_MAP_PATH + "/a", config_map("a"), "apply-patch+yaml", fieldManager="kubectl")
+    assert response.status == 400
+    assert "--server-side" in response.body["message"]

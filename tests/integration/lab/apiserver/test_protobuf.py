@@ -8,8 +8,8 @@ from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.schema.autoscaling import HPA_V2
 from controller.lab.apiserver.schema.workloads import DEPLOYMENT
 from controller.lab.apiserver.serving.protobuf import PROTOBUF, parse_protobuf
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import HPA_PATH
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import HPA_PATH
 
 
 def varint(number: int) -> bytes:
@@ -111,10 +111,10 @@ def test_custom_resource_does_not_accept_protobuf() -> None:
 
 
 async def test_typed_clients_can_create(client: Client) -> None:
-    answer = await client.request(
+    response = await client.request(
         "POST", HPA_PATH, HPA, {"Content-Type": PROTOBUF, "Accept": f"{PROTOBUF},application/json"}
     )
-    assert answer.status == 201, answer.body
-    assert answer.body["spec"]["maxReplicas"] == 10
-    assert answer.body["spec"]["behavior"]["scaleUp"]["tolerance"] == "50m"
+    assert response.status == 201, response.body
+    assert response.body["spec"]["maxReplicas"] == 10
+    assert response.body["spec"]["behavior"]["scaleUp"]["tolerance"] == "50m"
     assert (await client.get(HPA_PATH + "/web"))["metadata"]["labels"] == {"app": "web", "tier": "x"}

@@ -4,8 +4,8 @@ import pytest
 
 from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import (
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import (
     CONFIG_MAP_PATH,
     DEPLOYMENT_PATH,
     HPA_PATH,
@@ -22,9 +22,9 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
 def _on_node(name: str, node: str, phase: str, **spec: object) -> dict[str, object]:
-    placed = pod(name)
-    placed["spec"] |= {"nodeName": node, **spec}
-    return {**placed, "status": {"phase": phase}}
+    scheduled = pod(name)
+    scheduled["spec"] |= {"nodeName": node, **spec}
+    return {**scheduled, "status": {"phase": phase}}
 
 
 @pytest.mark.parametrize(
@@ -41,12 +41,12 @@ def _on_node(name: str, node: str, phase: str, **spec: object) -> dict[str, obje
 )
 async def test_pods_are_selected_by_fields(selector: str, names: list[str]) -> None:
     cluster = Cluster()
-    for placed in (
+    for scheduled in (
         _on_node("a", "n1", "Pending"),
         _on_node("b", "n1", "Running", hostNetwork=True),
         _on_node("c", "n2", "Running"),
     ):
-        cluster.create("pods", placed, with_status=True)
+        cluster.create("pods", scheduled, with_status=True)
     assert [item["metadata"]["name"] for item in cluster.list("pods", field_selector=selector)] == names
 
 
@@ -63,8 +63,8 @@ async def test_pods_are_selected_by_fields(selector: str, names: list[str]) -> N
     ],
 )
 async def test_malformed_options_are_bad_requests(client: Client, parameters: dict[str, str]) -> None:
-    answer = await client.request("GET", CONFIG_MAP_PATH, parameters=parameters)
-    assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+    response = await client.request("GET", CONFIG_MAP_PATH, parameters=parameters)
+    assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
 @pytest.mark.parametrize(
@@ -77,8 +77,8 @@ async def test_malformed_options_are_bad_requests(client: Client, parameters: di
     ],
 )
 async def test_contradictory_options_are_invalid(client: Client, parameters: dict[str, str]) -> None:
-    answer = await client.request("GET", CONFIG_MAP_PATH, parameters=parameters)
-    assert (answer.status, answer.body["reason"]) == (422, "Invalid")
+    response = await client.request("GET", CONFIG_MAP_PATH, parameters=parameters)
+    assert (response.status, response.body["reason"]) == (422, "Invalid")
 
 
 async def test_version_with_limit_is_exact(lab: LabServer, client: Client) -> None:
@@ -127,10 +127,10 @@ async def test_scale_patch_must_set_missing_replicas(lab: LabServer, client: Cli
     lab.cluster.create(DEFINITIONS, rollout_definition())
     lab.cluster.create("rollouts.example.com", {"metadata": {"name": "web"}, "spec": {}})
     path = "/apis/example.com/v1/namespaces/default/rollouts/web"
-    answer = await client.patch(path + "/scale", {"status": {}}, "merge-patch+json")
-    assert (answer.status, ".spec.replicas" in answer.body["message"]) == (400, True)
-    answer = await client.patch(path + "/scale", {"spec": {"replicas": 2}}, "merge-patch+json")
-    assert (answer.status, answer.body["spec"], answer.body["status"]) == (
+    response = await client.patch(path + "/scale", {"status": {}}, "merge-patch+json")
+    assert (response.status, ".spec.replicas" in response.body["message"]) == (400, True)
+    response = await client.patch(path + "/scale", {"spec": {"replicas": 2}}, "merge-patch+json")
+    assert (response.status, response.body["spec"], response.body["status"]) == (
         200,
         {"replicas": 2},
         {"replicas": 0},
@@ -138,8 +138,8 @@ async def test_scale_patch_must_set_missing_replicas(lab: LabServer, client: Cli
 
 
 async def test_namespace_must_match_path(lab: LabServer, client: Client) -> None:
-    answer = await client.request("POST", POD_PATH, pod("a", "kube-system"))
-    assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+    response = await client.request("POST", POD_PATH, pod("a", "kube-system"))
+    assert (response.status, response.body["reason"]) == (400, "BadRequest")
     node = {"metadata": {"name": "n", "namespace": "default"}}
     assert "namespace" not in (await client.request("POST", "/api/v1/nodes", node)).body["metadata"]
     assert lab.cluster.find("pods", "a") is None

@@ -9,19 +9,19 @@ import pytest
 import yaml
 
 from controller.lab.apiserver.server import LabServer
-from tests.unit.lab.certificates import make_certificate
-from tests.unit.lab.client import WAIT_S, Client
-from tests.unit.lab.objects import CONFIG_MAP_PATH, HPA_PATH, HPAS, POD_PATH, config_map, hpa, pod
+from tests.integration.lab.apiserver.client import TIMEOUT_S, Client
+from tests.support.certificates import make_certificate
+from tests.support.lab.objects import CONFIG_MAP_PATH, HPA_PATH, HPAS, POD_PATH, config_map, hpa, pod
 
 
 async def test_authentication_requires_token() -> None:
     async with LabServer(authenticate=True) as lab, aiohttp.ClientSession() as session:
         client = Client(lab.url, session)
         for headers in ({}, {"Authorization": "Bearer wrong"}, {"Authorization": "Basic x"}):
-            answer = await client.request("GET", HPA_PATH, headers=headers)
-            assert (answer.status, answer.body["reason"]) == (401, "Unauthorized")
-        answer = await client.request("GET", HPA_PATH, headers={"Authorization": f"Bearer {lab.token}"})
-        assert answer.status == 200
+            response = await client.request("GET", HPA_PATH, headers=headers)
+            assert (response.status, response.body["reason"]) == (401, "Unauthorized")
+        response = await client.request("GET", HPA_PATH, headers={"Authorization": f"Bearer {lab.token}"})
+        assert response.status == 200
         assert (await client.request("GET", "/healthz")).status == 200
 
 
@@ -30,7 +30,7 @@ async def test_serves_https(tmp_path: Path) -> None:
     trust = ssl.create_default_context(cafile=certificate.authority)
     async with LabServer(certificate=certificate) as lab, aiohttp.ClientSession() as session:
         assert lab.url.startswith("https://127.0.0.1:")
-        async with asyncio.timeout(WAIT_S), session.get(lab.url + HPA_PATH, ssl=trust) as response:
+        async with asyncio.timeout(TIMEOUT_S), session.get(lab.url + HPA_PATH, ssl=trust) as response:
             assert response.status == 200
         with pytest.raises(aiohttp.ClientConnectorCertificateError):
             await session.get(lab.url + HPA_PATH)
@@ -112,8 +112,8 @@ async def test_restart_resets_connections_and_keeps_objects(lab: LabServer, clie
         with pytest.raises(aiohttp.ClientError):
             await events.next()
     assert lab.url == url
-    found = await client.get(HPA_PATH + "/web")
-    assert found == created
+    result = await client.get(HPA_PATH + "/web")
+    assert result == created
     async with client.watch(HPA_PATH, resourceVersion=created["metadata"]["resourceVersion"]) as events:
         lab.cluster.create(HPAS, hpa("more"))
         assert (await events.next())["object"]["metadata"]["name"] == "more"
@@ -147,8 +147,8 @@ async def test_body_size_is_limited(client: Client) -> None:
 
 async def test_body_media_types(client: Client) -> None:
     manifest = b"metadata: {name: a}\ndata: {day: 2026-01-02}\n"
-    answer = await client.request("POST", CONFIG_MAP_PATH, manifest, {"Content-Type": "application/yaml"})
-    assert answer.body["data"] == {"day": "2026-01-02"}
+    response = await client.request("POST", CONFIG_MAP_PATH, manifest, {"Content-Type": "application/yaml"})
+    assert response.body["data"] == {"day": "2026-01-02"}
     for content_type, body, status in (
         ("text/plain", b"x", 415),
         ("application/json", b"{", 400),
@@ -159,12 +159,12 @@ async def test_body_media_types(client: Client) -> None:
 
 
 async def test_field_validation_modes(client: Client) -> None:
-    wrong = hpa(maxReplica=3)
-    warned = await client.request("POST", HPA_PATH, wrong, parameters={"dryRun": "All"})
+    invalid = hpa(maxReplica=3)
+    warned = await client.request("POST", HPA_PATH, invalid, parameters={"dryRun": "All"})
     assert warned.headers["Warning"] == '299 - "unknown field \\"spec.maxReplica\\""'
-    strict = await client.request("POST", HPA_PATH, wrong, parameters={"fieldValidation": "Strict"})
+    strict = await client.request("POST", HPA_PATH, invalid, parameters={"fieldValidation": "Strict"})
     assert (strict.status, "spec.maxReplica" in strict.body["message"]) == (400, True)
-    ignored = await client.request("POST", HPA_PATH, wrong, parameters={"fieldValidation": "Ignore", "dryRun": "All"})
+    ignored = await client.request("POST", HPA_PATH, invalid, parameters={"fieldValidation": "Ignore", "dryRun": "All"})
     assert (ignored.status, "Warning" in ignored.headers) == (201, False)
 
 
@@ -180,8 +180,8 @@ async def test_name_must_match_path(client: Client) -> None:
 async def test_collections_are_deleted_by_selector(lab: LabServer, client: Client) -> None:
     for name, tier in (("a", "web"), ("b", "db"), ("c", "web")):
         lab.cluster.create("pods", pod(name, tier=tier))
-    answer = await client.request("DELETE", POD_PATH, parameters={"labelSelector": "tier=web"})
-    assert [item["metadata"]["name"] for item in answer.body["items"]] == ["a", "c"]
+    response = await client.request("DELETE", POD_PATH, parameters={"labelSelector": "tier=web"})
+    assert [item["metadata"]["name"] for item in response.body["items"]] == ["a", "c"]
     assert [item["metadata"]["name"] for item in lab.cluster.list("pods")] == ["b"]
 
 
@@ -190,21 +190,21 @@ async def test_delete_options_from_body_or_query(lab: LabServer, client: Client)
     running["spec"]["nodeName"] = "node-1"
     lab.cluster.create("pods", running)
     options = {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 90}
-    answer = await client.request("DELETE", POD_PATH + "/a", options)
-    assert answer.body["metadata"]["deletionGracePeriodSeconds"] == 90
-    answer = await client.request("DELETE", POD_PATH + "/a", parameters={"gracePeriodSeconds": 0})
-    assert (answer.status, lab.cluster.find("pods", "a")) == (200, None)
-    for wrong in ({"propagationPolicy": "Odd"}, {"dryRun": ["Some"]}, {"gracePeriodSeconds": "soon"}):
-        answer = await client.request("DELETE", POD_PATH + "/a", wrong)
-        assert answer.status in (400, 422), wrong
-        assert answer.body["status"] == "Failure"
+    response = await client.request("DELETE", POD_PATH + "/a", options)
+    assert response.body["metadata"]["deletionGracePeriodSeconds"] == 90
+    response = await client.request("DELETE", POD_PATH + "/a", parameters={"gracePeriodSeconds": 0})
+    assert (response.status, lab.cluster.find("pods", "a")) == (200, None)
+    for invalid in ({"propagationPolicy": "Odd"}, {"dryRun": ["Some"]}, {"gracePeriodSeconds": "soon"}):
+        response = await client.request("DELETE", POD_PATH + "/a", invalid)
+        assert response.status in (400, 422), invalid
+        assert response.body["status"] == "Failure"
 
 
 async def test_handler_exception_becomes_500(lab: LabServer, client: Client, caplog: pytest.LogCaptureFixture) -> None:
     # Bypass validation to store an object that the table printer cannot handle.
-    resource = lab.cluster.world.registry.preferred(HPAS).resource
-    lab.cluster.world.store.put(resource, {"metadata": {"name": "broken", "namespace": "default"}})
+    resource = lab.cluster.backend.registry.preferred(HPAS).resource
+    lab.cluster.backend.store.put(resource, {"metadata": {"name": "broken", "namespace": "default"}})
     accept = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
-    answer = await client.request("GET", HPA_PATH, headers=accept)
-    assert (answer.status, answer.body["reason"]) == (500, "InternalError")
+    response = await client.request("GET", HPA_PATH, headers=accept)
+    assert (response.status, response.body["reason"]) == (500, "InternalError")
     assert "lab request failed" in caplog.text

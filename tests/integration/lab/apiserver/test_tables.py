@@ -5,12 +5,12 @@ import pytest
 
 from controller.lab.apiserver.server import LabServer
 from controller.lab.apiserver.serving.durations import human_duration
-from controller.lab.apiserver.serving.hpa_targets import targets
 from controller.lab.apiserver.serving.pod_state import describe_pod
+from controller.lab.apiserver.serving.printers import format_targets
 from controller.lab.clock import DEFAULT_START
 from controller.lab.cluster import Cluster
-from tests.unit.lab.client import Client
-from tests.unit.lab.objects import (
+from tests.integration.lab.apiserver.client import Client
+from tests.support.lab.objects import (
     DEPLOYMENT_PATH,
     DEPLOYMENTS,
     HPA_PATH,
@@ -72,7 +72,7 @@ HITS = _spec("Object", "object", metric={"name": "h"}, target={"type": "Value", 
     ],
 )
 def test_hpa_targets_column(specs: list[Any], statuses: list[Any], text: str) -> None:
-    assert targets(specs, statuses) == text
+    assert format_targets(specs, statuses) == text
 
 
 def _waiting(reason: str, restarts: int = 0) -> dict[str, Any]:
@@ -146,7 +146,7 @@ def _without_age(row: list[Any]) -> list[Any]:
 
 async def test_rows_match_columns_for_every_kind(lab: LabServer, client: Client) -> None:
     _fill(lab.cluster)
-    for endpoint in lab.cluster.world.registry:
+    for endpoint in lab.cluster.backend.registry:
         if "list" not in endpoint.verbs:
             continue
         root = f"/apis/{endpoint.api_version}" if endpoint.group else "/api/v1"
@@ -168,7 +168,7 @@ def _fill(cluster: Cluster) -> None:
         ("statefulsets.apps", deployment()),
         ("replicationcontrollers", {**deployment(), "spec": {"template": deployment()["spec"]["template"]}}),
         (HPAS, hpa()),
-        ("events", {"metadata": {"name": "e"}, "involvedObject": about, "reason": "Told", "message": "m"}),
+        ("events", {"metadata": {"name": "e"}, "involvedObject": about, "reason": "Started", "message": "m"}),
         ("nodes", {"metadata": {"name": "n"}, "status": {"addresses": addresses}}),
         ("services", {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}}),
         ("ingresses.networking.k8s.io", {"metadata": {"name": "i"}}),

@@ -7,22 +7,14 @@ import aiohttp
 import pytest
 
 from controller.lab.apiserver.server import LabServer
-from controller.lab.apiserver.serving.service import WatchSettings
+from controller.lab.apiserver.serving.context import WatchSettings
 from controller.lab.cluster import Cluster
-from tests.unit.lab.client import WAIT_S, Client
-from tests.unit.lab.objects import (
-    CONFIG_MAP_PATH,
-    DEPLOYMENT_PATH,
-    HPA_PATH,
-    POD_PATH,
-    config_map,
-    deployment,
-    pod,
-)
+from tests.integration.lab.apiserver.client import TIMEOUT_S, Client
+from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH, POD_PATH, config_map, deployment, pod
 
 
 @pytest.fixture
-async def impatient() -> AsyncIterator[tuple[LabServer, Client]]:
+async def tuned_server() -> AsyncIterator[tuple[LabServer, Client]]:
     """A server with frequent bookmarks and a short history."""
     settings = WatchSettings(bookmark_interval_s=0.02, expired_as_status=True)
     async with (
@@ -33,9 +25,9 @@ async def impatient() -> AsyncIterator[tuple[LabServer, Client]]:
 
 
 async def test_bookmarks_carry_latest_revision(
-    impatient: tuple[LabServer, Client],
+    tuned_server: tuple[LabServer, Client],
 ) -> None:
-    server, client = impatient
+    server, client = tuned_server
     async with client.watch(HPA_PATH, allowWatchBookmarks="true") as events:
         first = await events.next()
         server.cluster.create("configmaps", config_map("elsewhere"))
@@ -49,18 +41,18 @@ async def test_bookmarks_carry_latest_revision(
     assert second["object"]["spec"] == {"scaleTargetRef": {"kind": "", "name": ""}, "maxReplicas": 0}
 
 
-async def test_bookmarks_are_opt_in(impatient: tuple[LabServer, Client]) -> None:
-    _, client = impatient
+async def test_bookmarks_are_opt_in(tuned_server: tuple[LabServer, Client]) -> None:
+    _, client = tuned_server
     async with client.watch(HPA_PATH, timeoutSeconds=1) as events:
         assert await events.next() is None
 
 
-async def test_expired_version_as_http_status(impatient: tuple[LabServer, Client]) -> None:
-    server, client = impatient
+async def test_expired_version_as_http_status(tuned_server: tuple[LabServer, Client]) -> None:
+    server, client = tuned_server
     for index in range(20):
         server.cluster.create("configmaps", config_map(f"item-{index}"))
-    answer = await client.request("GET", CONFIG_MAP_PATH, parameters={"watch": "1", "resourceVersion": "2"})
-    assert (answer.status, answer.body["reason"]) == (410, "Expired")
+    response = await client.request("GET", CONFIG_MAP_PATH, parameters={"watch": "1", "resourceVersion": "2"})
+    assert (response.status, response.body["reason"]) == (410, "Expired")
 
 
 async def test_expired_version_as_error_event(lab: LabServer, client: Client) -> None:
@@ -78,11 +70,11 @@ async def test_expired_page_returns_new_continue_token(lab: LabServer, client: C
     first = await client.get(CONFIG_MAP_PATH, limit=2)
     lab.cluster.create("configmaps", config_map("item-3-late"))
     lab.cluster.forget_history()
-    answer = await client.request(
+    response = await client.request(
         "GET", CONFIG_MAP_PATH, parameters={"limit": 2, "continue": first["metadata"]["continue"]}
     )
-    assert (answer.status, answer.body["reason"]) == (410, "Expired")
-    rest = await client.get(CONFIG_MAP_PATH, **{"continue": answer.body["metadata"]["continue"]})
+    assert (response.status, response.body["reason"]) == (410, "Expired")
+    rest = await client.get(CONFIG_MAP_PATH, **{"continue": response.body["metadata"]["continue"]})
     assert [item["metadata"]["name"] for item in rest["items"]] == [
         "item-2",
         "item-3",
@@ -93,8 +85,8 @@ async def test_expired_page_returns_new_continue_token(lab: LabServer, client: C
 
 @pytest.mark.parametrize("token", ["x", "e30", "bm9qc29u", "eyJydiI6IngiLCJzdGFydCI6MX0"])
 async def test_malformed_continue_token_is_bad_request(client: Client, token: str) -> None:
-    answer = await client.request("GET", CONFIG_MAP_PATH, parameters={"continue": token})
-    assert (answer.status, answer.body["reason"]) == (400, "BadRequest")
+    response = await client.request("GET", CONFIG_MAP_PATH, parameters={"continue": token})
+    assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
 async def test_lagging_watch_ends_with_410(lab: LabServer, client: Client) -> None:
@@ -139,11 +131,11 @@ async def test_watch_without_initial_events_starts_now(lab: LabServer, client: C
 
 
 async def test_disconnected_watch_is_unsubscribed(lab: LabServer, client: Client) -> None:
-    history = lab.cluster.world.store.history(lab.cluster.world.registry.preferred("configmaps").resource)
+    history = lab.cluster.backend.store.history(lab.cluster.backend.registry.preferred("configmaps").resource)
     async with client.watch(CONFIG_MAP_PATH) as events:
         lab.cluster.create("configmaps", config_map("a"))
         await events.next()
         assert len(history._waiting) == 1
-    async with asyncio.timeout(WAIT_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while history._waiting:  # noqa: ASYNC110 - the server notices when the connection closes
             await asyncio.sleep(0.01)

@@ -40,9 +40,9 @@ class RequestLog:
         """Drop all records."""
         self._records.clear()
 
-    def select(self, wanted: Callable[[RequestRecord], bool]) -> list[RequestRecord]:
+    def select(self, predicate: Callable[[RequestRecord], bool]) -> list[RequestRecord]:
         """Return the requests that satisfy the predicate, oldest first."""
-        return [record for record in self._records if wanted(record)]
+        return [record for record in self._records if predicate(record)]
 
     def __iter__(self) -> Iterator[RequestRecord]:
         return iter(tuple(self._records))

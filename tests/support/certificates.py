@@ -13,10 +13,10 @@ from controller.lab.apiserver.server import ServingCertificate
 _BEGIN, _END = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=UTC)
 
 
-def make_certificate(folder: Path, called: str = "lab", *, encrypted: bool = False) -> ServingCertificate:
+def make_certificate(directory: Path, common_name: str = "lab", *, encrypted: bool = False) -> ServingCertificate:
     """Write a key and a self-signed certificate. Certificates in one trust store need different common names."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, called)])
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
@@ -29,7 +29,7 @@ def make_certificate(folder: Path, called: str = "lab", *, encrypted: bool = Fal
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .sign(key, hashes.SHA256())
     )
-    certificate_path, key_path = folder / "tls.crt", folder / "tls.key"
+    certificate_path, key_path = directory / "tls.crt", directory / "tls.key"
     certificate_path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     key_path.write_bytes(
         key.private_bytes(

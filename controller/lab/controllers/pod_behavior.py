@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.chance import spread
+from controller.lab.rng import jitter
 from controller.lab.units import parse_duration_s
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ _JITTER = 0.2
 _PROBE_DELAY_S = 1.0
 
 
-class Habits(msgspec.Struct, frozen=True):
+class PodBehavior(msgspec.Struct, frozen=True):
     """A pod's delays in seconds, and its simulated failure (one of `TROUBLES`, or empty)."""
 
     start_up_s: float
@@ -33,24 +33,24 @@ class Habits(msgspec.Struct, frozen=True):
     trouble: str = ""
 
 
-def habits(pod: Object, seed: int = 0) -> Habits:
+def parse_behavior(pod: Object, seed: int = 0) -> PodBehavior:
     """Parse a pod's annotations. Raise `ValueError` if one is invalid.
 
     By default a pod starts in about 2 s, is ready after its readiness probe's initial delay, and stops in 1 s.
     """
     annotations = pod["metadata"].get("annotations") or {}
-    found = {"start-up": 2.0, "ready-after": _probe_delay_s(pod["spec"]), "stop-after": 1.0}
-    for name in found:
+    delays_s = {"start-up": 2.0, "ready-after": _probe_delay_s(pod["spec"]), "stop-after": 1.0}
+    for name in delays_s:
         if PREFIX + name in annotations:
             try:
-                found[name] = parse_duration_s(annotations[PREFIX + name])
+                delays_s[name] = parse_duration_s(annotations[PREFIX + name])
             except ValueError as error:
                 raise ValueError(f"annotation {PREFIX}{name}: {error}") from error
     trouble = annotations.get(TROUBLE, "")
     if trouble and trouble not in TROUBLES:
         raise ValueError(f"annotation {TROUBLE}: invalid value {trouble!r}: expected one of {', '.join(TROUBLES)}")
-    start_up_s = spread(found["start-up"], _JITTER, seed, pod["metadata"].get("uid", ""))
-    return Habits(start_up_s, found["ready-after"], found["stop-after"], trouble)
+    start_up_s = jitter(delays_s["start-up"], _JITTER, seed, pod["metadata"].get("uid", ""))
+    return PodBehavior(start_up_s, delays_s["ready-after"], delays_s["stop-after"], trouble)
 
 
 def _probe_delay_s(spec: Object) -> float:
@@ -59,8 +59,8 @@ def _probe_delay_s(spec: Object) -> float:
     return float(max(delays, default=0))
 
 
-def without_habits(pod: Object) -> Object:
+def drop_lab_annotations(pod: Object) -> Object:
     """Return a copy of the pod without the lab's annotations."""
     annotations = pod["metadata"].get("annotations") or {}
-    kept = {key: text for key, text in annotations.items() if not key.startswith(PREFIX)}
-    return {**pod, "metadata": {**pod["metadata"], "annotations": kept}}
+    remaining = {key: text for key, text in annotations.items() if not key.startswith(PREFIX)}
+    return {**pod, "metadata": {**pod["metadata"], "annotations": remaining}}

@@ -10,28 +10,28 @@ import msgspec
 from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import MetricFailure
 from controller.analysis.recording.timeline import format_reasons
-from controller.lab.lab import Happening
+from controller.lab.lab import LabEvent
 
-_KEPT: Final = 200
+_EVENTS_MAX: Final = 200
 _SELECTOR: Final = re.compile(r"\((?:nil|&LabelSelector\{.*\})\)")
 """Matches the selector suffix of upstream's metric descriptions, which is too long to display."""
 
 
-class Seen(msgspec.Struct, frozen=True):
+class SyncView(msgspec.Struct, frozen=True):
     """The displayed fields of a sync. `deciding_metric` is the metric with the highest recommendation."""
 
     key: str
     replicas: int | None
     desired: int | None
     scaled_to: int | None
-    binding: str
+    deciding_metric: str
     why: str
     conditions: dict[str, tuple[str, str, str]]
     metrics: tuple[str, ...]
     error: str | None
 
 
-class Board:
+class Activity:
     """The recent activity of a lab. Views read it or subscribe to it.
 
     Attributes:
@@ -45,37 +45,37 @@ class Board:
 
     def __init__(self, period_s: float) -> None:
         self.period_s = period_s
-        self.explains_at: Callable[[], str] = str
+        self.introspection_address: Callable[[], str] = str
         self.sources = ""
-        self.last: dict[str, Seen] = {}
+        self.last: dict[str, SyncView] = {}
         self.syncs: Counter[str] = Counter()
-        self.happenings: dict[tuple[str, str, str], tuple[Happening, int]] = {}
-        self._listeners: list[Callable[[Seen | Happening], None]] = []
+        self.events: dict[tuple[str, str, str], tuple[LabEvent, int]] = {}
+        self._listeners: list[Callable[[SyncView | LabEvent], None]] = []
 
-    def listen(self, listener: Callable[[Seen | Happening], None]) -> None:
+    def subscribe(self, listener: Callable[[SyncView | LabEvent], None]) -> None:
         """Call `listener` for every later sync and event."""
         self._listeners.append(listener)
 
-    def synced(self, sync: SyncRecord) -> None:
+    def on_sync(self, sync: SyncRecord) -> None:
         """Record a sync of the controller."""
-        seen = _seen(sync)
-        self.last[seen.key] = seen
-        self.syncs[seen.key] += 1
+        sync_view = _to_view(sync)
+        self.last[sync_view.key] = sync_view
+        self.syncs[sync_view.key] += 1
         for listener in self._listeners:
-            listener(seen)
+            listener(sync_view)
 
-    def happened(self, happening: Happening) -> None:
+    def on_event(self, event: LabEvent) -> None:
         """Record an event of the lab."""
-        key = happening.subject, happening.reason, happening.message
-        _, count = self.happenings.pop(key, (happening, 0))
-        self.happenings[key] = happening, count + 1
-        if len(self.happenings) > _KEPT:
-            del self.happenings[next(iter(self.happenings))]
+        key = event.subject, event.reason, event.message
+        _, count = self.events.pop(key, (event, 0))
+        self.events[key] = event, count + 1
+        if len(self.events) > _EVENTS_MAX:
+            del self.events[next(iter(self.events))]
         for listener in self._listeners:
-            listener(happening)
+            listener(event)
 
 
-def _seen(sync: SyncRecord) -> Seen:
+def _to_view(sync: SyncRecord) -> SyncView:
     decision, evaluation = sync.decision, sync.decision.evaluation
     metrics: list[str] = []
     for result in evaluation.results if evaluation is not None else ():
@@ -83,12 +83,12 @@ def _seen(sync: SyncRecord) -> Seen:
             metrics.append(f"failed: {result.error}")
         else:
             metrics.append(f"{_SELECTOR.sub('', result.name)}: recommends {result.replicas}")
-    return Seen(
+    return SyncView(
         key=sync.autoscaler.key,
         replicas=decision.replicas,
         desired=decision.desired,
         scaled_to=sync.result.scaled_to,
-        binding=_SELECTOR.sub("", evaluation.name) if evaluation is not None else "",
+        deciding_metric=_SELECTOR.sub("", evaluation.name) if evaluation is not None else "",
         why=_SELECTOR.sub("", format_reasons(decision)),
         conditions={item.type: (item.status, item.reason, item.message) for item in sync.result.status.conditions},
         metrics=tuple(metrics),

@@ -12,9 +12,9 @@ from controller.lab.apiserver.objects import errors
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from controller.lab.apiserver.faults import Faults
+    from controller.lab.apiserver.faults import FaultInjector
     from controller.lab.apiserver.objects.resources import Endpoint
-    from controller.lab.apiserver.operations.world import World
+    from controller.lab.apiserver.operations.backend import Backend
     from controller.lab.apiserver.serving.route import Route
     from controller.lab.metrics_feed import MetricsFeed
 
@@ -33,17 +33,17 @@ class WatchSettings(msgspec.Struct, frozen=True):
     expired_as_status: bool = False
 
 
-class Service(msgspec.Struct):
+class ServerContext(msgspec.Struct):
     """The dependencies of the request handlers."""
 
-    world: World
+    backend: Backend
     feed: MetricsFeed
-    faults: Faults
+    faults: FaultInjector
     loop_time_s: Callable[[], float]
     watch: WatchSettings
 
 
-class Exchange(msgspec.Struct, frozen=True, eq=False):
+class ApiCall(msgspec.Struct, frozen=True, eq=False):
     """An HTTP request with its parsed route and complete body."""
 
     request: web.BaseRequest
@@ -73,20 +73,20 @@ class Exchange(msgspec.Struct, frozen=True, eq=False):
         return self.query.get("fieldManager") or agent or "unknown"
 
 
-def find_endpoint(service: Service, route: Route) -> Endpoint:
+def find_endpoint(context: ServerContext, route: Route) -> Endpoint:
     """Return the endpoint for a route.
 
     Raises:
         ApiError: 404 for an unknown resource in a built-in API version.
         UnknownPathError: Any other unknown path.
     """
-    registry = service.world.registry
+    registry = context.backend.registry
     endpoint = registry.find(route.group, route.version, route.plural)
     known = endpoint is not None and (not route.subresource or route.subresource in endpoint.subresources)
     known = known and not route.rest
     if endpoint is not None and known and (route.namespace is None or endpoint.resource.namespaced):
         return endpoint
-    if any(not served.resource.custom for served in registry.of(route.group, route.version)):
+    if any(not served.resource.custom for served in registry.list_endpoints(route.group, route.version)):
         raise errors.unknown_resource()
     raise UnknownPathError
 
@@ -113,7 +113,7 @@ def json_response(body: bytes, status: int = 200, warnings: tuple[str, ...] = ()
     return response
 
 
-def number(query: Mapping[str, str], name: str) -> int:
+def parse_int_param(query: Mapping[str, str], name: str) -> int:
     """Parse an integer query parameter, 0 if absent. Raise a 400 `ApiError` if it is invalid."""
     text = query.get(name, "")
     if text and not text.removeprefix("-").isdigit():
@@ -121,7 +121,7 @@ def number(query: Mapping[str, str], name: str) -> int:
     return int(text or 0)
 
 
-def boolean(query: Mapping[str, str], name: str) -> bool | None:
+def parse_bool_param(query: Mapping[str, str], name: str) -> bool | None:
     """Parse a boolean query parameter, None if absent."""
     text = query.get(name)
     return None if text is None else text.lower() in ("true", "1", "")

@@ -52,7 +52,7 @@ def run_in_virtual_time(main: Callable[[], Coroutine[Any, Any, T]]) -> T:
         return runner.run(main())
 
 
-class Hands:
+class ManualClock:
     """A monotonic time source that tests advance by setting `now_s`."""
 
     def __init__(self) -> None:

@@ -164,8 +164,8 @@ def _parse(text: str) -> dict[str, dict[int, str]]:
         if word.endswith(":"):
             fields, number = messages.setdefault(word[:-1], {}), 0
             continue
-        name, _, given = word.partition("=")
-        number = int(given) if given else number + 1
+        name, _, raw = word.partition("=")
+        number = int(raw) if raw else number + 1
         fields[number] = name
     return messages
 

@@ -20,7 +20,7 @@ _SUFFIX_LENGTH = 5
 _GENERATED_MAX = 63
 
 
-class World:
+class Backend:
     """The API server's store, registry, clock and feature gates. See `Cluster` for the arguments."""
 
     def __init__(
@@ -36,7 +36,7 @@ class World:
         self.gates = gates or resolve_gates()
         self.store = Store(clock.monotonic_s, first_revision, history_limit)
         self.registry = Registry()
-        self._random = random.Random(seed)  # noqa: S311  # seeded for reproducibility
+        self._rng = random.Random(seed)  # noqa: S311  # seeded for reproducibility
         for endpoint in builtin.endpoints():
             self.registry.add(endpoint)
 
@@ -47,9 +47,9 @@ class World:
 
     def new_uid(self) -> str:
         """Generate a UID from the seeded random source."""
-        return str(uuid.UUID(int=self._random.getrandbits(128), version=4))
+        return str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
 
     def generated_name(self, prefix: str) -> str:
         """Append five random characters to a `generateName` prefix."""
-        kept = prefix[: _GENERATED_MAX - _SUFFIX_LENGTH]
-        return kept + "".join(self._random.choice(_SUFFIX_ALPHABET) for _ in range(_SUFFIX_LENGTH))
+        base = prefix[: _GENERATED_MAX - _SUFFIX_LENGTH]
+        return base + "".join(self._rng.choice(_SUFFIX_ALPHABET) for _ in range(_SUFFIX_LENGTH))

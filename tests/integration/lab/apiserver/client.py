@@ -10,10 +10,10 @@ from typing import Any
 import aiohttp
 import msgspec
 
-WAIT_S = 120
+TIMEOUT_S = 120
 
 
-class Answer(msgspec.Struct, frozen=True):
+class Response(msgspec.Struct, frozen=True):
     """A response. `body` is decoded if it is JSON."""
 
     status: int
@@ -33,25 +33,25 @@ class Client:
         body: object = None,
         headers: Mapping[str, str] | None = None,
         parameters: Mapping[str, str | int] | None = None,
-    ) -> Answer:
+    ) -> Response:
         sent = {"Content-Type": "application/json", **(headers or {})} if body is not None else headers
         text = body if isinstance(body, bytes) else json.dumps(body).encode()
         data = None if body is None else io.BytesIO(text)
         async with (
-            asyncio.timeout(WAIT_S),
+            asyncio.timeout(TIMEOUT_S),
             self.session.request(method, self._url + path, data=data, headers=sent, params=parameters) as response,
         ):
-            answer = await response.text()
+            result = await response.text()
             is_json = response.headers.get("Content-Type", "").startswith("application/json")
-            return Answer(response.status, json.loads(answer) if is_json else answer, dict(response.headers))
+            return Response(response.status, json.loads(result) if is_json else result, dict(response.headers))
 
     async def get(self, path: str, headers: Mapping[str, str] | None = None, **parameters: str | int) -> Any:
         """GET a path, assert status 200 and return the body."""
-        answer = await self.request("GET", path, headers=headers, parameters=parameters)
-        assert answer.status == 200, answer.body
-        return answer.body
+        result = await self.request("GET", path, headers=headers, parameters=parameters)
+        assert result.status == 200, result.body
+        return result.body
 
-    async def patch(self, path: str, body: object, kind: str, **parameters: str | int) -> Answer:
+    async def patch(self, path: str, body: object, kind: str, **parameters: str | int) -> Response:
         """Send a patch. `kind` is the media subtype, such as `merge-patch+json`."""
         headers = {"Content-Type": f"application/{kind}"}
         return await self.request("PATCH", path, body, headers, parameters)
@@ -73,7 +73,7 @@ class Events:
 
     async def raw(self) -> bytes:
         """Return the next line, or empty bytes at the end of the stream."""
-        async with asyncio.timeout(WAIT_S):
+        async with asyncio.timeout(TIMEOUT_S):
             return await self._stream.readline()
 
     async def next(self) -> Any:

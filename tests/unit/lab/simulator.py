@@ -6,10 +6,10 @@ from typing import Any
 from controller.lab.clock import LabClock
 from controller.lab.cluster import Cluster
 from controller.lab.controllers.kubelet import Kubelet
-from controller.lab.controllers.recorder import Recorder
+from controller.lab.controllers.recorder import EventRecorder
 from controller.lab.controllers.scheduler import make_node
-from controller.lab.controllers.workloads import Workloads
-from tests.unit.lab.hands import Hands
+from controller.lab.controllers.workloads import WorkloadManager
+from tests.support.lab.clock import ManualClock
 
 STEP_S = 0.25
 DEPLOYMENTS = "deployments.apps"
@@ -19,14 +19,14 @@ _STEPS_MAX = 60
 _WAIT_MAX_S = 900
 
 
-class World:
+class Simulator:
     """Steps the workload controllers and the kubelet."""
 
     def __init__(self, *, nodes: int = 3, cpu: str = "32", seed: int = 1) -> None:
-        self.hands = Hands()
-        self.cluster = Cluster(LabClock(self.hands), seed=seed)
-        recorder = Recorder(self.cluster)
-        self.workloads = Workloads(self.cluster, recorder)
+        self.clock = ManualClock()
+        self.cluster = Cluster(LabClock(self.clock), seed=seed)
+        recorder = EventRecorder(self.cluster)
+        self.workloads = WorkloadManager(self.cluster, recorder)
         self.kubelet = Kubelet(self.cluster, recorder, seed)
         for number in range(1, nodes + 1):
             self.cluster.create("nodes", make_node(number, cpu=cpu), with_status=True)
@@ -37,21 +37,21 @@ class World:
                 return
         raise AssertionError(f"still busy after {_STEPS_MAX} rounds without time passing")
 
-    def run(self, seconds: float, look: Callable[[], None] = lambda: None) -> None:
+    def run(self, seconds: float, observe: Callable[[], None] = lambda: None) -> None:
         """Advance time in small steps, calling `observe` after each."""
         for _ in range(round(seconds / STEP_S)):
-            self.hands.now_s += STEP_S
+            self.clock.now_s += STEP_S
             self.step()
-            look()
+            observe()
 
-    def run_until(self, reached: Callable[[], bool], look: Callable[[], None] = lambda: None) -> float:
+    def run_until(self, reached: Callable[[], bool], observe: Callable[[], None] = lambda: None) -> float:
         """Advance time until the condition holds, and return the elapsed seconds."""
-        begin = self.hands.now_s
+        begin = self.clock.now_s
         self.step()
         while not reached():
-            assert self.hands.now_s - begin < _WAIT_MAX_S, "timed out waiting for the condition"
-            self.run(STEP_S, look)
-        return self.hands.now_s - begin
+            assert self.clock.now_s - begin < _WAIT_MAX_S, "timed out waiting for the condition"
+            self.run(STEP_S, observe)
+        return self.clock.now_s - begin
 
     def pods(self, **labels: str) -> list[dict[str, Any]]:
         selector = ",".join(f"{key}={value}" for key, value in labels.items())
@@ -66,8 +66,8 @@ class World:
 
     def reasons(self, name: str) -> list[str]:
         """Return the reasons of an object's Events."""
-        found = self.cluster.list("events", "default", field_selector=f"involvedObject.name={name}")
-        return [event["reason"] for event in found]
+        result = self.cluster.list("events", "default", field_selector=f"involvedObject.name={name}")
+        return [event["reason"] for event in result]
 
 
 def workload(
@@ -94,11 +94,11 @@ def workload(
     }
 
 
-def set_image(world: World, resource: str, name: str, image: str) -> None:
+def set_image(sim: Simulator, resource: str, name: str, image: str) -> None:
     def change(obj: dict[str, Any]) -> None:
         obj["spec"]["template"]["spec"]["containers"][0]["image"] = image
 
-    world.cluster.modify(resource, name, change)
+    sim.cluster.modify(resource, name, change)
 
 
 def conditions(obj: dict[str, Any]) -> dict[str, str]:

@@ -13,22 +13,22 @@ from urllib.parse import unquote
 import msgspec
 from aiohttp import web
 
-from controller.lab.apiserver.faults import Delay, Drop, Garbage, Refuse, RequestFault, Truncate
+from controller.lab.apiserver.faults import Delay, Drop, Garbage, Reject, RequestFault, Truncate
 from controller.lab.apiserver.objects import errors
+from controller.lab.apiserver.request_log import RequestLog, RequestRecord
 from controller.lab.apiserver.serving import discovery, openapi, patches, reads, writes
-from controller.lab.apiserver.serving.metrics_api import read_metrics
-from controller.lab.apiserver.serving.negotiation import accepts_json, clauses
-from controller.lab.apiserver.serving.route import Route, parse_route
-from controller.lab.apiserver.serving.service import (
+from controller.lab.apiserver.serving.context import (
     BODY_MAX_BYTES,
-    Exchange,
-    Service,
+    ApiCall,
+    ServerContext,
     UnknownPathError,
     find_endpoint,
     json_response,
 )
+from controller.lab.apiserver.serving.metrics_api import read_metrics
+from controller.lab.apiserver.serving.negotiation import accepts_json, parse_accept
+from controller.lab.apiserver.serving.route import Route, parse_route
 from controller.lab.apiserver.serving.watches import WatchStream, watch_options
-from controller.lab.request_log import RequestLog, RequestRecord
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,15 +52,15 @@ _READ_METHODS = ("GET", "HEAD")
 _SUBRESOURCE_METHODS = ("GET", "PUT", "PATCH")
 
 
-class Front:
+class RequestHandler:
     """Handles every request to the API server. A `token` of None disables authentication."""
 
-    def __init__(self, service: Service, log: RequestLog, token: str | None, gzip_threshold_bytes: int) -> None:
-        self._service = service
+    def __init__(self, context: ServerContext, log: RequestLog, token: str | None, gzip_threshold_bytes: int) -> None:
+        self._context = context
         self._log = log
         self._token = token
         self._gzip_threshold_bytes = gzip_threshold_bytes
-        self._random = random.Random(0)  # noqa: S311  # only for audit IDs
+        self._rng = random.Random(0)  # noqa: S311  # only for audit IDs
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Handle and log one request, converting any exception to an error response."""
@@ -73,114 +73,116 @@ class Front:
             query=request.rel_url.raw_query_string,
             user_agent=request.headers.get("User-Agent", ""),
             verb=route.verb,
-            arrived_s=self._service.loop_time_s(),
+            arrived_s=self._context.loop_time_s(),
         )
         self._log.append(record)
         try:
-            response = await self._answer(request, route, record)
+            response = await self._respond(request, route, record)
         except errors.ApiError as error:
-            response = _refusal(error)
+            response = _error_response(error)
         except UnknownPathError:
             response = web.Response(status=404, text="404 page not found\n")
         except ConnectionError:
             response = web.Response(status=503)
         except Exception:
             _LOGGER.exception("lab request failed: %s %s", request.method, path)
-            response = _refusal(errors.internal_error("unexpected error in the lab; see the log for the traceback"))
+            response = _error_response(
+                errors.internal_error("unexpected error in the lab; see the log for the traceback")
+            )
         record.status = response.status
         if not response.prepared:
-            response.headers["Audit-Id"] = str(uuid.UUID(int=self._random.getrandbits(128), version=4))
+            response.headers["Audit-Id"] = str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
             response.headers["Cache-Control"] = "no-cache, private"
             self._compress(request, response)
         return response
 
-    async def _answer(self, request: web.BaseRequest, route: Route, record: RequestRecord) -> web.StreamResponse:
+    async def _respond(self, request: web.BaseRequest, route: Route, record: RequestRecord) -> web.StreamResponse:
         self._authenticate(request, route)
         record.body = await _read_body(request)
-        exchange = Exchange(request, route, request.query, record.body)
-        faults = self._service.faults.of_request(route)
+        call = ApiCall(request, route, request.query, record.body)
+        faults = self._context.faults.for_request(route)
         for fault in faults:
             match fault:
                 case Delay():
                     await asyncio.sleep(fault.seconds)
                 case Drop():
-                    _cut(request)
+                    _abort(request)
                     return web.Response(status=503)
-                case Refuse():
-                    raise _refused(fault)
+                case Reject():
+                    raise _injected_error(fault)
                 case Garbage() | Truncate():
                     continue
         if route.verb == "watch" and not route.serves_metrics:
-            return await self._watch(exchange, record, faults)
-        return await _damaged(request, self._dispatch(exchange), faults)
+            return await self._watch(call, record, faults)
+        return await _corrupt_response(request, self._dispatch(call), faults)
 
     def _authenticate(self, request: web.BaseRequest, route: Route) -> None:
         if self._token is None or route.path.startswith(_HEALTH):
             return
-        given = request.headers.get("Authorization", "").removeprefix("Bearer ")
-        if not hmac.compare_digest(given.encode(), self._token.encode()):
+        token = request.headers.get("Authorization", "").removeprefix("Bearer ")
+        if not hmac.compare_digest(token.encode(), self._token.encode()):
             raise errors.unauthorized()
 
-    def _dispatch(self, exchange: Exchange) -> web.Response:
-        route, service = exchange.route, self._service
+    def _dispatch(self, call: ApiCall) -> web.Response:
+        route, context = call.route, self._context
         if not route.plural:
-            return self._document(exchange)
+            return self._serve_non_resource(call)
         if route.serves_metrics:
-            return read_metrics(service, exchange)
-        endpoint = find_endpoint(service, route)
-        method = exchange.request.method
+            return read_metrics(context, call)
+        endpoint = find_endpoint(context, route)
+        method = call.request.method
         handler = _HANDLERS.get((method, bool(route.name)))
         if handler is None or (route.subresource and method not in _SUBRESOURCE_METHODS):
             raise errors.method_not_supported()
-        return handler(service, exchange, endpoint)
+        return handler(context, call, endpoint)
 
-    def _document(self, exchange: Exchange) -> web.Response:
-        service, path = self._service, exchange.route.path.rstrip("/") or "/"
-        if exchange.request.method not in _READ_METHODS:
+    def _serve_non_resource(self, call: ApiCall) -> web.Response:
+        context, path = self._context, call.route.path.rstrip("/") or "/"
+        if call.request.method not in _READ_METHODS:
             raise UnknownPathError
         if path.startswith(_HEALTH):
             return web.Response(text="ok")
         if path == "/version":
-            return json_response(msgspec.json.encode(discovery.version_info(service)))
+            return json_response(msgspec.json.encode(discovery.version_info(context)))
         if path.startswith("/openapi/"):
-            return self._openapi(exchange, path)
-        document = discovery.get_document(service, path)
+            return self._serve_openapi(call, path)
+        document = discovery.get_document(context, path)
         if document is None:
-            raise _unknown_document(service, path)
+            raise _unknown_document(context, path)
         return json_response(msgspec.json.encode(document))
 
-    def _openapi(self, exchange: Exchange, path: str) -> web.Response:
-        if not any(accepts_json(clause) for clause in clauses(exchange.accept)):
+    def _serve_openapi(self, call: ApiCall, path: str) -> web.Response:
+        if not any(accepts_json(clause) for clause in parse_accept(call.accept)):
             raise errors.not_acceptable(("application/json",))
         content = None
         if path == "/openapi/v3":
-            content = openapi.openapi_v3_index(self._service)
+            content = openapi.openapi_v3_index(self._context)
         elif path.startswith("/openapi/v3/"):
-            content = openapi.openapi_v3(self._service, path.removeprefix("/openapi/v3/"))
+            content = openapi.openapi_v3(self._context, path.removeprefix("/openapi/v3/"))
         if content is None:
             raise UnknownPathError
         return json_response(msgspec.json.encode(content))
 
-    async def _watch(self, exchange: Exchange, record: RequestRecord, faults: list[RequestFault]) -> web.StreamResponse:
-        endpoint = find_endpoint(self._service, exchange.route)
-        options = watch_options(self._service, exchange, endpoint)
-        stream = WatchStream(self._service, exchange, endpoint, options)
+    async def _watch(self, call: ApiCall, record: RequestRecord, faults: list[RequestFault]) -> web.StreamResponse:
+        endpoint = find_endpoint(self._context, call.route)
+        options = watch_options(self._context, call, endpoint)
+        stream = WatchStream(self._context, call, endpoint, options)
         try:
             first = stream.start()
         except errors.ApiError as error:
-            if error.reason != "Expired" or self._service.watch.expired_as_status:
+            if error.reason != "Expired" or self._context.watch.expired_as_status:
                 raise
             status = msgspec.json.encode(error.status())
-            response = await _open_stream(exchange.request, record)
+            response = await _open_stream(call.request, record)
             await response.write(b'{"type":"ERROR","object":' + status + b"}\n")
             return response
-        response = await _open_stream(exchange.request, record)
+        response = await _open_stream(call.request, record)
         for fault in faults:
             if isinstance(fault, Garbage):
                 first = [fault.body, *first]
             elif isinstance(fault, Truncate):
                 await response.write(b"".join(first)[: fault.after_bytes])
-                _close(exchange.request)
+                _close(call.request)
                 return response
         await stream.run(response, first)
         return response
@@ -192,11 +194,11 @@ class Front:
             response.enable_compression(web.ContentCoding.gzip)
 
 
-def _unknown_document(service: Service, path: str) -> Exception:
+def _unknown_document(context: ServerContext, path: str) -> Exception:
     """Return the 404 for an unknown path: a Status within built-in groups, plain text elsewhere."""
     match path.split("/"):
         case ["", "apis", group, _] if any(
-            served.group == group and not served.resource.custom for served in service.world.registry
+            served.group == group and not served.resource.custom for served in context.backend.registry
         ):
             return errors.unknown_resource()
         case _:
@@ -221,7 +223,9 @@ async def _open_stream(request: web.BaseRequest, record: RequestRecord) -> web.S
     return response
 
 
-async def _damaged(request: web.BaseRequest, response: web.Response, faults: list[RequestFault]) -> web.StreamResponse:
+async def _corrupt_response(
+    request: web.BaseRequest, response: web.Response, faults: list[RequestFault]
+) -> web.StreamResponse:
     for fault in faults:
         if isinstance(fault, Garbage):
             return web.Response(body=fault.body, content_type="application/json")
@@ -235,7 +239,7 @@ async def _damaged(request: web.BaseRequest, response: web.Response, faults: lis
     return response
 
 
-def _cut(request: web.BaseRequest) -> None:
+def _abort(request: web.BaseRequest) -> None:
     if request.transport is not None:
         request.transport.abort()
 
@@ -245,19 +249,19 @@ def _close(request: web.BaseRequest) -> None:
         request.transport.close()
 
 
-def _refused(fault: Refuse) -> errors.ApiError:
+def _injected_error(fault: Reject) -> errors.ApiError:
     details = {"retryAfterSeconds": fault.retry_after_s} if fault.retry_after_s else {}
     return errors.ApiError(fault.code, _REASONS.get(fault.code, ""), fault.message, details=details)
 
 
-def _refusal(error: errors.ApiError) -> web.Response:
+def _error_response(error: errors.ApiError) -> web.Response:
     response = json_response(msgspec.json.encode(error.status()), error.code)
     if error.retry_after_s:
         response.headers["Retry-After"] = str(error.retry_after_s)
     return response
 
 
-_HANDLERS: dict[tuple[str, bool], Callable[[Service, Exchange, Endpoint], web.Response]] = {
+_HANDLERS: dict[tuple[str, bool], Callable[[ServerContext, ApiCall, Endpoint], web.Response]] = {
     ("GET", True): reads.read_object,
     ("GET", False): reads.read_list,
     ("POST", False): writes.create,

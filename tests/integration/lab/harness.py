@@ -9,9 +9,9 @@ from typing import Final, TypeVar
 
 import structlog
 
-from controller.cli.commands.lab.board import Board
-from controller.cli.commands.lab.options import asked_prometheus, pointed, settings_for
-from controller.cli.commands.lab.runner import LabTime
+from controller.cli.commands.lab.activity import Activity
+from controller.cli.commands.lab.options import build_options, describe_sources, with_prometheus_url
+from controller.cli.commands.lab.runner import LabClockAdapter
 from controller.kube.config import load
 from controller.lab.clock import ScaledLoop
 from controller.lab.lab import Lab
@@ -31,14 +31,14 @@ T = TypeVar("T")
 class Run:
     """A lab with a controller at work in it."""
 
-    def __init__(self, lab: Lab, board: Board, traces: SyncLog) -> None:
+    def __init__(self, lab: Lab, board: Activity, traces: SyncLog) -> None:
         self.lab = lab
         self.board = board
         self.traces = traces
 
     def desired(self) -> dict[str, int]:
         """What every HPA's target is to have now."""
-        return {view.name: view.replicas for view in self.lab.look()}
+        return {view.name: view.replicas for view in self.lab.snapshot()}
 
     async def until(self, reached: Callable[[], bool], what: str) -> None:
         """Wait; the bound is in the lab's time, so a slow machine does not matter."""
@@ -64,16 +64,16 @@ async def running(
     """
     with tempfile.TemporaryDirectory() as folder:
         recordings = Path(folder) / "recordings"
-        settings = settings_for(scenario, (f"--record={recordings}", *flags))
-        board, traces = Board(settings.sync_period_s), SyncLog(settings.decide)
-        lab = Lab(scenario, Path(folder), speed=speed, faults=faults, seed=seed, listener=board.happened)
+        settings = build_options(scenario, (f"--record={recordings}", *flags))
+        board, traces = Activity(settings.sync_period_s), SyncLog(settings.decide)
+        lab = Lab(scenario, Path(folder), speed=speed, faults=faults, seed=seed, listener=board.on_event)
         async with lab:
             access = load(str(lab.kubeconfig), environment={})
-            settings = pointed(settings, lab.prometheus.url)
-            board.sources = asked_prometheus(settings)
-            parts = Components(settings, access, clock=LabTime(lab), observers=(board.synced, traces))
+            settings = with_prometheus_url(settings, lab.prometheus.url)
+            board.sources = describe_sources(settings)
+            parts = Components(settings, access, clock=LabClockAdapter(lab), observers=(board.on_sync, traces))
             app, stop = Manager(parts), asyncio.Event()
-            board.explains_at = parts.server.explains_at
+            board.introspection_address = parts.server.explains_at
             tasks = [asyncio.create_task(app.run(stop)), asyncio.create_task(lab.run())]
             try:
                 yield Run(lab, board, traces)
