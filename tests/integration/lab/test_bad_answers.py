@@ -9,10 +9,10 @@ from typing import Any, Final
 import msgspec
 import pytest
 import structlog
-from tests.integration.lab.harness import Run, in_fast_time, running
-from tests.integration.lab.scenarios import BEGIN, cpu, external, of_deployment, scenario
 
 from controller.metrics.throttled_log import PERIOD_S
+from tests.integration.lab.harness import Run, in_fast_time, running
+from tests.integration.lab.scenarios import BEGIN, cpu, external, of_deployment, scenario
 from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
 from tests.support.raw_server import Received, answer
 

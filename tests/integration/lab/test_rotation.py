@@ -10,11 +10,11 @@ from typing import Any, Final
 
 import pytest
 from cryptography import x509
+
+from controller.lab.apiserver.server import ServingCertificate
 from tests.integration.lab.harness import Run, in_fast_time, running
 from tests.integration.lab.scenarios import external, scenario
 from tests.support.certificates import make_certificate
-
-from controller.lab.apiserver.server import ServingCertificate
 from tests.support.fake_prometheus import FakePrometheus, sample
 from tests.support.raw_server import Received, answer, serving
 from tests.support.tls_server import serving_tls

@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.certificates import make_certificate
 
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.selectors import LabelSelector
 from controller.kube.errors import ConfigurationError
 from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult
 from controller.metrics.http_json import VALUES_MAX, HttpJsonMetricsClient
+from tests.support.certificates import make_certificate
 from tests.support.metrics_clients import deployment_query, external_query, pods_query
 from tests.support.raw_server import RawServer, answer, serving
 from tests.support.tls_server import serving_tls

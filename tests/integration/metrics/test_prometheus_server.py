@@ -10,9 +10,9 @@ from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.server import QUERY_BYTES_MAX, PrometheusServer
 from controller.metrics.prometheus.server_settings import ServerSettings
 from controller.metrics.throttled_log import PERIOD_S, ThrottledLogger
+from tests.support.certificates import make_certificate
 from tests.support.raw_server import Received, answer, serving, silent
 from tests.support.tls_server import serving_tls
-from tests.unit.lab.certificates import make_certificate
 
 EMPTY = answer(b'{"status":"success","data":{"resultType":"vector","result":[]}}')
 
