@@ -13,7 +13,7 @@ from controller.informer.informer import Informer
 from controller.informer.pods import PodStore
 from controller.informer.reflector import Reflector, ReflectorTimeouts
 from controller.informer.store import EventHandler, MultiNamespaceStore, NamespaceStore, ReflectorStore, Store
-from controller.kube.list_watch import Decode, KubeListWatch, list_path, watch_name
+from controller.kube.list_watch import Collection, Decode, KubeListWatch, watch_name
 from controller.kube.rest.client import RestClient
 from controller.kube.retry import WATCH_MAX_S, Random
 from controller.telemetry.families import gauge
@@ -60,7 +60,7 @@ class InformerFactory:
     def add(
         self,
         name: str,
-        path: str,
+        collection: Collection,
         decode: Decode[Any],
         store: S,
         *,
@@ -69,14 +69,16 @@ class InformerFactory:
         fallback: str = "",
         poll_if_forbidden: bool = False,
     ) -> Informer[S]:
-        """Create an informer for the collection at `path`. After `start`, it runs immediately.
+        """Create an informer for a collection. After `start`, it runs immediately.
 
         Set `namespace` if `store` is a `MultiNamespaceStore` shared with the informers of other namespaces.
         See `Reflector` for `fallback` and `poll_if_forbidden`.
         """
         reflector = Reflector(
             name,
-            KubeListWatch(self._client, path, decode, silence_max_s=SOCKET_SILENCE_S, field_selector=field_selector),
+            KubeListWatch(
+                self._client, collection, decode, idle_timeout_s=SOCKET_SILENCE_S, field_selector=field_selector
+            ),
             NamespaceStore(cast("MultiNamespaceStore[Any]", store), namespace) if namespace else store,
             random=self._random,
             monitor=self._monitor,
@@ -151,14 +153,14 @@ class InformerFactory:
         return (
             self.add(
                 watch_name("horizontalpodautoscalers", namespace),
-                list_path("/apis/autoscaling/v2", "horizontalpodautoscalers", namespace),
+                Collection("horizontalpodautoscalers", namespace),
                 partial(decode_watched_autoscaler, known=self.autoscalers.get),
                 self.autoscalers,
                 namespace=namespace,
             ),
             self.add(
                 watch_name("pods", namespace),
-                list_path("/api/v1", "pods", namespace),
+                Collection("pods", namespace),
                 decode_watched_pod,
                 self.pods,
                 namespace=namespace,

@@ -14,7 +14,7 @@ from controller.informer.factory import InformerFactory
 from controller.informer.informer import Informer
 from controller.informer.store import Store
 from controller.kube.discovery import Resource
-from controller.kube.list_watch import list_path, watch_name
+from controller.kube.list_watch import Collection, watch_name
 from controller.kube.scale import WATCHED, ScaleClient
 
 PENDING_WRITES_MAX: Final = 20_000
@@ -70,7 +70,7 @@ class CachedScaleClient:
         if (target.kind, scope) not in self._informers:
             self._informers[target.kind, scope] = self._factory.add(
                 watch_name(resource.plural, scope),
-                list_path(resource.path, resource.plural, scope),
+                Collection(resource.plural, scope),
                 partial(_decode, target.kind),
                 Store[NamedScale](lambda item: f"{item.namespace}/{item.name}"),
                 fallback="scales are read from the API server on every sync",

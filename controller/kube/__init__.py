@@ -1,1 +1,8 @@
-"""The API server over HTTP: what the ports ask for, as requests."""
+"""The Kubernetes API client, built on kubernetes-asyncio. Its upstream counterpart is client-go.
+
+`config` finds the cluster and `rest` sends requests. The other modules build on `rest`: lists and watches, discovery,
+scale and status updates, events, leader election, access reviews and port forwarding.
+
+Importing kubernetes-asyncio takes about half a second. Only `kubeconfig`, `credentials` and `rest.api_client` import
+it, and they are loaded on first use, so offline commands start quickly.
+"""

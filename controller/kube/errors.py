@@ -1,24 +1,29 @@
-"""What an API server, or our own leadership, can have against a request.
+"""Errors of the API client, grouped by what the caller should do next.
 
 ApiError
-├── NotFound          404: the object is gone
-├── Conflict          409: somebody else wrote first, read again
-├── Expired           410: the resource version is too old, list again
-├── Throttled         429: come back later, `retry_after_s` if the server said when
-├── Refused           401, 403: a permission is missing
-│   └── Terminating   403: nothing new is taken in a namespace that is being deleted
-├── Rejected          another 4xx: the request itself is wrong, repeating it is useless
+├── NotFound          404
+├── Conflict          409: read the object again
+├── Expired           410: list again
+├── Throttled         429: retry later
+├── AuthError         401, 403
+│   └── Terminating   403: the namespace is being deleted
+├── ClientError       any other 4xx: do not retry
 ├── ServerFailure     5xx
-└── Unreachable       no answer: connection, TLS, timeout, cut off in the middle
+└── TransportError    no complete response
 
 NotSent
-├── NotLeading        another instance may be writing: nothing may be sent
-└── WriteBlocked       the HPA is not ours to write
+├── NotLeading        this replica does not hold the Lease
+└── WriteBlocked      writes to this HPA are blocked
 """
 
 
 class ApiError(Exception):
-    """An API server did not do what was asked; the text is what it said. `status` is 0 where there was no answer."""
+    """An API request failed.
+
+    Attributes:
+        status: The HTTP status code, or 0 if there was no response.
+        reason: The `reason` of the server's Status object, such as `AlreadyExists`.
+    """
 
     def __init__(self, message: str, status: int = 0, reason: str = "") -> None:
         super().__init__(message)
@@ -27,19 +32,19 @@ class ApiError(Exception):
 
 
 class NotFound(ApiError):
-    """404."""
+    """The object or resource does not exist (404)."""
 
 
 class Conflict(ApiError):
-    """409."""
+    """The object changed since it was read, or already exists (409)."""
 
 
 class Expired(ApiError):
-    """410, or an error event of that kind in a watch."""
+    """The resourceVersion or continue token is too old (410)."""
 
 
 class Throttled(ApiError):
-    """429; `retry_after_s` None: the server did not say when to come back."""
+    """The server is rate limiting (429). `retry_after_s` is the Retry-After header, if present."""
 
     def __init__(self, message: str, retry_after_s: float | None = None) -> None:
         super().__init__(message, 429, "TooManyRequests")
@@ -47,19 +52,19 @@ class Throttled(ApiError):
 
 
 class AuthError(ApiError):
-    """401 or 403."""
+    """The credentials were rejected (401) or the request is forbidden (403)."""
 
 
 class Terminating(AuthError):
-    """403, as the namespace is being deleted: no permission is missing."""
+    """The request is forbidden because the namespace is being deleted."""
 
 
 class ClientError(ApiError):
-    """Another 4xx."""
+    """The request is invalid or its response is too large. Retrying will not help."""
 
 
 class ServerFailure(ApiError):
-    """5xx; `retry_after_s` None: the server did not say when to come back."""
+    """The server returned a 5xx status or a malformed body. `retry_after_s` is the Retry-After header, if present."""
 
     def __init__(self, message: str, status: int, reason: str = "", retry_after_s: float | None = None) -> None:
         super().__init__(message, status, reason)
@@ -67,28 +72,28 @@ class ServerFailure(ApiError):
 
 
 class TransportError(ApiError):
-    """No answer."""
+    """No complete response arrived, for example because of a connection error or a timeout."""
 
 
 class NotSent(Exception):
-    """A write was stopped before it went out, or before it went out again."""
+    """A local check stopped a write or its retry. An earlier attempt may have reached the server."""
 
 
 class NotLeading(NotSent):
-    """The Lease is not (or no longer certainly) ours."""
+    """This replica does not hold the Lease, or did not renew it in time."""
 
 
 class WriteBlocked(NotSent):
-    """The HPA is not, or no longer, ours to write; see WriteGate."""
+    """The `WriteGate` does not allow writes for this HPA."""
 
 
 class ConfigurationError(Exception):
-    """The kubeconfig or the pod's service account cannot be used; the message says which file and what to do."""
+    """A kubeconfig or other configuration is invalid. The message names the file or flag."""
 
 
 class CredentialsError(Exception):
-    """No credentials can be had; the message names the file or plug-in."""
+    """Credentials could not be loaded. The message names the token file or exec plug-in."""
 
 
 class ClusterUnreachable(Exception):
-    """The API server could not be reached at the start; the message names it and says why."""
+    """At startup, the API server did not respond or rejected the credentials."""

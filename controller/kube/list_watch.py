@@ -1,8 +1,10 @@
-"""Lists and watches of one resource, decoded object by object (§20)."""
+"""Lists and watches of one resource, like client-go's `cache.ListWatch`."""
 
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Final, Generic, TypeVar
 
+import msgspec
 import structlog
 
 from controller.api.codec.errors import DecodeError, printable
@@ -10,120 +12,137 @@ from controller.api.codec.objects import Identity, decode_bookmark, decode_ident
 from controller.kube.errors import ServerFailure
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
+from controller.kube.rest.connection import Operation
 from controller.kube.rest.error_mapping import error_from_watch_event
-from controller.kube.rest.urls import path_of
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 
 T = TypeVar("T")
 
 Decode = Callable[[bytes], tuple[T, str]]
-"""Object and resourceVersion from an encoded object; raises DecodeError."""
+"""Decodes JSON into an object and its resourceVersion, or raises DecodeError."""
 
 LIST_TIMEOUT_S: Final = 60.0
+
+# Each resource's API group and kind, as spelled in the names of the generated list methods.
+_RESOURCES: Final = {
+    "configmaps": ("core_v1", "config_map"),
+    "deployments": ("apps_v1", "deployment"),
+    "horizontalpodautoscalers": ("autoscaling_v2", "horizontal_pod_autoscaler"),
+    "leases": ("coordination_v1", "lease"),
+    "pods": ("core_v1", "pod"),
+    "replicasets": ("apps_v1", "replica_set"),
+    "replicationcontrollers": ("core_v1", "replication_controller"),
+    "statefulsets": ("apps_v1", "stateful_set"),
+}
 
 _log = structlog.get_logger(__name__)
 
 
+class Collection(msgspec.Struct, frozen=True):
+    """A built-in resource, such as `pods`, in one namespace or in all ("")."""
+
+    resource: str
+    namespace: str = ""
+
+    def list(self, **options: object) -> Operation:
+        """Build a call of the generated list method. Empty options are omitted."""
+        group, kind = _RESOURCES[self.resource]
+        method = f"list_namespaced_{kind}" if self.namespace else f"list_{kind}_for_all_namespaces"
+        arguments = {name: value for name, value in (options | {"namespace": self.namespace}).items() if value}
+        return lambda api: attrgetter(f"{group}.{method}")(api)(**arguments)
+
+
 class KubeListWatch(Generic[T]):
-    """A ListWatch over HTTP. An object that cannot be decoded is logged and passed over."""
+    """The `ListWatch` for an API server. Objects that cannot be decoded are logged and skipped."""
 
     def __init__(
-        self, client: RestClient, path: str, decode: Decode[T], *, silence_max_s: float, field_selector: str = ""
+        self,
+        client: RestClient,
+        collection: Collection,
+        decode: Decode[T],
+        *,
+        idle_timeout_s: float,
+        field_selector: str = "",
     ) -> None:
-        """`path` is the resource's, of all namespaces or of one. `silence_max_s` bounds reads from a watch's socket."""
-        self._selection = {"fieldSelector": field_selector} if field_selector else {}
         self._client = client
-        self._path = path
+        self._collection = collection
+        self._name = watch_name(collection.resource, collection.namespace)
         self._decode = decode
-        self._silence_max_s = silence_max_s
+        self._idle_timeout_s = idle_timeout_s
+        self._field_selector = field_selector
 
     async def list(self, limit: int, token: str) -> Page[T]:
-        """See ports.ListWatch."""
-        query = {name: str(value) for name, value in (("limit", limit), ("continue", token)) if value} | self._selection
-        body = await self._client.get(self._path, RequestClass.LIST, query=query, timeout_s=LIST_TIMEOUT_S)
+        """Return one page of the collection."""
+        operation = self._collection.list(limit=limit, _continue=token, field_selector=self._field_selector)
+        body = await self._client.call(operation, RequestClass.LIST, timeout_s=LIST_TIMEOUT_S)
         try:
-            decoded = decode_list(body)
+            page = decode_list(body)
         except DecodeError as error:
-            raise ServerFailure(f"{self._path}: the list cannot be decoded: {error}", 200) from error
-        items = [item for raw in decoded.items or () if (item := self._decoded(bytes(raw))) is not None]
-        return Page([item for item, _ in items], decoded.metadata.resource_version, decoded.metadata.continue_ or "")
+            raise ServerFailure(f"{self._name}: the list cannot be decoded: {error}", 200) from error
+        items = [decoded[0] for raw in page.items or () if (decoded := self._decode_or_skip(bytes(raw)))]
+        return Page(items, page.metadata.resource_version, page.metadata.continue_ or "")
 
     async def watch(
-        self, version: str, timeout_s: float, take: Callable[[WatchEvent[T]], None], *, initial: bool
+        self, version: str, timeout_s: float, on_event: Callable[[WatchEvent[T]], None], *, initial: bool
     ) -> None:
-        """See ports.ListWatch."""
-        query = {"watch": "true", "allowWatchBookmarks": "true", "timeoutSeconds": str(int(timeout_s))}
-        query |= self._selection
-        if initial:
-            query |= {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan"}
-        else:
-            query |= {"resourceVersion": version}
+        """Report events until the server ends the watch; see `ListWatch.watch`."""
+        operation = self._collection.list(
+            watch=True,
+            allow_watch_bookmarks=True,
+            timeout_seconds=int(timeout_s),
+            field_selector=self._field_selector,
+            resource_version=version,
+            send_initial_events=initial,
+            resource_version_match="NotOlderThan" if initial else None,
+        )
 
-        def take_line(line: bytes) -> None:
-            event = self._event(line)
+        def on_line(line: bytes) -> None:
+            try:
+                event = self._decode_event(line)
+            except DecodeError as error:
+                raise ServerFailure(f"{self._name}: a watch event cannot be decoded: {error}", 200) from error
             if event is not None:
-                take(event)
+                on_event(event)
 
-        await self._client.stream(self._path, query, self._silence_max_s, lambda: take(Bookmark(version)), take_line)
+        await self._client.watch(operation, self._idle_timeout_s, lambda: on_event(Bookmark(version)), on_line)
 
-    def _event(self, line: bytes) -> WatchEvent[T] | None:
-        """One line of a watch, None if it does not even say which object it adds or changes.
+    def _decode_event(self, line: bytes) -> WatchEvent[T] | None:
+        event = decode_watch_line(line)
+        body = bytes(event.object)
+        match event.type:
+            case "ADDED" | "MODIFIED":
+                if decoded := self._decode_or_skip(body):
+                    return Put(*decoded)
+                # Drop the outdated copy from the cache, as a new list would.
+                identity = _try_decode_identity(body)
+                return Removed(identity.key, identity.resource_version) if identity else None
+            case "DELETED":
+                deleted = decode_identity(body)
+                return Removed(deleted.key, deleted.resource_version)
+            case "BOOKMARK":
+                return Bookmark(*decode_bookmark(body))
+            case "ERROR":
+                raise error_from_watch_event(body)
+            case unknown:
+                raise ServerFailure(f"{self._name}: unknown watch event type {unknown[:40]!r}", 200)
 
-        Raises:
-            ApiError: it is an error, or no event at all.
-        """
-        try:
-            decoded = decode_watch_line(line)
-            body = bytes(decoded.object)
-            match decoded.type:
-                case "BOOKMARK":
-                    version, initial_end = decode_bookmark(body)
-                    return Bookmark(version, initial_end)
-                case "ADDED" | "MODIFIED" | "DELETED" as kind:
-                    item = None if kind == "DELETED" else self._decoded(body)
-                    if item is not None:
-                        return Put(*item)
-                    # What cannot be understood any more is not kept as it was: a list would not show it either.
-                    identity = _identity_in(body)
-                    if identity is not None:
-                        return Removed(identity.key, identity.resource_version)
-                    if kind == "DELETED":
-                        # Only a list can tell whose end it was.
-                        raise ServerFailure(f"{self._path}: it is not said which object was deleted", 200)
-                    return None
-                case "ERROR":
-                    raise error_from_watch_event(body)
-                case unknown:
-                    raise ServerFailure(f"{self._path}: a watch event of the unknown type {unknown[:40]!r}", 200)
-        except DecodeError as error:
-            raise ServerFailure(f"{self._path}: a watch line cannot be decoded: {error}", 200) from error
-
-    def _decoded(self, body: bytes) -> tuple[T, str] | None:
+    def _decode_or_skip(self, body: bytes) -> tuple[T, str] | None:
         try:
             return self._decode(body)
         except DecodeError as error:
-            _log.warning(
-                "an object cannot be decoded and is not kept",
-                path=self._path,
-                object=None if (identity := _identity_in(body)) is None else printable(identity.key),
-                error=str(error),
-            )
+            identity = _try_decode_identity(body)
+            key = printable(identity.key) if identity else None
+            _log.warning("skipping an object that cannot be decoded", resource=self._name, object=key, error=str(error))
             return None
 
 
-def _identity_in(body: bytes) -> Identity | None:
-    """Whose body it is, if it says at least that."""
+def _try_decode_identity(body: bytes) -> Identity | None:
     try:
         return decode_identity(body)
     except DecodeError:
         return None
 
 
-def list_path(group_path: str, plural: str, namespace: str) -> str:
-    """Where a resource is listed, in one namespace or, if that is empty, in all."""
-    return f"{group_path}{path_of('namespaces', namespace)}/{plural}" if namespace else f"{group_path}/{plural}"
-
-
-def watch_name(plural: str, namespace: str) -> str:
-    """What a watch is called in logs and metrics."""
-    return f"{plural} in {namespace}" if namespace else plural
+def watch_name(resource: str, namespace: str) -> str:
+    """Return the name of a watch in logs and metrics."""
+    return f"{resource} in {namespace}" if namespace else resource

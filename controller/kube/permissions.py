@@ -1,6 +1,6 @@
-"""What to do about a permission that is missing: which value of the Helm chart grants it.
+"""Hints that name the Helm value which grants a missing RBAC permission.
 
-`charts/hpa-controller/files/permissions.yaml` is the list of all permissions; a test holds this one against it.
+A test compares these tables with `charts/hpa-controller/files/permissions.yaml`.
 """
 
 import re
@@ -22,34 +22,19 @@ _VALUES: Final[dict[tuple[str, str], str]] = {
     ("authentication.k8s.io", "tokenreviews"): "metrics.secure",
     ("authorization.k8s.io", "subjectaccessreviews"): "metrics.secure",
 }
-"""The features with rights of their own; all others come with `rbac.create` alone."""
+"""The Helm value for each optional permission, by API group and resource."""
 
-_READING: Final[dict[tuple[str, str], str]] = {("", "configmaps"): "modesConfigMap"}
-"""Where another feature has the rights to list and watch."""
-
-_ALWAYS: Final = "rbac.create"
-
-
-def granting(verb: str, group: str, resource: str) -> str:
-    """The chart's value on which it hangs whether the chart grants access to a resource."""
-    if verb in ("list", "watch") and (group, resource) in _READING:
-        return _READING[group, resource]
-    return _VALUES.get((group, resource)) or _VALUES.get((group, "*")) or _ALWAYS
+_WATCH_VALUES: Final[dict[tuple[str, str], str]] = {("", "configmaps"): "modesConfigMap"}
+"""Overrides for the list and watch verbs."""
 
 
 def rbac_hint(message: str) -> str:
-    """What to add to the server's refusal of the controller's account; empty if it is about nothing known.
-
-    The refusal names verb and resource.
-    """
-    found = _FORBIDDEN.search(message)
-    if found is None:
+    """Return a hint to append to an RBAC denial, or "" for any other message."""
+    denial = _FORBIDDEN.search(message)
+    if denial is None:
         return ""
-    value = granting(found["verb"], found["group"], found["resource"])
-    others = "" if value == _ALWAYS else f" and the right value of {value}"
-    return f" (the Helm chart grants it with rbac.create=true{others})"
-
-
-def no_advice(_: str) -> str:
-    """Nothing: the chart does not grant what the account of whoever types a command lacks."""
-    return ""
+    verb, group, resource = denial.group("verb", "group", "resource")
+    values = _VALUES | _WATCH_VALUES if verb in ("list", "watch") else _VALUES
+    value = values.get((group, resource)) or values.get((group, "*"))
+    suffix = f", depending on the value {value}" if value else ""
+    return f" (the Helm chart grants it with rbac.create=true{suffix})"

@@ -1,199 +1,132 @@
-"""HTTP to a port of a pod, through the API server: the `portforward` subresource over a WebSocket.
+"""HTTP requests to a pod through the `portforward` subresource, without opening a local port.
 
-The kubelet speaks `v4.channel.k8s.io`: one message is a channel number and bytes; channel 0 carries data, channel 1
-errors, and the first two bytes on each are the port. No local port is opened.
+In the `v4.channel.k8s.io` WebSocket protocol, the first byte of a message selects the channel: 0 for data and 1 for
+errors. Each channel starts with the two-byte port number.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator
+import re
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 import aiohttp
 import msgspec
-from yarl import URL
 
-from controller.kube.errors import CredentialsError, ServerFailure, TransportError
+from controller.kube.errors import ServerFailure, TransportError
 from controller.kube.rest.connection import Connection
-from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_from_response, to_transport_error
-from controller.kube.rest.sessions import CertificatesError
+from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.urls import path_of
 
 PROTOCOL: Final = "v4.channel.k8s.io"
-ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 64 * 1024 * 1024
 HANDSHAKE_S: Final = 30.0
-"""How long the API server may take to open the port: it answers at once, unless the node is gone."""
 
-_DATA: Final = 0
-_ERROR: Final = 1
+_DATA_CHANNEL: Final = b"\x00"
+_ERROR_CHANNEL: Final = b"\x01"
 _PORT_BYTES: Final = 2
 _HEADER_END: Final = b"\r\n\r\n"
-_ENDED: Final = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
+_HEADER_BYTES_MAX: Final = 64 * 1024
+_CLOSED: Final = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
 
 
 class PodPort(msgspec.Struct, frozen=True):
-    """A port of a pod."""
+    """The target of a port-forward."""
 
     namespace: str
     pod: str
     port: int
 
     def __str__(self) -> str:
-        """`pod kube-system/web-0, port 8082`."""
+        """Format as `pod kube-system/web-0, port 8082`."""
         return f"pod {self.namespace}/{self.pod}, port {self.port}"
 
 
-async def get(connection: Connection, door: PodPort, path: str, timeout_s: float) -> tuple[int, bytes]:
-    """Status and body of what the pod answers to `GET path`; `path` is percent-encoded.
+async def get(connection: Connection, target: PodPort, path: str, timeout_s: float) -> tuple[int, bytes]:
+    """GET a percent-encoded path from the pod, and return the status code and body.
 
     Raises:
-        ApiError: the API server refused the forwarding, or the pod does not answer there.
+        ApiError: The port-forward was rejected, or the pod did not send a complete response in time.
     """
+    body = bytearray()
     try:
-        async with asyncio.timeout(timeout_s):
-            return await _forwarded(connection, door, path)
+        async with asyncio.timeout(timeout_s), stream(connection, target, path, None) as (status, chunks):
+            async for chunk in chunks:
+                body += chunk
+                if len(body) > RESPONSE_BYTES_MAX:
+                    raise ServerFailure(f"{target}: the response is larger than {RESPONSE_BYTES_MAX} bytes", 0)
     except TimeoutError as error:
-        raise TransportError(f"{door} did not answer within {timeout_s:g} s") from error
+        raise TransportError(f"{target}: request timed out after {timeout_s:g} s") from error
+    return status, bytes(body)
 
 
 @asynccontextmanager
 async def stream(
-    connection: Connection, door: PodPort, path: str, silence_s: float
+    connection: Connection, target: PodPort, path: str, idle_timeout_s: float | None
 ) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
-    """Status of what the pod answers to `GET path`, and its body piece by piece as it comes, until the pod closes it.
+    """GET a percent-encoded path from the pod, and yield the status code and an iterator over the body.
 
     Raises:
-        ApiError: the API server refused the forwarding, the pod does not answer there, or was silent for too long.
+        ApiError: The port-forward was rejected or interrupted, or no data arrived for `idle_timeout_s`.
     """
-    async with _opened(connection, door) as socket:
-        pieces = _pieces(await _asked(socket, door, path), door, silence_s)
-        answer = b""
-        while _HEADER_END not in answer:
-            piece = await anext(pieces, b"")
-            if not piece:
-                break
-            answer += piece
-        status, begun = _parsed(answer, door, whole=False)
-        yield status, _joined(begun, pieces)
+    url = path_of("api", "v1", "namespaces", target.namespace, "pods", target.pod, "portforward")
+    async with connection.acquire() as (api, credentials):
+        try:
+            async with asyncio.timeout(HANDSHAKE_S):
+                socket = await api.open_websocket(f"{url}?ports={target.port}", PROTOCOL, credentials.authorization)
+        except aiohttp.WSServerHandshakeError as error:
+            raise error_from_response(error.status, error.headers or {}, b"") from error
+        async with socket:
+            # HTTP/1.0 rules out chunked encoding and keep-alive.
+            request = f"GET {path} HTTP/1.0\r\nHost: {target.pod}\r\nAccept: application/json\r\n\r\n"
+            with suppress(ConnectionResetError):  # The kubelet's reason for closing is still readable.
+                await socket.send_bytes(_DATA_CHANNEL + request.encode("ascii"))
+            yield await _parse_response(_read_data_channel(socket, target, idle_timeout_s), target)
 
 
-async def _joined(begun: bytes, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    if begun:
-        yield begun
-    async for piece in pieces:
-        yield piece
+async def _parse_response(chunks: AsyncIterator[bytes], target: PodPort) -> tuple[int, AsyncIterator[bytes]]:
+    received = b""
+    while _HEADER_END not in received and len(received) < _HEADER_BYTES_MAX and (chunk := await anext(chunks, b"")):
+        received += chunk
+    head, separator, body_start = received.partition(_HEADER_END)
+    status = re.match(rb"HTTP/\S+ (\d{3})\b", head)
+    if not separator or status is None:
+        raise ServerFailure(f"{target}: the response is not HTTP", 0)
+    length = re.search(rb"(?i)\r\ncontent-length:\s*(\d{1,18})", head)
+
+    async def read_body() -> AsyncIterator[bytes]:
+        size = len(body_start)
+        if body_start:
+            yield body_start
+        while (length is None or size < int(length[1])) and (data := await anext(chunks, b"")):
+            size += len(data)
+            yield data
+        if length is not None and size < int(length[1]):
+            raise TransportError(f"{target}: the connection closed before the response was complete")
+
+    return int(status[1]), read_body()
 
 
-async def _forwarded(connection: Connection, door: PodPort, path: str) -> tuple[int, bytes]:
-    async with _opened(connection, door) as socket:
-        return await _exchange(await _asked(socket, door, path), door)
-
-
-@asynccontextmanager
-async def _opened(connection: Connection, door: PodPort) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
-    """The forwarded port."""
-    access = connection.access
-    try:
-        credentials = await connection.credentials()
-        headers = list(access.headers)
-        if credentials.authorization is not None:
-            headers.append(("Authorization", credentials.authorization))
-        place = path_of("api", "v1", "namespaces", door.namespace, "pods", door.pod, "portforward")
-        async with await connection.session(credentials) as http:
-            try:
-                async with asyncio.timeout(HANDSHAKE_S):
-                    socket = await http.session.ws_connect(
-                        URL(f"{access.server}{place}?ports={door.port}", encoded=True),
-                        protocols=(PROTOCOL,),
-                        headers=headers,
-                        proxy=access.proxy,
-                        server_hostname=access.server_name,
-                        max_msg_size=ANSWER_BYTES_MAX,
-                    )
-            except aiohttp.WSServerHandshakeError as error:
-                raise error_from_response(error.status, error.headers or {}, b"") from error
-            async with socket:
-                yield socket
-    except (CredentialsError, CertificatesError) as error:
-        raise TransportError(str(error)) from error
-    except TRANSPORT_ERRORS as error:
-        raise to_transport_error(error) from error
-
-
-async def _asked(socket: aiohttp.ClientWebSocketResponse, door: PodPort, path: str) -> aiohttp.ClientWebSocketResponse:
-    """The socket after one request; HTTP/1.0, so that the answer is neither chunked nor followed by another one."""
-    request = f"GET {path} HTTP/1.0\r\nHost: {door.pod}\r\nAccept: application/json\r\n\r\n"
-    # Where the kubelet has given up already, what it said about that is still to be read.
-    with suppress(ConnectionResetError):
-        await socket.send_bytes(bytes((_DATA,)) + request.encode("ascii"))
-    return socket
-
-
-async def _exchange(socket: aiohttp.ClientWebSocketResponse, door: PodPort) -> tuple[int, bytes]:
-    """The whole answer."""
-    received, whole_bytes = bytearray(), None
-    async for piece in _pieces(socket, door, None):
-        received += piece
-        if len(received) > ANSWER_BYTES_MAX:
-            raise ServerFailure(f"{door}: the answer is larger than {ANSWER_BYTES_MAX} bytes", 0)
-        if whole_bytes is None:
-            whole_bytes = _whole_bytes(received)
-        if whole_bytes is not None and len(received) >= whole_bytes:
-            break
-    return _parsed(bytes(received), door)
-
-
-async def _pieces(
-    socket: aiohttp.ClientWebSocketResponse, door: PodPort, silence_s: float | None
-) -> AsyncGenerator[bytes, None]:
-    """What comes on the data channel, without the port before it, until the other side closes.
-
-    Raises:
-        ServerFailure: the other channel tells of an error, or the forwarding broke off.
-        Unreachable: nothing came for so long (None: however long it takes).
-    """
-    port_left, said = _PORT_BYTES, bytearray()
+async def _read_data_channel(
+    socket: aiohttp.ClientWebSocketResponse, target: PodPort, idle_timeout_s: float | None
+) -> AsyncIterator[bytes]:
+    """Yield data until the socket closes. Raise a message on the error channel as ServerFailure."""
+    skip_bytes, errors = _PORT_BYTES, b""
     while True:
         try:
-            message = await socket.receive(silence_s)
+            message = await socket.receive(idle_timeout_s)
         except TimeoutError as error:
-            raise TransportError(f"{door} has been silent for {silence_s:g} s") from error
-        if message.type in _ENDED:
+            raise TransportError(f"{target} sent no data for {idle_timeout_s:g} s") from error
+        if message.type in _CLOSED:
             return
         if message.type is not aiohttp.WSMsgType.BINARY:
-            raise ServerFailure(f"{door}: the forwarding broke off: {message.data}", 0)
+            raise ServerFailure(f"{target}: the port-forward failed: {message.data}", 0)
         channel, data = message.data[:1], message.data[1:]
-        if channel == bytes((_ERROR,)):
-            said += data
-            if len(said) > _PORT_BYTES:
-                raise ServerFailure(" ".join(said[_PORT_BYTES:].decode(errors="replace").split()), 0)
-        elif channel == bytes((_DATA,)):
-            port_left, data = max(0, port_left - len(data)), data[port_left:]
+        if channel == _ERROR_CHANNEL:
+            errors += data
+            if len(errors) > _PORT_BYTES:
+                raise ServerFailure(" ".join(errors[_PORT_BYTES:].decode(errors="replace").split()), 0)
+        elif channel == _DATA_CHANNEL:
+            skip_bytes, data = max(0, skip_bytes - len(data)), data[skip_bytes:]
             if data:
                 yield data
-
-
-def _whole_bytes(begun: bytearray) -> int | None:
-    """How long an answer will be, by its Content-Length; None while, or if, it does not say."""
-    end = begun.find(_HEADER_END)
-    length = None if end < 0 else _length(bytes(begun[:end]))
-    return None if length is None else end + len(_HEADER_END) + length
-
-
-def _length(head: bytes) -> int | None:
-    for line in head.split(b"\r\n")[1:]:
-        name, _, value = line.partition(b":")
-        if name.strip().lower() == b"content-length" and value.strip().isdigit():
-            return int(value)
-    return None
-
-
-def _parsed(answer: bytes, door: PodPort, *, whole: bool = True) -> tuple[int, bytes]:
-    head, end, body = answer.partition(_HEADER_END)
-    words = head.split(b"\r\n", 1)[0].split(b" ", 2)
-    if not end or len(words) < 2 or not words[0].startswith(b"HTTP/") or not words[1].isdigit():  # noqa: PLR2004 - protocol and status
-        raise ServerFailure(f"{door}: what answers there does not speak HTTP", 0)
-    length = _length(head)
-    if whole and length is not None and len(body) < length:
-        raise TransportError(f"{door}: the connection was closed before the answer was complete")
-    return int(words[1]), body if length is None else body[:length]

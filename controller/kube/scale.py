@@ -21,7 +21,7 @@ WATCHED: Final[dict[tuple[str, str], Resource]] = {
     ("apps", "StatefulSet"): Resource("apps", "v1", "statefulsets"),
     ("", "ReplicationController"): Resource("", "v1", "replicationcontrollers"),
 }
-"""Kinds that every cluster serves under these names, and whose scale follows from the object itself."""
+"""The built-in workload kinds. They need no discovery, and an informer can derive their scale from the object."""
 
 
 class ScaleClient:
@@ -38,16 +38,16 @@ class ScaleClient:
         except ValueError as error:
             return ScaleFailure(f"invalid scale target reference: {error}", "spec")
         try:
-            resources = await self._resources(group, target.kind)
+            resources = await self._resolve(group, target.kind)
         except ApiError as error:
             return ScaleFailure(f"unable to determine resource for scale target: {error}")
-        problem = ""
+        first_error = ""
         for resource in resources:
             try:
                 return await self._get(namespace, target.name, resource)
             except ApiError as error:
-                problem = problem or str(error)
-        return ScaleFailure(problem or "unrecognized resource")
+                first_error = first_error or str(error)
+        return ScaleFailure(first_error or "unrecognized resource")
 
     async def update(
         self, namespace: str, target: Reference, scale: Scale, replicas: int, may_send: Callable[[], None]
@@ -60,47 +60,44 @@ class ScaleClient:
             NotSent: The Lease check or `may_send` stopped the request.
         """
         group = group_of(target.api_version)
-        first: ApiError | None = None
-        for resource in await self._resources(group, target.kind):
+        first_error: ApiError | None = None
+        for resource in await self._resolve(group, target.kind):
             body = msgspec.json.encode(
                 serialize_scale(
                     resource.scale_api_version, resource.scale_kind, namespace, target.name, scale, replicas
                 )
             )
             try:
-                answer = await self._client.write(
+                response = await self._client.write(
                     "PUT",
                     _path(namespace, target.name, resource),
-                    RequestClass.SCALE,
+                    RequestClass.SCALE_WRITE,
                     body,
                     may_send=may_send,
                 )
             except NotFound as error:
-                first = first or error
+                first_error = first_error or error
                 continue
             try:
-                return decode_scale(answer).version
+                return decode_scale(response).version
             except DecodeError:
                 return ""
-        try:
-            raise first or ApiError("unrecognized resource")
-        finally:
-            del first  # its traceback keeps this frame
+        raise first_error or ApiError("unrecognized resource")
 
-    async def _resources(self, group: str, kind: str) -> list[Resource]:
-        watched = WATCHED.get((group, kind))
-        return [watched] if watched is not None else await self._discovery.resources(group, kind)
+    async def _resolve(self, group: str, kind: str) -> list[Resource]:
+        builtin = WATCHED.get((group, kind))
+        return [builtin] if builtin is not None else await self._discovery.resources(group, kind)
 
     async def _get(self, namespace: str, name: str, resource: Resource) -> Scale:
-        traffic = RequestClass.SCALE if resource in WATCHED.values() else RequestClass.CUSTOM_SCALE
+        request_class = RequestClass.SCALE if resource in WATCHED.values() else RequestClass.CUSTOM_SCALE
         try:
-            body = await self._client.get(_path(namespace, name, resource), traffic)
+            body = await self._client.get(_path(namespace, name, resource), request_class)
         except NotFound as error:
             if resource.scalable:
                 raise
-            # All that the server says is that it could not find the requested resource.
-            text = f"{resource.qualified} cannot be scaled: they have no scale subresource"
-            raise NotFound(text, error.status, error.reason) from error
+            # The server's generic 404 would suggest that the object is missing.
+            message = f"{resource.qualified} cannot be scaled: the resource has no scale subresource"
+            raise NotFound(message, error.status, error.reason) from error
         try:
             return decode_scale(body)
         except DecodeError as error:
@@ -108,11 +105,7 @@ class ScaleClient:
 
 
 def group_of(api_version: str) -> str:
-    """The group of an apiVersion; the core group is empty (§4.1).
-
-    Raises:
-        ValueError: more than one slash.
-    """
+    """Return the group of an apiVersion, or "" for the core group. Raises ValueError if it has several slashes."""
     match api_version.count("/"):
         case 0:
             return ""

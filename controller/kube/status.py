@@ -1,10 +1,6 @@
-"""Status writes of HPAs (§14.5).
-
-The API server takes an object's metadata from the request, so the metadata that was read is sent back byte by byte.
-"""
+"""Updates of the HPA status subresource."""
 
 from collections.abc import Callable
-from typing import Final
 
 import msgspec
 
@@ -13,30 +9,44 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
-from controller.kube.rest.urls import path_of
+from controller.kube.rest.error_mapping import decode_response
 
-_NAMESPACES: Final = path_of("apis", "autoscaling", "v2", "namespaces")
+
+class _Metadata(msgspec.Struct, rename="camel"):
+    resource_version: str = ""
+
+
+class _Response(msgspec.Struct):
+    metadata: _Metadata = msgspec.field(default_factory=_Metadata)
 
 
 class KubeStatusWriter:
-    """The port `StatusWriter` over HTTP."""
+    """A client for the HPA status subresource, like client-go's `UpdateStatus`."""
 
     def __init__(self, client: RestClient) -> None:
         self._client = client
 
-    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> None:
-        """See ports.StatusWriter. The spec is left out: the server keeps its own."""
-        path = _NAMESPACES + path_of(autoscaler.namespace, "horizontalpodautoscalers", autoscaler.name, "status")
-        encoded = msgspec.json.encode(serialize_status(status))
-        await self._client.write("PUT", path, RequestClass.STATUS, _body(autoscaler, encoded), may_send=may_send)
+    async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
+        """Replace the HPA's status and return its new resourceVersion.
 
-
-def _body(autoscaler: HorizontalPodAutoscaler, status: bytes) -> bytes:
-    """As a text: a request that waits for its place keeps nothing else."""
-    written = {
-        "apiVersion": "autoscaling/v2",
-        "kind": "HorizontalPodAutoscaler",
-        "metadata": msgspec.Raw(autoscaler.metadata),
-        "status": msgspec.Raw(status),
-    }
-    return msgspec.json.encode(written)
+        Raises:
+            ApiError: The update failed. Conflict means that the HPA changed since it was read.
+            NotSent: The Lease check or `may_send` stopped the write.
+        """
+        body = msgspec.json.encode(
+            {
+                "apiVersion": "autoscaling/v2",
+                "kind": "HorizontalPodAutoscaler",
+                # The server ignores the spec of a status update but stores its metadata, so send that back unchanged.
+                "metadata": msgspec.Raw(autoscaler.metadata),
+                "status": serialize_status(status),
+            }
+        )
+        response = await self._client.call(
+            lambda api: api.autoscaling_v2.replace_namespaced_horizontal_pod_autoscaler_status(
+                autoscaler.name, autoscaler.namespace, body
+            ),
+            RequestClass.STATUS,
+            may_send=may_send,
+        )
+        return decode_response(response, _Response, "the updated HPA").metadata.resource_version

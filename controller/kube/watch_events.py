@@ -1,4 +1,4 @@
-"""Lists and watches (§20)."""
+"""The interface between reflectors and the API server, like client-go's `watch.Event` and `ListerWatcher`."""
 
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
@@ -9,7 +9,7 @@ T = TypeVar("T")
 
 
 class Page(msgspec.Struct, Generic[T]):
-    """A part of a list. `token` is empty on the last part; `version` is the list's resourceVersion."""
+    """One page of a list, with the list's resourceVersion and a continue token that is empty on the last page."""
 
     items: list[T]
     version: str
@@ -17,21 +17,21 @@ class Page(msgspec.Struct, Generic[T]):
 
 
 class Put(msgspec.Struct, Generic[T]):
-    """An object was added or changed."""
+    """An ADDED or MODIFIED event."""
 
     item: T
     version: str
 
 
 class Removed(msgspec.Struct):
-    """The object with this key, `namespace/name`, is gone, or has become something that cannot be understood."""
+    """The object with this `namespace/name` key was deleted or can no longer be decoded."""
 
     key: str
     version: str
 
 
 class Bookmark(msgspec.Struct):
-    """Nothing changed up to this version; `initial_end`: everything that existed at first has now been sent (§20.2)."""
+    """A BOOKMARK event. `initial_end` marks the end of a streaming list's initial events."""
 
     version: str
     initial_end: bool = False
@@ -41,18 +41,18 @@ WatchEvent = Put[T] | Removed | Bookmark
 
 
 class ListWatch(Protocol[T]):
-    """One resource of an API server. All methods raise ApiError."""
+    """Lists and watches one resource. Both methods raise ApiError."""
 
     async def list(self, limit: int, token: str) -> Page[T]:
-        """A consistent part of the list, after `token` (empty: from the start); a `limit` of 0: all of it."""
+        """Return up to `limit` objects (0: all), starting at a continue token ("": the first page)."""
         ...
 
     async def watch(
-        self, version: str, timeout_s: float, take: Callable[[WatchEvent[T]], None], *, initial: bool
+        self, version: str, timeout_s: float, on_event: Callable[[WatchEvent[T]], None], /, *, initial: bool
     ) -> None:
-        """Give changes after a version to `take`, until the server ends the watch after about `timeout_s`.
+        """Report changes after `version` until the server ends the watch, after about `timeout_s`.
 
-        As soon as the server has accepted it, a bookmark of the given version. `initial`: then everything that exists,
-        then a bookmark with `initial_end` (streaming list); `version` is empty. What `take` raises ends it.
+        The first event is a synthetic `Bookmark(version)`, which shows that the server accepted the watch.
+        With `initial`, the watch is a streaming list: it starts with all existing objects, and `version` is empty.
         """
         ...

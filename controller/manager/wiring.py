@@ -17,7 +17,7 @@ from controller.kube.config import RestConfig
 from controller.kube.discovery import Discovery, ServerInfoReader
 from controller.kube.events.recorder import EventRecorder
 from controller.kube.leaderelection.elector import AlwaysLeading, LeaderElector, LeaseSettings, ReadOnly
-from controller.kube.list_watch import list_path
+from controller.kube.list_watch import Collection
 from controller.kube.permissions import rbac_hint
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
@@ -101,7 +101,7 @@ class Components:
         # Shadow replicas write nothing, so they need no leader.
         self.elector = self._build_elector() if options.leader_elect and not options.shadow else None
         self._leadership = self.elector or AlwaysLeading()
-        self.connection = Connection(self.rest_config, self._clock)
+        self.connection = Connection(self.rest_config, self._clock, self.options.sync_period_s)
         self.client = RestClient(
             self.connection,
             leadership=ReadOnly() if options.shadow else self._leadership,
@@ -120,13 +120,12 @@ class Components:
             self.client, self.monitor, self._random, options.sync_period_s, options.namespaces
         )
         self.autoscalers, self.pods = self.informers.autoscalers, self.informers.pods
-        self.event_recorder = EventRecorder(self.client, self._clock, self._random, self.autoscalers.get)
-        self.informers.add_event_handler(self.event_recorder)
+        self.event_recorder = EventRecorder(self.client, self._clock, self._random)
         self.modes = ModeStore(None if options.modes_configmap else Modes())
         if options.modes_configmap:
             self.informers.add(
                 f"configmap {self._lease_namespace}/{options.modes_configmap}",
-                list_path("/api/v1", "configmaps", self._lease_namespace),
+                Collection("configmaps", self._lease_namespace),
                 decode_modes,
                 self.modes,
                 field_selector=f"metadata.name={options.modes_configmap}",

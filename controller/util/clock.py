@@ -1,4 +1,4 @@
-"""TODO."""
+"""An injectable clock, like `k8s.io/utils/clock`."""
 
 import time
 from typing import Final, Protocol
@@ -7,20 +7,20 @@ from controller.util.timestamps import Now
 
 
 class Clock(Protocol):
-    """The time, read where it is needed and passed on as a value."""
+    """A source of the current time."""
 
     def now(self) -> Now:
-        """Wall time and monotonic time."""
+        """Return the wall and monotonic time."""
         ...
 
 
-# Counts time during which the machine was suspended, where the system has such a clock: a Lease runs out meanwhile.
+# CLOCK_BOOTTIME includes time spent suspended, during which a Lease still expires.
 _MONOTONIC: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 class SystemClock:
-    """The port `Clock` of the machine."""
+    """The operating system's clock."""
 
     def now(self) -> Now:
-        """See ports.Clock."""
+        """Return the wall and monotonic time."""
         return Now(time.time_ns(), time.clock_gettime_ns(_MONOTONIC))

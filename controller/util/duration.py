@@ -1,4 +1,4 @@
-"""Durations as Go writes them: `30s`, `1m30s`, `1m0.5s`, `100ms`."""
+"""Parsing and formatting of Go durations, such as `30s`, `1m30s` and `100ms`."""
 
 import re
 from fractions import Fraction
@@ -16,31 +16,31 @@ _UNITS_NS: Final = {
     "h": 3600 * 10**9,
 }
 _PART: Final = re.compile(r"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)")
-_WHOLE: Final = re.compile(rf"([+-]?)((?:{_PART.pattern})+)")
-_TEXT_MAX: Final = 100
+_DURATION: Final = re.compile(rf"([+-]?)((?:{_PART.pattern})+)")
+_LENGTH_MAX: Final = 100
 _NS_MAX: Final = 2**63 - 1
 
 
-@lru_cache(maxsize=256)  # of windows and periods there are few, in ever so many objects
+@lru_cache(maxsize=256)  # Many objects share the same few durations.
 def parse_duration(text: str) -> int:
-    """Nanoseconds of a Go duration; `0` needs no unit.
+    """Parse a duration into nanoseconds, like Go's `time.ParseDuration`.
 
     Raises:
-        ValueError: not a duration, or longer than Go's (about 292 years).
+        ValueError: The duration is malformed or exceeds about 292 years.
     """
     if text in ("0", "+0", "-0"):
         return 0
-    matched = _WHOLE.fullmatch(text) if len(text) <= _TEXT_MAX else None
+    matched = _DURATION.fullmatch(text) if len(text) <= _LENGTH_MAX else None
     if matched is None:
-        raise ValueError(f"{text[:_TEXT_MAX]!r} is not a duration such as 30s, 1m30s or 500ms")
+        raise ValueError(f"{text[:_LENGTH_MAX]!r} is not a duration such as 30s, 1m30s or 500ms")
     total_ns = sum(int(Fraction(part[1]) * _UNITS_NS[part[2]]) for part in _PART.finditer(matched[2]))
     if total_ns > _NS_MAX:
-        raise ValueError(f"{text!r} is longer than a duration can be")
+        raise ValueError(f"{text!r} exceeds the maximum duration of about 292 years")
     return -total_ns if matched[1] == "-" else total_ns
 
 
 def format_duration(duration_ns: int) -> str:
-    """The duration as Go prints it from a second up: `15s`, `5m0s`, `1h0m0s`; below, in the largest whole unit."""
+    """Format nanoseconds as a Go duration, such as `5m0s`. Below one second, use the largest exact unit."""
     sign, rest_ns = ("-", -duration_ns) if duration_ns < 0 else ("", duration_ns)
     if 0 < rest_ns < _UNITS_NS["s"]:
         unit = next(unit for unit in ("ms", "us", "ns") if rest_ns % _UNITS_NS[unit] == 0)

@@ -1,6 +1,6 @@
-"""Flags, and their values as Go writes them: durations, truth values, numbers.
+"""Argparse types and actions that accept the same syntax as Go's flags.
 
-Each function gives the value of a text, and raises argparse.ArgumentTypeError where it is none.
+Each type function converts a string or raises `argparse.ArgumentTypeError`.
 """
 
 import argparse
@@ -22,11 +22,7 @@ _DIGITS_MAX: Final = 10
 
 
 def go_bool(text: str) -> bool:
-    """A truth value as Go's flags take it: 1, t, true, 0, f, false in any case.
-
-    Raises:
-        argparse.ArgumentTypeError: none of these.
-    """
+    """Parse 1, t, true, 0, f or false, ignoring case."""
     if text.lower() in _TRUE:
         return True
     if text.lower() in _FALSE:
@@ -43,14 +39,14 @@ def add_flag(
     metavar: str = "",
     action: "str | type[argparse.Action]" = "store",
 ) -> None:
-    """A flag with a value; its default is said at the end of its help text. `metavar`: the value's name in it."""
-    said = f" (default {default})" if default else ""
-    shown = metavar or _METAVARS.get(kind, "TEXT")
-    group.add_argument(name, type=kind, default=kind(default), metavar=shown, help=text + said, action=action)
+    """Add a flag that takes a value, and append its default to the help."""
+    suffix = f" (default {default})" if default else ""
+    metavar = metavar or _METAVARS.get(kind, "STRING")
+    group.add_argument(name, type=kind, default=kind(default), metavar=metavar, help=text + suffix, action=action)
 
 
 def add_switch(group: argparse._ArgumentGroup, name: str, text: str, *, default: bool) -> None:
-    """A flag that is on or off, as in Go with or without `=BOOL`; its default is said at the end of its help text."""
+    """Add a boolean flag that accepts both `--flag` and `--flag=false`."""
     group.add_argument(
         name,
         nargs="?",
@@ -63,7 +59,7 @@ def add_switch(group: argparse._ArgumentGroup, name: str, text: str, *, default:
 
 
 def bind_address(text: str) -> str:
-    """An address to listen on, as it was written; empty or 0 for none. See `host_and_port`."""
+    """Validate a listen address such as `:8080`. An empty string or `0` disables the listener."""
     try:
         split_host_port(text)
     except ValueError as error:
@@ -72,21 +68,17 @@ def bind_address(text: str) -> str:
 
 
 def split_host_port(address: str) -> tuple[str, int]:
-    """Host (empty: all) and port of an address such as `:8080`; an empty one and port 0 where it is empty or 0.
-
-    Raises:
-        ValueError: it is no address.
-    """
+    """Split a listen address, or return ("", 0) for a disabled listener. Raises ValueError if it is malformed."""
     if not address or address == "0":
         return "", 0
     host, separator, port = address.rpartition(":")
     if not separator or parse_int_in_range(port, 0, 2**16 - 1) is None:
-        raise ValueError(f"{address!r} is no address such as :8080 or 127.0.0.1:8080")
+        raise ValueError(f"{address!r} is not an address such as :8080 or 127.0.0.1:8080")
     return host.strip("[]"), int(port)
 
 
 def duration(text: str) -> int:
-    """Nanoseconds, from 0 on."""
+    """Parse a non-negative duration into nanoseconds."""
     try:
         duration_ns = parse_duration(text)
     except ValueError as error:
@@ -97,26 +89,26 @@ def duration(text: str) -> int:
 
 
 def positive_duration(text: str) -> int:
-    """Nanoseconds, more than 0."""
+    """Parse a positive duration into nanoseconds."""
     duration_ns = duration(text)
     if duration_ns == 0:
-        raise argparse.ArgumentTypeError(f"{format_duration(duration_ns)} is too short")
+        raise argparse.ArgumentTypeError(f"{format_duration(duration_ns)} is too short; expected a positive duration")
     return duration_ns
 
 
 def seconds(text: str) -> float:
-    """Seconds, more than 0."""
+    """Parse a positive duration into seconds."""
     try:
         duration_ns = parse_duration(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     if duration_ns <= 0:
-        raise argparse.ArgumentTypeError(f"{text!r} is too short")
+        raise argparse.ArgumentTypeError(f"{text!r} is too short; expected a positive duration")
     return duration_ns / NANOSECONDS
 
 
 def number(text: str) -> float:
-    """A finite number."""
+    """Parse a finite number."""
     try:
         value = float(text)
     except ValueError:
@@ -127,12 +119,12 @@ def number(text: str) -> float:
 
 
 def ratio(text: str) -> float:
-    """A finite number that stands for a share."""
+    """Parse a finite number that the help shows as RATIO."""
     return number(text)
 
 
 def non_negative_number(text: str) -> float:
-    """A finite number from 0 on."""
+    """Parse a finite number that is at least 0."""
     value = number(text)
     if value < 0:
         raise argparse.ArgumentTypeError(f"{text!r} is negative")
@@ -140,54 +132,54 @@ def non_negative_number(text: str) -> float:
 
 
 def fraction(text: str) -> float:
-    """A number from 0 to below 1."""
+    """Parse a number in [0, 1)."""
     value = number(text)
     if not 0 <= value < 1:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a share from 0 to below 1, such as 0.05")
+        raise argparse.ArgumentTypeError(f"{text!r} is out of range; expected at least 0 and less than 1, such as 0.05")
     return value
 
 
-def parse_int_in_range(text: str, least: int, most: int) -> int | None:
-    """The whole number that the text is, None where it is none from `least`, which is not below 0, to `most`."""
+def parse_int_in_range(text: str, minimum: int, maximum: int) -> int | None:
+    """Parse an unsigned integer within inclusive bounds. Return None if it is malformed or out of range."""
     if not text.isascii() or not text.isdigit() or len(text) > _DIGITS_MAX:
         return None
-    return int(text) if least <= int(text) <= most else None
+    return int(text) if minimum <= int(text) <= maximum else None
 
 
 def positive_int(text: str) -> int:
-    """A whole number from 1 on."""
+    """Parse an int32 that is at least 1."""
     return _int_at_least(text, 1)
 
 
 def count(text: str) -> int:
-    """A whole number from 0 on."""
+    """Parse an int32 that is at least 0."""
     return _int_at_least(text, 0)
 
 
-def _int_at_least(text: str, least: int) -> int:
-    number = parse_int_in_range(text, least, 2**31 - 1)
+def _int_at_least(text: str, minimum: int) -> int:
+    number = parse_int_in_range(text, minimum, 2**31 - 1)
     if number is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from {least} on")
+        raise argparse.ArgumentTypeError(f"{text!r} is not an integer of at least {minimum}")
     return number
 
 
 def file_name(text: str) -> str:
-    """A name of a file or folder: a variable of a script that is not set must not stand for the folder one is in."""
+    """Reject an empty path, so that an unset shell variable does not select the current directory."""
     if not text:
-        raise argparse.ArgumentTypeError("it is empty; name a file")
+        raise argparse.ArgumentTypeError("the path is empty")
     return text
 
 
 def file_path(text: str) -> Path:
-    """A file or folder, where no name such as - or a URL means anything else."""
+    """Parse a non-empty path. `-` has no special meaning."""
     return Path(file_name(text))
 
 
 class AppendList(argparse.Action):
-    """A flag with a list that may be given again, as the built-in controller's: all of it holds, in its order."""
+    """An action that concatenates the values of a repeated list flag, as kube-controller-manager does."""
 
     def __call__(self, _: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, __: Any = None) -> None:
-        """See argparse; a value is a text with commas or a tuple."""
+        """Append a comma-separated string or a tuple to the earlier values."""
         before = getattr(namespace, self.dest)
         if isinstance(values, str):
             setattr(namespace, self.dest, f"{before},{values}")
@@ -196,43 +188,43 @@ class AppendList(argparse.Action):
 
 
 class StoreOnce(argparse.Action):
-    """A flag with one value that may not be given twice, since others of its name take several."""
+    """An action that rejects a repeated flag instead of keeping the last value."""
 
     def __call__(
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, _: Any = None
     ) -> None:
-        """See argparse."""
+        """Store the value, or exit with a usage error if the flag is already set."""
         if getattr(namespace, self.dest) is not None:
             parser.error(f"argument {'/'.join(self.option_strings)}: takes one value, and was given twice")
         setattr(namespace, self.dest, values)
 
 
 def output_file(text: str) -> Path:
-    """The name of a file that is written at the end; that it cannot be is better said before."""
+    """Validate an output path early, so that a long command does not fail at its end."""
     path = file_path(text)
     if text == "-":
-        raise argparse.ArgumentTypeError("standard output is taken by what is said; name a file")
-    in_folder = itself = False
+        raise argparse.ArgumentTypeError("cannot write this output to stdout; specify a file")
+    has_parent = is_dir = False
     try:
         with suppress(FileNotFoundError):
-            in_folder = is_directory(path.parent)
-            itself = is_directory(path)
+            has_parent = is_directory(path.parent)
+            is_dir = is_directory(path)
     except OSError as error:
         raise argparse.ArgumentTypeError(f"{error.filename}: {describe_error(error)}") from error
-    if not in_folder:
-        raise argparse.ArgumentTypeError(f"no such folder: {path.parent}")
-    if itself:
-        raise argparse.ArgumentTypeError(f"{text!r} is a folder")
+    if not has_parent:
+        raise argparse.ArgumentTypeError(f"no such directory: {path.parent}")
+    if is_dir:
+        raise argparse.ArgumentTypeError(f"{text!r} is a directory")
     return path
 
 
 def is_namespace(text: str) -> bool:
-    """Whether there can be a namespace of that name."""
+    """Return whether the string is a valid namespace name."""
     return _NAMESPACE.fullmatch(text) is not None
 
 
 def is_host(text: str) -> bool:
-    """Whether a host of that name can be looked up: no part is empty, or has more than 63 characters."""
+    """Return whether every label of a host name has 1 to 63 characters, as the resolver requires."""
     try:
         text.encode("idna")
     except UnicodeError:
@@ -241,23 +233,23 @@ def is_host(text: str) -> bool:
 
 
 def namespace(text: str) -> str:
-    """A name that a namespace can have."""
+    """Validate a namespace name."""
     if not is_namespace(text):
-        raise argparse.ArgumentTypeError(f"{text!r} is no name of a namespace")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid namespace name")
     return text
 
 
 def namespaces(text: str) -> tuple[str, ...]:
-    """Names of namespaces, separated by commas; an empty text stands for none."""
+    """Parse a comma-separated list of namespaces, which may be empty."""
     return tuple(dict.fromkeys(namespace(name.strip()) for name in text.split(","))) if text.strip() else ()
 
 
-def only(known: str) -> Callable[[str], str]:
-    """A check that takes nothing but one text."""
+def only(supported: str) -> Callable[[str], str]:
+    """Return an argparse type that accepts a single value."""
 
     def check(text: str) -> str:
-        if text != known:
-            raise argparse.ArgumentTypeError(f"{text!r} is not known, only {known!r}")
+        if text != supported:
+            raise argparse.ArgumentTypeError(f"{text!r} is not supported; expected {supported!r}")
         return text
 
     return check
@@ -271,7 +263,7 @@ _METAVARS: Final[dict[Callable[[str], Any], str]] = {
     seconds: "DURATION",
     ratio: "RATIO",
     non_negative_number: "NUMBER",
-    fraction: "SHARE",
+    fraction: "FRACTION",
     positive_int: "NUMBER",
     count: "NUMBER",
     namespaces: "NAME,…",

@@ -30,16 +30,16 @@ class Remembered(Generic[V]):
     def __call__(self, text: str, other: str = "") -> V:
         """The result for these texts."""
         key = text, other
-        found = self._kept.pop(key, None)
-        if found is None:
-            found = self._make(text, other)
+        info = self._kept.pop(key, None)
+        if info is None:
+            info = self._make(text, other)
             self.size_bytes += self._bytes_of(key)
-        self._kept[key] = found
+        self._kept[key] = info
         while self.size_bytes > self._bytes_max:
             oldest = next(iter(self._kept))
             del self._kept[oldest]
             self.size_bytes -= self._bytes_of(oldest)
-        return found
+        return info
 
     def _bytes_of(self, key: tuple[str, str]) -> int:
         return _ENTRY_BYTES + self._copies * sum(map(sys.getsizeof, key))

@@ -79,7 +79,7 @@ class Waiters:
                 return True
         return False
 
-    def refuse(self, error: Callable[[], Exception]) -> None:
+    def reject(self, error: Callable[[], Exception]) -> None:
         """Have everybody who waits now raise an error of their own instead of being served, a few per iteration."""
         waiting, self._heap = [served for *_, served in sorted(self._heap, reverse=True)], []
         _refuse(waiting, error)
@@ -157,9 +157,9 @@ class Turns:
         self._count = count
         self._serve()
 
-    def refuse(self, error: Callable[[], Exception]) -> None:
+    def reject(self, error: Callable[[], Exception]) -> None:
         """Have everybody who waits now raise an error instead."""
-        self._waiters.refuse(error)
+        self._waiters.reject(error)
 
     async def take(self, precedence: Precedence, *, counts: bool) -> None:
         """Return with a turn; see `held`. Whoever calls this has to give it back."""

@@ -1,4 +1,4 @@
-"""Instants as integers: nanoseconds since the Unix epoch, exact and cheap to compare."""
+"""Timestamps as integer nanoseconds since the Unix epoch, and their RFC 3339 form."""
 
 import re
 from datetime import UTC, datetime
@@ -10,7 +10,7 @@ import msgspec
 NANOSECONDS: Final = 1_000_000_000
 
 ZERO_TIME_NS: Final = -62_135_596_800 * NANOSECONDS
-"""0001-01-01T00:00:00Z: what a time that Kubernetes requires but nobody set is compared as."""
+"""Go's zero `time.Time`, 0001-01-01T00:00:00Z, which stands for an unset timestamp."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _RFC3339: Final = re.compile(
@@ -19,23 +19,23 @@ _RFC3339: Final = re.compile(
 
 
 class Now(msgspec.Struct, frozen=True, gc=False):
-    """The moment of a sync, read once.
+    """One reading of the clock.
 
     Attributes:
-        wall_ns: nanoseconds since the Unix epoch; compared with times inside Kubernetes objects (§8.2, §14).
-        monotonic_ns: nanoseconds on a clock that never jumps; recommendations and scale events live on it (§28.2).
+        wall_ns: Unix time, for comparison with timestamps in Kubernetes objects.
+        monotonic_ns: Monotonic time, for stabilization windows, scaling policies and deadlines.
     """
 
     wall_ns: int
     monotonic_ns: int
 
 
-@lru_cache(maxsize=1_024)  # the same few moments come again and again: pods of a rollout, samples of a scrape
+@lru_cache(maxsize=1_024)  # Pods of one rollout and samples of one scrape share their timestamps.
 def parse_rfc3339(text: str) -> int:
-    """Nanoseconds since the epoch for an RFC 3339 time; digits beyond nanoseconds are dropped.
+    """Parse an RFC 3339 time into Unix nanoseconds, dropping any further digits.
 
     Raises:
-        ValueError: not an RFC 3339 time, or outside the years 1 to 9999 in UTC; the message names the text.
+        ValueError: The time is malformed or outside the years 1 to 9999 in UTC.
     """
     matched = _RFC3339.fullmatch(text)
     if matched is None:
@@ -44,22 +44,18 @@ def parse_rfc3339(text: str) -> int:
     try:
         since_epoch = datetime.fromisoformat(seconds + zone).astimezone(UTC) - _EPOCH
     except (ValueError, OverflowError) as error:
-        raise ValueError(f"{text[:60]!r} is no time: {error}") from error
-    whole = since_epoch.days * 86_400 + since_epoch.seconds
-    return whole * NANOSECONDS + (int(fraction[:9].ljust(9, "0")) if fraction else 0)
+        raise ValueError(f"{text[:60]!r} is not a valid time: {error}") from error
+    total_s = since_epoch.days * 86_400 + since_epoch.seconds
+    return total_s * NANOSECONDS + (int(fraction[:9].ljust(9, "0")) if fraction else 0)
 
 
 def format_rfc3339(instant_ns: int) -> str:
-    """RFC 3339 in UTC, truncated to whole seconds: the form Kubernetes objects carry (§14.4).
-
-    Raises:
-        ValueError: before the year 1 or after the year 9999.
-    """
-    return _second(instant_ns // NANOSECONDS)
+    """Format Unix nanoseconds as a metav1.Time, in whole UTC seconds. Raises ValueError outside the years 1 to 9999."""
+    return _format_seconds(instant_ns // NANOSECONDS)
 
 
-@lru_cache(maxsize=1_024)  # the conditions of thousands of HPAs changed in the same few seconds
-def _second(since_epoch_s: int) -> str:
+@lru_cache(maxsize=1_024)  # Many conditions share a transition time.
+def _format_seconds(since_epoch_s: int) -> str:
     days, seconds = divmod(since_epoch_s, 86_400)
     try:
         date = datetime.fromordinal(_EPOCH.toordinal() + days)
@@ -71,10 +67,6 @@ def _second(since_epoch_s: int) -> str:
 
 
 def format_rfc3339_ms(instant_ns: int) -> str:
-    """RFC 3339 in UTC, truncated to milliseconds: the form of recordings and of what is shown.
-
-    Raises:
-        ValueError: before the year 1 or after the year 9999.
-    """
+    """Format Unix nanoseconds in UTC with milliseconds. Raises ValueError outside the years 1 to 9999."""
     milliseconds = instant_ns // 1_000_000 % 1_000
     return f"{format_rfc3339(instant_ns)[:-1]}.{milliseconds:03}Z"

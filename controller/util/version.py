@@ -1,4 +1,4 @@
-"""The name and the version of the program, the only place that states them."""
+"""The program's name and version."""
 
 import platform
 from typing import Final
@@ -6,6 +6,6 @@ from typing import Final
 __version__ = "0.1.0"
 
 PROGRAM: Final = "hpa-controller"
-"""Also what the API server calls us in managedFields: it takes the user agent up to the slash."""
+"""Also the field manager in managedFields, which the API server derives from the User-Agent."""
 
 USER_AGENT: Final = f"{PROGRAM}/{__version__} ({platform.system().lower()}/{platform.machine()})"

@@ -11,7 +11,7 @@ from aiohttp import web
 from controller.api.observed import PodUsage
 from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.flowcontrol import RequestClass
-from controller.kube.rest.connection import RESPONSE_BYTES_MAX
+from controller.kube.rest.client import RESPONSE_BYTES_MAX
 from controller.kube.rest.framing import LINE_BYTES_MAX, Lines, LineTooLong
 from controller.lab.apiserver.server import LabServer
 from tests.fuzz import corpus
@@ -29,7 +29,7 @@ async def test_a_body_without_end_is_left(tmp_path: Path) -> None:
         proxy.answers["/endless"] = endless(2 * RESPONSE_BYTES_MAX)
         with pytest.raises(ClientError) as raised:
             await client.get("/endless", RequestClass.CUSTOM_METRICS)
-        assert str(raised.value) == f"the answer is larger than {RESPONSE_BYTES_MAX} bytes"
+        assert str(raised.value) == f"the response is larger than {RESPONSE_BYTES_MAX} bytes"
         assert await client.get("/version", RequestClass.DISCOVERY)
 
 

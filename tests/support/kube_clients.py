@@ -1,14 +1,17 @@
-"""A client and what it is made of, for tests."""
+"""API clients, clocks and leadership for tests."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, Self
 
+import aiohttp
 import msgspec
+import pytest
+from yarl import URL
 
 from controller.kube.config import RestConfig
-from controller.kube.credentials import NoCredentials
 from controller.kube.errors import NotLeading
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.rest.client import RestClient
@@ -21,7 +24,7 @@ START_NS = 1_767_225_600_000_000_000
 
 
 class LoopClock:
-    """The port `Clock` on the event loop's time, which may be virtual; `skipped_s` is what a test adds."""
+    """A clock that follows the event loop's time, which may be virtual, plus `skipped_s`."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -33,7 +36,7 @@ class LoopClock:
 
 
 class SetClock:
-    """The port `Clock`, moved by the test."""
+    """A clock that moves only when the test sets `now_s`."""
 
     def __init__(self, now_s: float = 0.0) -> None:
         self.now_s = now_s
@@ -44,7 +47,7 @@ class SetClock:
 
 
 class SetLeadership:
-    """The port `Leadership`, decided by the test; `checks` counts how often it was asked."""
+    """A `Leadership` controlled through `leading`. `checks` counts the calls of `check`."""
 
     def __init__(self) -> None:
         self.term = 1
@@ -54,11 +57,11 @@ class SetLeadership:
     def check(self) -> None:
         self.checks += 1
         if not self.leading:
-            raise NotLeading("the test says so")
+            raise NotLeading("not leading")
 
 
 class Answered(msgspec.Struct, frozen=True):
-    """One measurement of the client."""
+    """The labels of one request metric."""
 
     traffic: str
     verb: str
@@ -66,7 +69,7 @@ class Answered(msgspec.Struct, frozen=True):
 
 
 class Recorder:
-    """What the client measured."""
+    """Collects the client's request metrics."""
 
     def __init__(self) -> None:
         self.answers: list[Answered] = []
@@ -77,16 +80,16 @@ class Recorder:
 
 
 def always() -> None:
-    """For a write that may go out whenever it does."""
+    """Allow every write."""
 
 
 def half() -> float:
-    """Randomness that is none."""
+    """Return a constant in place of a random number."""
     return 0.5
 
 
 def access_to(url: str, **fields: Any) -> RestConfig:
-    return RestConfig(**{"server": url, "source": "the test", "tokens": NoCredentials(), **fields})
+    return RestConfig(**{"server": url, "source": "the test", **fields})
 
 
 def client_on(
@@ -109,7 +112,7 @@ def client_on(
 
 @asynccontextmanager
 async def connected(access: RestConfig, clock: Clock | None = None, **options: Any) -> AsyncIterator[RestClient]:
-    """A client for an access; `options` are those of `client_on`."""
+    """Yield a client and close its connection afterwards. `options` are passed to `client_on`."""
     connection = Connection(access, clock or LoopClock())
     try:
         yield client_on(connection, **options)
@@ -118,5 +121,56 @@ async def connected(access: RestConfig, clock: Clock | None = None, **options: A
 
 
 def connected_to(url: str, **options: Any) -> Any:
-    """A client for a server that asks for no credentials."""
+    """Return a context manager that yields an anonymous client."""
     return connected(access_to(url), **options)
+
+
+class StubRequest(msgspec.Struct, frozen=True):
+    """A request received by a `stub_http` handler."""
+
+    method: str
+    url: URL
+    body: bytes
+
+
+class StubResponse:
+    """The parts of aiohttp's response that the client uses. A body that is not bytes is encoded as JSON."""
+
+    def __init__(self, body: object = b"{}", status: int = 200, headers: dict[str, str] | None = None) -> None:
+        self.status, self.headers, self.content = status, headers or {}, self
+        self._unread = body if isinstance(body, bytes) else msgspec.json.encode(body)
+        self.total_bytes = len(self._unread)
+
+    async def read(self, size: int) -> bytes:
+        data, self._unread = self._unread[:size], self._unread[size:]
+        return data
+
+    async def readany(self) -> bytes:
+        return await self.read(self.total_bytes)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        pass
+
+
+Handler = Callable[[StubRequest], Awaitable[StubResponse]]
+
+
+def stub_http(monkeypatch: pytest.MonkeyPatch, handler: Handler) -> None:
+    """Route the requests of all clients to `handler` instead of a socket, so that they can run in virtual time."""
+
+    async def request(method: str, url: URL, data: aiohttp.BytesPayload | None, **_: object) -> StubResponse:
+        return await handler(StubRequest(method, url, await data.as_bytes() if data else b""))
+
+    session = SimpleNamespace(request=request, close=lambda: asyncio.sleep(0))
+    monkeypatch.setattr("controller.kube.rest.api_client.create_session", lambda *_: session)
+    # The library loads the system CAs for every client, which would dominate the run time.
+    monkeypatch.setattr("ssl.SSLContext.load_default_certs", lambda *_: None)
+
+
+def stub_client(monkeypatch: pytest.MonkeyPatch, handler: Handler, **options: Any) -> RestClient:
+    """Build a real client on `stub_http`. It holds no sockets and need not be closed."""
+    stub_http(monkeypatch, handler)
+    return client_on(Connection(access_to("http://stub"), LoopClock()), **options)

@@ -1,4 +1,4 @@
-"""A server that says exactly the bytes a test wants, for what no real server would say."""
+"""An HTTP server that sends raw bytes, for testing malformed and incomplete responses."""
 
 import asyncio
 import ssl
@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 import msgspec
 
 WAIT_S = 30
-"""The bound of every wait; longer than any of them takes."""
+"""A generous deadline for operations that should finish at once."""
 
 CHUNKED = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
 class Received(msgspec.Struct):
-    """One request as it came; header names are in lower case, repeated headers keep their order."""
+    """A received request, with lower-case header names in their original order."""
 
     method: str
     target: str
@@ -29,11 +29,11 @@ class Received(msgspec.Struct):
 
 
 Say = Callable[[Received, asyncio.StreamWriter], Awaitable[None]]
-"""Answers one request; the connection ends when it closes the writer."""
+"""Responds to one request. Closing the writer ends the connection."""
 
 
 def answer(body: bytes, *headers: str, status: str = "200 OK") -> bytes:
-    """A whole answer."""
+    """Build a complete HTTP response."""
     lines = (f"HTTP/1.1 {status}", "Content-Type: application/json", f"Content-Length: {len(body)}", *headers, "", "")
     return "\r\n".join(lines).encode() + body
 
@@ -43,12 +43,12 @@ def chunk(body: bytes) -> bytes:
 
 
 async def silent(_: Received, __: asyncio.StreamWriter) -> None:
-    """Says nothing for as long as anybody waits."""
+    """Never respond."""
     await asyncio.Event().wait()
 
 
 class RawServer:
-    """`requests` are all that came, in order; `connections` counts how often a client connected."""
+    """Records requests in order and counts accepted connections."""
 
     def __init__(self, say: Say) -> None:
         self.say = say
@@ -59,7 +59,7 @@ class RawServer:
 
     @property
     def open(self) -> int:
-        """Connections that are still served."""
+        """The number of open connections."""
         return len(self._serving)
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -102,7 +102,7 @@ async def _read(reader: asyncio.StreamReader) -> Received | None:
 
 @asynccontextmanager
 async def serving(say: Say | bytes, tls: ssl.SSLContext | None = None) -> AsyncIterator[RawServer]:
-    """A server on loopback that answers as told, until the block ends; `bytes` are said to every request."""
+    """Run a server on loopback. A `bytes` argument is the response to every request."""
     server = RawServer(_always(say) if isinstance(say, bytes) else say)
     listener = await asyncio.start_server(server.handle, "127.0.0.1", 0, ssl=tls, limit=2**20)
     port = listener.sockets[0].getsockname()[1]
@@ -123,7 +123,7 @@ def _always(said: bytes) -> Say:
 
 
 def cut_after(said: bytes) -> Say:
-    """Says some bytes and closes the connection."""
+    """Return a responder that sends the bytes and closes the connection."""
 
     async def say(_: Received, writer: asyncio.StreamWriter) -> None:
         writer.write(said)
@@ -131,3 +131,10 @@ def cut_after(said: bytes) -> Say:
         writer.close()
 
     return say
+
+
+async def wait_until(condition: Callable[[], object]) -> None:
+    """Poll until the condition is true, for at most WAIT_S."""
+    async with asyncio.timeout(WAIT_S):
+        while not condition():  # noqa: ASYNC110 - the condition has no event to wait on
+            await asyncio.sleep(0.01)

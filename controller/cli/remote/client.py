@@ -32,7 +32,7 @@ class ControllerClient:
 
     def __init__(self, name: str, http: aiohttp.ClientSession | None, connection: Connection | None, port: Any) -> None:
         self.name = name
-        self.namespace = connection.access.namespace if connection is not None else ""
+        self.namespace = connection.config.namespace if connection is not None else ""
         self._http = http
         self._connection = connection
         self._port = port
@@ -132,7 +132,7 @@ async def find_leader(connection: Connection, client: RestClient, location: Cont
         port = await find_leader_port(client, location)
     except ApiError as error:
         raise _wrap_api_error(
-            connection.access, error, f"; or {DIRECT_HINT}" if isinstance(error, AuthError) else ""
+            connection.config, error, f"; or {DIRECT_HINT}" if isinstance(error, AuthError) else ""
         ) from error
     return ControllerClient(f"the controller in {port}", None, connection, port)
 

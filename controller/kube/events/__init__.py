@@ -1,1 +1,1 @@
-"""TODO."""
+"""Recording of Kubernetes Events, like client-go's `tools/record`."""

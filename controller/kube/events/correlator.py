@@ -1,38 +1,30 @@
-"""Which events become new objects, which count up an existing one, and which are dropped (§16.2).
+"""Aggregation, deduplication and spam filtering of events, like client-go's `EventCorrelator`."""
 
-Pure but for the memory it keeps: time comes in as an argument.
-"""
-
-from collections import OrderedDict
-from collections.abc import Callable, Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
+from cachetools import LRUCache
 
 from controller.api.events import Event
 from controller.util.timestamps import NANOSECONDS, Now
 
-SIMILAR_MAX: Final = 10
-"""From this many distinct messages on, events that differ in nothing else become one."""
+AGGREGATE_EVENTS_MAX: Final = 10
+"""Events that differ only in their message are combined once there are this many distinct messages."""
 
-SIMILAR_GAP_S: Final = 600
-BURST: Final = 25
-REFILL_S: Final = 300
-REMEMBERED_MAX: Final = 4096
-GONE_MAX: Final = 64
-"""How many HPAs go before what is remembered of any that is gone is looked for: one look serves all of them."""
-
-_NAME_MAX: Final = 253 - len(".") - len(f"{2**63:x}")
-"""How much of an HPA's name fits before the time of an event's."""
-
+AGGREGATE_INTERVAL_S: Final = 600
+SPAM_BURST: Final = 25
+SPAM_REFILL_S: Final = 300
+CACHE_SIZE: Final = 4096
 COMBINED_PREFIX: Final = "(combined from similar events): "
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
+# An Event's name is the HPA's name, a dot and a hexadecimal timestamp, in at most 253 characters.
+_NAME_PREFIX_MAX: Final = 253 - len(f".{2**63:x}")
+
+_Key = tuple[str, ...]
 
 
-class Subject(msgspec.Struct, frozen=True, gc=False):
-    """The HPA an event is about."""
+class ObjectReference(msgspec.Struct, frozen=True, gc=False):
+    """The HPA that an event is about. `version` is its resourceVersion."""
 
     namespace: str
     name: str
@@ -40,13 +32,10 @@ class Subject(msgspec.Struct, frozen=True, gc=False):
     version: str
 
 
-class Posting(msgspec.Struct, frozen=True, gc=False):
-    """What to send: a new event object, or a change of an existing one if `count` is above 1.
+class CorrelatedEvent(msgspec.Struct, frozen=True, gc=False):
+    """An Event object to create, or to patch if `count` is above 1. Times are Unix nanoseconds."""
 
-    `name` is the object's; times are wall times in nanoseconds.
-    """
-
-    subject: Subject
+    hpa: ObjectReference
     event: Event
     name: str
     count: int
@@ -54,111 +43,49 @@ class Posting(msgspec.Struct, frozen=True, gc=False):
     last_ns: int
 
 
-class _Recent(OrderedDict[K, V], Generic[K, V]):
-    """The entries kept last, so many at most."""
+class EventCorrelator:
+    """Decides whether an event creates an Event object, updates one, or is dropped."""
 
-    def forget(self, concerned: Callable[[K], bool]) -> None:
-        # To ask may itself be what has more of them forgotten: a cache tells of what is gone when it is asked.
-        for key in list(self):
-            if concerned(key):
-                self.pop(key, None)
+    def __init__(self) -> None:
+        self._messages: LRUCache[_Key, tuple[list[str], int]] = LRUCache(CACHE_SIZE)
+        self._events: LRUCache[_Key, CorrelatedEvent] = LRUCache(CACHE_SIZE)
+        self._buckets: LRUCache[_Key, tuple[float, int]] = LRUCache(CACHE_SIZE)
 
-    def keep(self, key: K, value: V) -> None:
-        self[key] = value
-        self.move_to_end(key)
-        while len(self) > REMEMBERED_MAX:
-            self.popitem(last=False)
-
-
-class _Similar(msgspec.Struct, gc=False):
-    """Messages seen of one kind of event about one HPA."""
-
-    messages: dict[str, None]
-    last_ns: int
-
-
-class _Bucket(msgspec.Struct, gc=False):
-    """Events that may still be posted about an HPA."""
-
-    tokens: float
-    filled_ns: int
-
-
-IsThere = Callable[[str, str], bool]
-"""Whether the HPA of this uid and namespace/name is there, and has not been made anew since."""
-
-_Kind = tuple[str, str, str, str]
-_Posted = tuple[_Kind, str]
-
-
-class Correlator:
-    """Remembers what was posted lately."""
-
-    def __init__(self, is_there: IsThere) -> None:
-        self._is_there = is_there
-        self._similar: _Recent[_Kind, _Similar] = _Recent()
-        self._posted: _Recent[_Posted, Posting] = _Recent()
-        self._buckets: _Recent[tuple[str, str, str], _Bucket] = _Recent()
-        self._gone = 0
-
-    def correlate(self, subject: Subject, event: Event, happened_ns: int, now: Now) -> Posting | None:
-        """What to post for an event, or None to drop it because there are too many.
-
-        `happened_ns` is the wall time of the event itself; how many are too many is reckoned at `now`, as upstream.
-        """
-        kind = (subject.uid, f"{subject.namespace}/{subject.name}", event.type, event.reason)
-        combined = self._is_one_of_many(kind, event.message, now)
-        if combined:
+    def correlate(self, hpa: ObjectReference, event: Event, timestamp_ns: int, now: Now) -> CorrelatedEvent | None:
+        """Return the object to write for an event emitted at `timestamp_ns`, or None if the spam filter drops it."""
+        spam_key = (hpa.uid, hpa.namespace, hpa.name, event.type)
+        if self._aggregate((*spam_key, event.reason), event.message, now.monotonic_ns):
             event = Event(event.type, event.reason, COMBINED_PREFIX + event.message)
-        key = (kind, "" if combined else event.message)
-        known = self._posted.get(key)
-        if known is None:
-            name = f"{subject.name[:_NAME_MAX].rstrip('-.')}.{happened_ns:x}"
-            posting = Posting(subject, event, name, 1, happened_ns, happened_ns)
+        key = _event_key(hpa, event)
+        if previous := self._events.get(key):
+            result = CorrelatedEvent(hpa, event, previous.name, previous.count + 1, previous.first_ns, timestamp_ns)
         else:
-            posting = Posting(subject, event, known.name, known.count + 1, known.first_ns, happened_ns)
-        self._posted.keep(key, posting)
-        return posting if self._spend(kind, now) else None
+            name = f"{hpa.name[:_NAME_PREFIX_MAX].rstrip('-.')}.{timestamp_ns:x}"
+            result = CorrelatedEvent(hpa, event, name, 1, timestamp_ns, timestamp_ns)
+        self._events[key] = result
+        return result if self._take_token(spam_key, now.monotonic_ns) else None
 
-    def lost(self, posting: Posting) -> None:
-        """The posting's object does not exist on the server (any more): the next such event creates one anew."""
-        for key, known in self._posted.items():
-            if known.name == posting.name:
-                del self._posted[key]
-                return
+    def forget(self, failed: CorrelatedEvent) -> None:
+        """Forget an event that could not be written, so that its next occurrence creates a new object."""
+        self._events.pop(_event_key(failed.hpa, failed.event), None)
 
-    def one_is_gone(self) -> None:
-        """Forget, once in a while, all HPAs that are gone: events about one may still come when it already is."""
-        self._gone += 1
-        if self._gone < GONE_MAX:
-            return
-        self._gone = 0
-        self._similar.forget(lambda kind: not self._is_there(*kind[:2]))
-        self._posted.forget(lambda posted: not self._is_there(*posted[0][:2]))
-        self._buckets.forget(lambda bucket: not self._is_there(*bucket[:2]))
+    def _aggregate(self, key: _Key, message: str, now_ns: int) -> bool:
+        """Record a message and return whether its event should be combined with similar events."""
+        messages, last_ns = self._messages.get(key) or ([], now_ns)
+        if now_ns - last_ns > AGGREGATE_INTERVAL_S * NANOSECONDS:
+            messages = []
+        if message not in messages:
+            messages.append(message)
+        self._messages[key] = messages[1 - AGGREGATE_EVENTS_MAX :], now_ns
+        return len(messages) >= AGGREGATE_EVENTS_MAX
 
-    def _is_one_of_many(self, kind: _Kind, message: str, now: Now) -> bool:
-        similar = self._similar.get(kind)
-        if similar is None or now.monotonic_ns - similar.last_ns > SIMILAR_GAP_S * NANOSECONDS:
-            similar = _Similar({}, now.monotonic_ns)
-        similar.last_ns = now.monotonic_ns
-        similar.messages[message] = None
-        self._similar.keep(kind, similar)
-        if len(similar.messages) < SIMILAR_MAX:
-            return False
-        del similar.messages[next(iter(similar.messages))]
-        return True
+    def _take_token(self, key: _Key, now_ns: int) -> bool:
+        tokens, last_ns = self._buckets.get(key) or (SPAM_BURST, now_ns)
+        tokens = min(tokens + (now_ns - last_ns) / (SPAM_REFILL_S * NANOSECONDS), SPAM_BURST)
+        self._buckets[key] = tokens - 1 if tokens >= 1 else tokens, now_ns
+        return tokens >= 1
 
-    def _spend(self, kind: _Kind, now: Now) -> bool:
-        """Whether the HPA's bucket for this type of event still had a token."""
-        uid, name, event_type, _ = kind
-        key = (uid, name, event_type)
-        bucket = self._buckets.get(key) or _Bucket(float(BURST), now.monotonic_ns)
-        refill = (now.monotonic_ns - bucket.filled_ns) / (REFILL_S * NANOSECONDS)
-        bucket.tokens = min(bucket.tokens + refill, float(BURST))
-        bucket.filled_ns = now.monotonic_ns
-        self._buckets.keep(key, bucket)
-        if bucket.tokens < 1.0:
-            return False
-        bucket.tokens -= 1.0
-        return True
+
+def _event_key(hpa: ObjectReference, event: Event) -> _Key:
+    message = COMBINED_PREFIX if event.message.startswith(COMBINED_PREFIX) else event.message
+    return hpa.uid, hpa.namespace, hpa.name, event.type, event.reason, message

@@ -1,1 +1,1 @@
-"""TODO."""
+"""Leader election on a Lease, like client-go's `tools/leaderelection`."""

@@ -1,32 +1,28 @@
-"""TODO."""
+"""The interfaces through which writers check leadership."""
 
 from typing import Protocol
 
 
 class Leadership(Protocol):
-    """Whether this instance may write."""
+    """This replica's permission to write."""
 
     @property
     def term(self) -> int:
-        """Counts up each time leadership is gained; 0 before the first time."""
+        """The number of times this process has become leader."""
         ...
 
     def check(self) -> None:
-        """Return if a write may be sent now.
-
-        Raises:
-            NotLeading: it may not.
-        """
+        """Raise NotLeading unless a write may be sent now."""
         ...
 
 
 class Tenured(Leadership, Protocol):
-    """Leadership that is counted across all instances."""
+    """A `Leadership` that numbers successive leaders across replicas."""
 
     @property
     def tenure(self) -> int | None:
-        """Which holder of the Lease we are, as one number: one more than that of the holder before us.
+        """The lease epoch: the previous leader's epoch plus one, unless the Lease was recreated.
 
-        A Lease that is made anew is counted from elsewhere. None while it is not ours, or without an election.
+        None if this replica is not the leader or leader election is disabled.
         """
         ...

@@ -1,4 +1,4 @@
-"""The object behind leader election: how a Lease is read, made and written. Who may hold it is said in `lease.py`."""
+"""Reads and writes of the Lease object, like client-go's `resourcelock.LeaseLock`."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -8,13 +8,13 @@ import msgspec
 from controller.kube.errors import NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
+from controller.kube.rest.connection import Operation
 from controller.kube.rest.error_mapping import decode_response
-from controller.kube.rest.urls import path_of
 from controller.util.timestamps import NANOSECONDS, format_rfc3339
 
 
 class LeaseSpec(msgspec.Struct, rename="camel", frozen=True, omit_defaults=True):
-    """All that coordination.k8s.io/v1 knows: a write erases what it leaves out."""
+    """The spec of a coordination.k8s.io/v1 Lease. It lists every field, because an update erases omitted fields."""
 
     holder_identity: str | None = None
     lease_duration_seconds: int | None = None
@@ -26,7 +26,7 @@ class LeaseSpec(msgspec.Struct, rename="camel", frozen=True, omit_defaults=True)
 
 
 class _Metadata(msgspec.Struct, rename="camel", frozen=True, omit_defaults=True):
-    """What others may say of the Lease goes back with each write, too; the server keeps the rest by itself."""
+    """The metadata that an update must send back to preserve it."""
 
     name: str = ""
     namespace: str = ""
@@ -43,16 +43,16 @@ class _Lease(msgspec.Struct):
     spec: LeaseSpec | None = None
 
 
-class LeaseObject:
-    """One Lease of the API server, and what is known of it.
+class LeaseLock:
+    """A Lease and its last observed metadata.
 
     Attributes:
-        is_missing: there was none when it was last read; a write makes it.
-        uid: as last read or written; empty while there is none. One that is made anew has another.
+        is_missing: Whether the last read returned 404. The next write then creates the Lease.
+        uid: The last observed uid, or "" if the Lease does not exist.
     """
 
     def __init__(self, namespace: str, name: str, annotations: Mapping[str, str], timeout_s: float) -> None:
-        """`annotations` are written with it each time; `timeout_s` is how long one request may take."""
+        """Add `annotations` to every write, and limit each request to `timeout_s`."""
         self.is_missing = False
         self.uid = ""
         self._namespace = namespace
@@ -63,18 +63,20 @@ class LeaseObject:
 
     @property
     def version(self) -> str | None:
-        """The resourceVersion as last read or written; None: it is not known, and no update would be taken."""
+        """The last observed resourceVersion, or None if the Lease must be read before an update."""
         return None if self._metadata is None else self._metadata.resource_version
 
     def forget(self) -> None:
-        """It has changed, or may have: it has to be read before it is written."""
+        """Discard the observed metadata, because the Lease may have changed."""
         self._metadata = None
 
     async def read(self, client: RestClient) -> LeaseSpec | None:
-        """What it says; None if there is none. Raises ApiError."""
+        """Return the spec, or None if the Lease does not exist. Raises ApiError."""
         self._metadata = None
         try:
-            body = await client.get(self._path(), RequestClass.LEASE, timeout_s=self._timeout_s)
+            body = await self._call(
+                client, lambda api: api.coordination_v1.read_namespaced_lease(self._name, self._namespace)
+            )
         except NotFound:
             self.is_missing, self.uid = True, ""
             return None
@@ -84,37 +86,41 @@ class LeaseObject:
         return lease.spec or LeaseSpec()
 
     async def write(self, client: RestClient, spec: LeaseSpec) -> None:
-        """Have it say that, if it is still as it was last read or written.
+        """Create the Lease, or update it if it is unchanged since it was last observed.
 
         Raises:
-            Conflict: it is not, or was made meanwhile.
-            NotFound: it was deleted, or it is missing and so is its namespace.
-            ApiError: whatever else the server says.
+            Conflict: Another client changed or created the Lease.
+            NotFound: The Lease was deleted, or its namespace does not exist.
+            ApiError: The request failed for another reason.
         """
-        known = self._metadata or _Metadata()
+        previous = self._metadata or _Metadata()
         metadata = msgspec.structs.replace(
-            known,
+            previous,
             name=self._name,
             namespace=self._namespace,
             uid="",
-            annotations={**(known.annotations or {}), **self._annotations},
+            annotations={**(previous.annotations or {}), **self._annotations},
         )
         body = msgspec.json.encode(
             {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata, "spec": spec}
         )
-        method, path = ("POST", self._collection()) if self.is_missing else ("PUT", self._path())
-        answer = await client.contend(method, path, body, self._timeout_s)
+        name, namespace = self._name, self._namespace
+        if self.is_missing:
+            response = await self._call(
+                client, lambda api: api.coordination_v1.create_namespaced_lease(namespace, body)
+            )
+        else:
+            response = await self._call(
+                client, lambda api: api.coordination_v1.replace_namespaced_lease(name, namespace, body)
+            )
         self.is_missing = False
-        self._metadata = decode_response(answer, _Lease, "the Lease").metadata
+        self._metadata = decode_response(response, _Lease, "the Lease").metadata
         self.uid = self._metadata.uid
 
-    def _collection(self) -> str:
-        return path_of("apis", "coordination.k8s.io", "v1", "namespaces", self._namespace, "leases")
-
-    def _path(self) -> str:
-        return self._collection() + path_of(self._name)
+    async def _call(self, client: RestClient, operation: Operation) -> bytes:
+        return await client.call(operation, RequestClass.LEASE, timeout_s=self._timeout_s)
 
 
-def micro_time(wall_ns: int) -> str:
-    """A metav1.MicroTime."""
+def format_micro_time(wall_ns: int) -> str:
+    """Format Unix nanoseconds as a metav1.MicroTime."""
     return f"{format_rfc3339(wall_ns)[:-1]}.{wall_ns % NANOSECONDS // 1000:06}Z"

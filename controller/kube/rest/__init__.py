@@ -1,1 +1,1 @@
-"""TODO."""
+"""The REST client: timeouts, rate limits, retries and credential rotation, like client-go's `rest` package."""

@@ -1,47 +1,49 @@
-"""Requests to the API server: authenticated, limited, retried as the server asks, every failure an ApiError."""
+"""API requests with timeouts, rate limits, retries and metrics, like client-go's `RESTClient`."""
 
 import asyncio
-import functools
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Final
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final, TypeVar
 
 import aiohttp
+import tenacity
 
-from controller.kube.attempts import Attempts
-from controller.kube.errors import ApiError, ClientError, TransportError
-from controller.kube.flowcontrol import RequestClass, lanes
-from controller.kube.http_connection import Answer
+from controller.kube.errors import ClientError, CredentialsError, TransportError
+from controller.kube.flowcontrol import SYNC_READS, Limiter, RequestClass
 from controller.kube.leaderelection.leadership import Leadership
-from controller.kube.permissions import no_advice
-from controller.kube.rest.connection import RESPONSE_BYTES_MAX, Connection
-from controller.kube.rest.error_mapping import clear_tracebacks
+from controller.kube.rest.connection import Connection, Operation, Request
+from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.framing import Lines, LineTooLong
-from controller.kube.rest.transport import Request, Transport, within
-from controller.kube.retry import Random
-from controller.util import precedence
-from controller.util.precedence import PER_ITERATION, SCALE_FIRST, Pace
+from controller.kube.retry import Random, get_retry_after_s
 
 REQUEST_TIMEOUT_S: Final = 30.0
+ATTEMPTS_MAX: Final = 5
+RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The response size limit. The metrics of 100,000 pods take about 50 MB."""
+
 PART_BYTES_MAX: Final = 128 * 1024
-"""How much of a long answer is given to whoever takes it part by part, in one iteration of the loop.
+"""How much of a streamed response is processed before yielding to the event loop."""
 
-Less than a millisecond's work; with smaller parts a list of 100,000 pods arrives later than the last one serves.
-"""
+NO_RESPONSE: Final = "<error>"
+"""The `code` label of a request that got no response, as in client-go."""
 
-LINES_PER_ITERATION: Final = 100
+_ERROR_BYTES_MAX: Final = 64 * 1024
+_RETRY_JITTER: Final = 0.1
+_ALLOWED_WITHOUT_LEASE: Final = (RequestClass.LEASE, RequestClass.REVIEW)
 
-NO_ANSWER: Final = "<error>"
-"""What is measured instead of a status code."""
+RequestObserver = Callable[[str, str, str, float], None]
+"""Called for every attempt with the request class, HTTP method, status code and seconds until the response began."""
 
-Ask = Callable[[Request], Awaitable[Answer]]
-"""Sends a request and gives a successful answer."""
-
-Answered = Callable[[str, str, str, float], None]
-"""Hears of every answer: `(traffic, verb, code, duration_s)`; code NO_ANSWER where there was none."""
+T = TypeVar("T")
+_Reader = Callable[[aiohttp.ClientResponse], Awaitable[T]]
 
 
 class RestClient:
-    """One API server. Writes are sent only while `leadership` allows them, checked whenever one goes out."""
+    """A client for one API server. Failed requests raise ApiError.
+
+    Writes are sent only while `leadership` allows them, except for Lease updates and access reviews.
+    """
 
     def __init__(
         self,
@@ -49,206 +51,197 @@ class RestClient:
         *,
         leadership: Leadership,
         random: Random,
-        answered: Answered,
+        answered: RequestObserver,
         qps: float = 0.0,
         burst: int = 30,
-        advise: Callable[[str], str] = no_advice,
+        advise: Callable[[str], str] | None = None,
     ) -> None:
-        """`qps` 0: no client-side limit; otherwise each kind of traffic that is limited has its own bucket.
-
-        `advise` gives what to add when the server refuses something, from what it says.
-        """
-        self._exchange = Transport(connection, advise)
+        """Limit each request class to `qps` (0: unlimited). `auth_hint` returns a suffix for a 401 or 403 message."""
+        self._connection = connection
         self._leadership = leadership
         self._random = random
-        self._answered = answered
-        self._part_by_part = Pace(1)
-        self._answers = Pace(PER_ITERATION)
-        self._lanes = lanes(qps, burst, asyncio.get_running_loop().time)
+        self._observe = answered
+        self._auth_hint = advise
+        self._limiters = {request_class: Limiter(request_class, qps, burst) for request_class in RequestClass}
+        self._time_s = asyncio.get_running_loop().time
+        self._has_logged_in = False
 
-    @property
-    def writes_scales(self) -> bool:
-        """Whether a sync that has decided is writing a scale; reads of scales before decisions do not count."""
-        return self._lanes[RequestClass.SCALE].serves(SCALE_FIRST)
+    async def call(
+        self,
+        operation: Operation,
+        request_class: RequestClass,
+        *,
+        timeout_s: float = REQUEST_TIMEOUT_S,
+        may_send: Callable[[], None] | None = None,
+    ) -> bytes:
+        """Run a kubernetes-asyncio method and return the response body.
+
+        Args:
+            operation: The call, such as `lambda api: api.core_v1.read_namespace(name)`. Pass bodies as JSON bytes.
+            request_class: Selects the limits and labels the request metrics.
+            timeout_s: The time for all attempts. Only responses with a Retry-After header are retried.
+            may_send: An additional check, run with the Lease check immediately before a write is sent.
+
+        Raises:
+            ApiError: The request failed.
+            NotSent: The Lease check or `may_send` stopped the write.
+        """
+        return await self._request(operation, request_class, _read_body, timeout_s, may_send)
 
     async def get(
         self,
         path: str,
-        traffic: RequestClass,
+        request_class: RequestClass,
         *,
         query: Mapping[str, str] | None = None,
         timeout_s: float = REQUEST_TIMEOUT_S,
     ) -> bytes:
-        """The body of a successful answer.
-
-        Raises:
-            ApiError: anything else.
-        """
-        return await self._request(Request("GET", path, query), traffic, timeout_s)
+        """GET a percent-encoded path that has no generated method, and return the response body."""
+        return await self.call(_get_path(path, query), request_class, timeout_s=timeout_s)
 
     async def get_in_parts(
         self,
         path: str,
-        traffic: RequestClass,
-        take: Callable[[memoryview], None],
+        request_class: RequestClass,
+        on_part: Callable[[memoryview], None],
         *,
         query: Mapping[str, str] | None = None,
     ) -> None:
-        """Give the body of a successful answer to `take`, in small parts as it arrives; the loop runs in between.
+        """GET a path and pass the body to `on_part` as it arrives. The request may fail after some parts."""
 
-        That goes for all such answers together: many short lists hold it for as long as a long one.
-        What `take` raises ends it.
+        async def read(response: aiohttp.ClientResponse) -> None:
+            while part := await response.content.read(PART_BYTES_MAX):
+                _check_size(response)
+                on_part(memoryview(part))
+                await asyncio.sleep(0)
 
-        Raises:
-            ApiError: anything but a success; some parts may have been taken by then.
-        """
-
-        async def read(answer: aiohttp.ClientResponse) -> Answer:
-            self._lanes[traffic].answered()  # it has spoken, even if the rest of what it says never comes
-            size = 0
-            while part := await answer.content.readany():
-                size = within(size + len(part), RESPONSE_BYTES_MAX)
-                # After a wait for the loop all that has come meanwhile is one part.
-                for start in range(0, len(part), PART_BYTES_MAX):
-                    await self._part_by_part.step()
-                    take(memoryview(part)[start : start + PART_BYTES_MAX])
-            return Answer(answer.status, (), b"")
-
-        async def ask(request: Request) -> Answer:
-            return await self._exchange.send(request, read)
-
-        await self._request(Request("GET", path, query), traffic, REQUEST_TIMEOUT_S, ask)
+        await self._request(_get_path(path, query), request_class, read, REQUEST_TIMEOUT_S)
 
     async def write(
         self,
         method: str,
         path: str,
-        traffic: RequestClass,
+        request_class: RequestClass,
         body: bytes,
         *,
         content_type: str = "application/json",
-        query: Mapping[str, str] | None = None,
         timeout_s: float = REQUEST_TIMEOUT_S,
         may_send: Callable[[], None] | None = None,
     ) -> bytes:
-        """The body of a successful answer to a request that changes something.
+        """Send JSON to a percent-encoded path that has no generated method. Otherwise the same as `call`."""
+        return await self.call(
+            lambda api: api.call_api(path, method, header_params={"Content-Type": content_type}, body=body),
+            request_class,
+            timeout_s=timeout_s,
+            may_send=may_send,
+        )
 
-        Raises:
-            ApiError: anything else.
-            NotSent: it did not go out, or not again: we do not lead, or `may_send` says so.
-        """
-
-        def permitted() -> None:
-            self._leadership.check()
-            if may_send is not None:
-                may_send()
-
-        request = Request(method, path, query, body, content_type, permitted)
-        return await self._request(request, traffic, timeout_s)
-
-    async def contend(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
-        """The body of a successful answer to a Lease write, which is sent whether we lead or not.
-
-        Raises:
-            ApiError: anything else.
-        """
-        return await self._request(Request(method, path, body=body), RequestClass.LEASE, timeout_s)
-
-    async def review(self, path: str, body: bytes) -> bytes:
-        """The body of a successful answer to a question that is put as a POST, and changes nothing.
-
-        Raises:
-            ApiError: anything else.
-        """
-        return await self._request(Request("POST", path, body=body), RequestClass.REVIEW, REQUEST_TIMEOUT_S)
-
-    async def stream(
-        self,
-        path: str,
-        query: Mapping[str, str],
-        silence_max_s: float,
-        accepted: Callable[[], None],
-        take: Callable[[bytes], None],
+    async def watch(
+        self, operation: Operation, idle_timeout_s: float, on_open: Callable[[], None], on_line: Callable[[bytes], None]
     ) -> None:
-        """Give the lines of a watch to `take` until the server ends it; `accepted` is called before the first one.
-
-        What `accepted` and `take` raise ends it.
+        """Start a watch, call `on_open`, and pass each line to `on_line` until the server ends the watch.
 
         Raises:
-            ApiError: the server refused it, the connection broke, or no byte came for `silence_max_s`.
+            ApiError: The watch was rejected or interrupted, or no data arrived for `idle_timeout_s`.
         """
-        loop = asyncio.get_running_loop()
-        began_s, counted = loop.time(), False
 
-        def count(code: str) -> None:
-            nonlocal counted
-            if not counted:
-                self._answered(RequestClass.LIST.value, "GET", code, loop.time() - began_s)
-            counted = True
-
-        async def read(answer: aiohttp.ClientResponse) -> None:
-            count(str(answer.status))
-            accepted()
-            lines, taken = Lines(), 0
+        async def read(response: aiohttp.ClientResponse) -> None:
+            on_open()
+            lines = Lines()
             try:
-                while chunk := await answer.content.readany():
+                while chunk := await response.content.read(PART_BYTES_MAX):
                     for line in lines.feed(chunk):
-                        take(line)
-                        taken += 1
-                        if taken % LINES_PER_ITERATION == 0:
-                            await asyncio.sleep(0)  # a long list must not hold the loop
+                        on_line(line)
+                    if len(chunk) == PART_BYTES_MAX:
+                        await asyncio.sleep(0)  # A backlog must not block the event loop.
             except LineTooLong as error:
                 raise ClientError(str(error)) from error
             if lines.rest.strip():
-                raise TransportError("the watch was cut off in the middle of a line")
+                raise TransportError("the watch ended in the middle of an event")
 
-        code = NO_ANSWER
-        try:
-            await self._exchange.send(Request("GET", path, query), read, silence_max_s=silence_max_s)
-        except ApiError as error:
-            code = str(error.status or code)
-            raise
-        finally:
-            count(code)
+        await self._send(Request(operation, self._leadership.check, idle_timeout_s), RequestClass.LIST, read)
 
     async def _request(
-        self, request: Request, traffic: RequestClass, timeout_s: float, ask: Ask | None = None
-    ) -> bytes:
-        """The body of a successful answer; by default asked for as a whole."""
-        once = functools.partial(self._once, request, traffic, ask or self._exchange.ask)
+        self,
+        operation: Operation,
+        request_class: RequestClass,
+        read: _Reader[T],
+        timeout_s: float,
+        may_send: Callable[[], None] | None = None,
+    ) -> T:
+        def check_write() -> None:
+            if request_class not in _ALLOWED_WITHOUT_LEASE:
+                self._leadership.check()
+            if may_send is not None:
+                may_send()
+
+        if not self._has_logged_in:
+            # An interactive login may outlast the request timeout. A failure is cached, and `_send` reports it.
+            with suppress(CredentialsError):
+                await self._connection.credentials.get()
+            self._has_logged_in = True
+        limiter, is_queued = self._limiters[request_class], True
         try:
-            body = await Attempts(
-                request, traffic, timeout_s, lane=self._lanes[traffic], once=once, random=self._random
-            ).answer()
-        except ApiError as error:
-            clear_tracebacks(error)
-            await self._let_others_go_on()
-            raise
-        await self._let_others_go_on()
-        return body
+            async with asyncio.timeout(None if request_class in SYNC_READS else timeout_s) as timeout, limiter.permit:
+                await limiter.throttle()
+                is_queued = False
+                if (deadline_s := timeout.when()) is None:
+                    timeout.reschedule(deadline_s := self._time_s() + timeout_s)
+                async for attempt in self._retry_until(deadline_s):
+                    if attempt.retry_state.attempt_number > 1:
+                        await limiter.throttle()
+                    with attempt:
+                        return await self._send(Request(operation, check_write), request_class, read)
+        except TimeoutError as error:
+            message = f"request timed out after {timeout_s:g} s"
+            if is_queued:
+                message += f" in the client-side queue for {request_class} requests"
+            elif plugin := self._connection.credentials.running_plugin:
+                message += f" while exec plug-in {plugin!r} was running"
+            elif request_class is RequestClass.LEASE:
+                # The network may have dropped every pooled connection. Trying each in turn would lose the Lease.
+                await self._connection.reconnect()
+            raise TransportError(message) from error
+        raise AssertionError("tenacity re-raises the last error")
 
-    async def _let_others_go_on(self) -> None:
-        """Of syncs whose answers came at once, let a few go on in an iteration, in the order of the answers.
+    def _retry_until(self, deadline_s: float) -> tenacity.AsyncRetrying:
+        return tenacity.AsyncRetrying(
+            retry=lambda state: get_retry_after_s(state) is not None,
+            wait=lambda state: (get_retry_after_s(state) or 0.0) * (1 + _RETRY_JITTER * self._random()),
+            stop=lambda state: (
+                state.attempt_number >= ATTEMPTS_MAX or self._time_s() + state.upcoming_sleep >= deadline_s
+            ),
+            reraise=True,
+        )
 
-        A loop that was kept from a core finds dozens of them, and each is a sync that ends, and the next that begins.
-        Whoever is no sync does not wait for them: it may be the Lease.
-        """
-        if precedence.in_sync():
-            await self._answers.step(precedence.EQUAL)
-
-    async def _once(self, request: Request, traffic: RequestClass, ask: Ask) -> bytes:
-        loop = asyncio.get_running_loop()
-        began_s = loop.time()
-        code = NO_ANSWER
+    async def _send(self, request: Request, request_class: RequestClass, read: _Reader[T]) -> T:
+        start_s, response = self._time_s(), None
         try:
-            answer = await ask(request)
-            code = str(answer.status)
-        except ApiError as error:
-            code = str(error.status or code)
-            raise
-        else:
-            return answer.body
+            async with self._connection.send(request) as response:
+                self._observe(request_class.value, request.method, str(response.status), self._time_s() - start_s)
+                if HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+                    return await read(response)
+                body = b""
+                while len(body) < _ERROR_BYTES_MAX and (part := await response.content.readany()):
+                    body += part
+                raise error_from_response(response.status, response.headers, body, self._auth_hint)
         finally:
-            if code != NO_ANSWER:
-                self._lanes[traffic].answered()
-            self._answered(traffic.value, request.method, code, loop.time() - began_s)
+            if response is None and request.method:
+                self._observe(request_class.value, request.method, NO_RESPONSE, self._time_s() - start_s)
+
+
+def _get_path(path: str, query: Mapping[str, str] | None) -> Operation:
+    return lambda api: api.call_api(path, "GET", query_params=list(query.items()) if query else None)
+
+
+async def _read_body(response: aiohttp.ClientResponse) -> bytes:
+    parts = []
+    while part := await response.content.readany():
+        _check_size(response)
+        parts.append(part)
+    return b"".join(parts)
+
+
+def _check_size(response: aiohttp.ClientResponse) -> None:
+    if response.content.total_bytes > RESPONSE_BYTES_MAX:
+        raise ClientError(f"the response is larger than {RESPONSE_BYTES_MAX} bytes")

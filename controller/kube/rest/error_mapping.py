@@ -1,16 +1,16 @@
-"""Every way a request can fail, mapped to the errors the spine acts on."""
+"""Conversion of HTTP error responses and aiohttp exceptions to `ApiError`."""
 
-import asyncio
 import ssl
 from collections.abc import Callable, Mapping
+from http import HTTPStatus
 from typing import Final, TypeVar
 
 import aiohttp
 import msgspec
 from aiohttp.http import HttpProcessingError
 
-from controller.api.codec.errors import DecodeError, printable, raises_decode_error
-from controller.api.codec.objects import Status, decode_status
+from controller.api.codec.errors import printable
+from controller.api.codec.objects import decode_status
 from controller.kube.errors import (
     ApiError,
     AuthError,
@@ -23,160 +23,112 @@ from controller.kube.errors import (
     Throttled,
     TransportError,
 )
-from controller.kube.permissions import no_advice
 from controller.util.files import describe_error
+
+TRANSPORT_ERRORS: Final[tuple[type[Exception], ...]] = (aiohttp.ClientError, HttpProcessingError, OSError)
+"""The exceptions that aiohttp raises when a request fails. OSError includes timeouts and TLS errors."""
+
+_ERROR_TYPES: Final[dict[int, type[ApiError]]] = {404: NotFound, 409: Conflict, 410: Expired}
+_MESSAGE_LENGTH_MAX: Final = 1000
 
 T = TypeVar("T")
 
 
 class UntrustedCertificate(TransportError):
-    """The server's certificate is not accepted; waiting does not help."""
-
-
-TRANSPORT_ERRORS: Final[tuple[type[Exception], ...]] = (
-    aiohttp.ClientError,
-    HttpProcessingError,
-    asyncio.TimeoutError,
-    ssl.SSLError,
-    OSError,
-)
-"""What the HTTP library raises where there is no answer; a test fails when it grows an error beyond these."""
-
-_TERMINATING: Final = "NamespaceTerminating"
-_OK: Final = 200
-_SUCCESS_END: Final = 300
-_REDIRECTION_END: Final = 400
-_SERVER_ERRORS: Final = 500
-_TEXT_MAX: Final = 1000
-_UNSAID: Final[dict[type[BaseException], str]] = {TimeoutError: "no answer in time"}
-"""What errors mean that have no words of their own."""
+    """The server's certificate failed verification."""
 
 
 def error_from_response(
-    status: int, headers: Mapping[str, str], body: bytes, advise: Callable[[str], str] = no_advice
+    code: int, headers: Mapping[str, str], body: bytes, auth_hint: Callable[[str], str] | None = None
 ) -> ApiError:
-    """The error that an answer with this HTTP status stands for; `advise` gives what to add to a refusal."""
-    said = decode_status(body)
-    message = _message(status, headers, said)
-    retry_after_s = _retry_after_s(headers)
-    match status:
-        case 404:
-            return NotFound(message, status, said.reason)
-        case 409:
-            return Conflict(message, status, said.reason)
-        case 410:
-            return Expired(message, status, said.reason)
-        case 429:
-            return Throttled(message, retry_after_s)
-        case 403 if said.has_cause(_TERMINATING):
-            return Terminating(message, status, said.reason)
-        case 401 | 403:
-            return AuthError(f"{message}{advise(message)}", status, said.reason)
-        case _:
-            pass
-    if status >= _SERVER_ERRORS:
-        return ServerFailure(message, status, said.reason, retry_after_s)
-    return ClientError(message, status, said.reason)
+    """Build the error for a non-2xx response. `auth_hint` returns a suffix for a 401 or 403 message."""
+    status = decode_status(body)
+    message = _to_one_line(status.message)
+    if HTTPStatus.MULTIPLE_CHOICES <= code < HTTPStatus.BAD_REQUEST:
+        message = f"unexpected redirect to {_to_one_line(headers.get('Location', 'an unknown location'))}"
+    elif not message or message.startswith("<"):  # An HTML body comes from a proxy.
+        message = f"the server returned HTTP status {code}: {message}".removesuffix(": ")
+    # Kubernetes sends Retry-After in seconds, never as a date.
+    retry_after = headers.get("Retry-After", "").strip()
+    retry_after_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else None
+    if code == HTTPStatus.TOO_MANY_REQUESTS:
+        return Throttled(message, retry_after_s)
+    if code >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return ServerFailure(message, code, status.reason, retry_after_s)
+    if code == HTTPStatus.FORBIDDEN and status.has_cause("NamespaceTerminating"):
+        return Terminating(message, code, status.reason)
+    if code in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+        return AuthError(message + (auth_hint(message) if auth_hint else ""), code, status.reason)
+    return _ERROR_TYPES.get(code, ClientError)(message, code, status.reason)
 
 
 def error_from_watch_event(body: bytes) -> ApiError:
-    """The error that an ERROR line of a watch carries as a Status."""
-    said = decode_status(body)
-    if said.reason in ("Expired", "Gone"):
-        return Expired(said.message, said.code, said.reason)
-    return error_from_response(said.code or _SERVER_ERRORS, {}, body)
+    """Build the error for the Status object of an ERROR watch event."""
+    status = decode_status(body)
+    if status.reason in ("Expired", "Gone"):
+        return Expired(status.message, status.code, status.reason)
+    return error_from_response(status.code or 500, {}, body)
 
 
-def decode_response(body: bytes, shape: type[T], what: str) -> T:
-    """A successful answer; fields that `shape` does not have are passed over.
+def decode_response(body: bytes, schema: type[T], description: str) -> T:
+    """Decode a JSON response body, ignoring unknown fields.
 
     Raises:
-        ServerFailure: it has another form, as from a proxy's login page; `what` begins the sentence.
+        ServerFailure: The body does not match `schema`. The message includes `description`, such as "the Lease".
     """
     try:
-        return _decoded(body, shape)
-    except DecodeError as error:
-        raise ServerFailure(f"{what} cannot be decoded: {error}", _OK) from error
-
-
-@raises_decode_error
-def _decoded(body: bytes, shape: type[T]) -> T:
-    return msgspec.json.decode(body, type=shape)
+        return msgspec.json.decode(body, type=schema)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise ServerFailure(f"{description} cannot be decoded: {_to_one_line(str(error))}", 200) from error
 
 
 def to_transport_error(error: BaseException) -> TransportError:
-    """The error for an exception of the HTTP library."""
+    """Convert one of TRANSPORT_ERRORS to a TransportError with a one-line message."""
     match error:
-        case TimeoutError():
-            return TransportError(f"no answer in time ({type(error).__name__})")
         case aiohttp.ClientConnectorCertificateError(certificate_error=cause):
             problem = cause.verify_message if isinstance(cause, ssl.SSLCertVerificationError) else str(cause)
-            return UntrustedCertificate(f"its certificate is not trusted: {problem}")
+            return UntrustedCertificate(f"the server's certificate is not trusted: {problem}")
         case aiohttp.ClientConnectorError():
-            return connect_failure(error.host, error.port, error.os_error)
-        case aiohttp.ServerDisconnectedError():
-            # Its text is a dump of the half answer.
-            return TransportError("the connection was closed before the answer was complete")
-        case aiohttp.ClientResponseError():
-            return TransportError(describe_failure(error))
-        case aiohttp.ClientPayloadError():
-            return TransportError(f"the answer was cut off or damaged: {_one_line(str(error))}")
-        case aiohttp.InvalidURL():
-            return TransportError(f"{str(error)!r} is no address")
+            return TransportError(f"cannot connect to {error.host}:{error.port}: {describe_failure(error.os_error)}")
         case _:
-            return TransportError(_one_line(str(error)) or type(error).__name__)
-
-
-def connect_failure(host: str, port: int | None, error: OSError | ValueError) -> TransportError:
-    """The error for a connection that there is not."""
-    return TransportError(f"cannot connect to {host}:{port}: {describe_failure(error)}")
-
-
-def clear_tracebacks(error: BaseException) -> BaseException:
-    """The error itself, without the tracebacks that it and what led to it carry.
-
-    aiohttp's stream keeps the error that ended it, and the error's traceback keeps the stream: every watch that is
-    cut would stay, connection and all, until the collector has worked its way up to it. An error that is kept for all
-    who come would keep what each of them was doing. The task that has asked keeps the error, whose frames keep their
-    timeout, and that the task.
-    """
-    link: BaseException | None = error
-    seen: set[int] = set()  # an error that is raised again may have led to itself
-    while link is not None and id(link) not in seen:
-        seen.add(id(link))
-        link.__traceback__ = None
-        # In Debian's Python 3.11.2 asyncio.timeout does not name the cancellation as the cause of its error. What else
-        # an error has come upon is not its own: it may be what the caller is dealing with.
-        hidden = link.__context__ if isinstance(link, TimeoutError) else None
-        link = link.__cause__ or hidden
-    return error
+            return TransportError(describe_failure(error))
 
 
 def describe_failure(error: BaseException) -> str:
-    """Why there was no answer, in few words."""
-    if isinstance(error, aiohttp.ClientResponseError):
-        return f"the answer is no valid HTTP: {_one_line(error.message)}"
-    return (describe_error(error) if isinstance(error, OSError) else str(error)) or _UNSAID.get(
-        type(error), type(error).__name__
-    )
+    """Describe a network error in one line."""
+    match error:
+        case TimeoutError():
+            message = "request timed out"
+        case aiohttp.ServerDisconnectedError():
+            message = "the connection closed before the response was complete"
+        case aiohttp.ClientHttpProxyError():
+            message = f"the proxy returned HTTP status {error.status}"
+        case aiohttp.ClientResponseError():
+            message = f"invalid HTTP response: {error.message}"
+        case aiohttp.ClientPayloadError():
+            message = f"truncated or corrupt response: {error}"
+        case aiohttp.InvalidURL():
+            message = f"invalid URL {str(error)!r}"
+        case _:
+            message = describe_error(error) if isinstance(error, OSError) else str(error)
+    return _to_one_line(message) or type(error).__name__
 
 
-def _message(status: int, headers: Mapping[str, str], said: Status) -> str:
-    """What the server said; of a page that no API server writes, also with which status."""
-    if _SUCCESS_END <= status < _REDIRECTION_END:
-        return f"a redirection to {_one_line(headers.get('Location', 'nowhere'))}, which is not followed"
-    text = _one_line(said.message)
-    if not text:
-        return f"the server answered with HTTP status {status}"
-    return f"the server answered with HTTP status {status}: {text}" if text.startswith("<") else text
+def clear_tracebacks(error: BaseException) -> BaseException:
+    """Remove the tracebacks of an error and its causes, and return the error.
+
+    An aiohttp stream and its error refer to each other through the traceback. The cycle would keep the connection's
+    buffers in memory until a full garbage collection.
+    """
+    link: BaseException | None = error
+    seen: set[int] = set()
+    while link is not None and id(link) not in seen:
+        seen.add(id(link))
+        link.__traceback__ = None
+        # In Python 3.11.2, asyncio.timeout links the cancellation only through __context__.
+        link = link.__cause__ or (link.__context__ if isinstance(link, TimeoutError) else None)
+    return error
 
 
-def _one_line(text: str) -> str:
-    """The text without line breaks, cut to what fits into a condition or a log line."""
-    return printable(" ".join(text.split()), _TEXT_MAX)
-
-
-def _retry_after_s(headers: Mapping[str, str]) -> float | None:
-    """Seconds from a Retry-After header; dates, which Kubernetes does not send, count as not said."""
-    text = headers.get("Retry-After", "").strip()
-    return float(text) if text.isascii() and text.isdigit() and len(text) < len("1000000") else None
+def _to_one_line(message: str) -> str:
+    return printable(" ".join(message.split()), _MESSAGE_LENGTH_MAX)

@@ -1,10 +1,7 @@
-"""HTTP sessions to one server that follow renewed certificates.
-
-When they change, a new session is built and the old one is closed once the last request on it has ended; requests under
-way never notice.
-"""
+"""HTTP sessions that are replaced when their certificates change, without interrupting requests in flight."""
 
 import asyncio
+import math
 import ssl
 from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -16,156 +13,160 @@ import structlog
 from controller.util.files import FileVersions, file_versions
 
 RETRY_S: Final = 10.0
-"""How long certificates that cannot be used are left alone, unless they change."""
+"""The delay before unchanged certificates that failed to load are tried again."""
 
 Certificate = tuple[str, str]
-"""A client certificate and its key, as text (PEM)."""
+"""A client certificate and its key, both PEM-encoded."""
 
 Tls = ssl.SSLContext | Literal[True]
-"""True: that of the library, where no request uses any."""
+"""The `ssl` argument of an aiohttp connector. True selects aiohttp's default context."""
 
 _log = structlog.get_logger(__name__)
 
 
 class CertificatesError(Exception):
-    """The certificates cannot be used as they are now; the message says which and why."""
+    """A CA bundle, client certificate or key could not be loaded."""
 
 
 def create_tls_context(ca_file: str | None, ca_text: str | None = None) -> ssl.SSLContext:
-    """A context that trusts this authority, or the system's where both are None. Raises OSError or ValueError."""
+    """Create a client context that trusts the given CA, or else the system's CAs. Raises OSError or ValueError."""
     context = ssl.create_default_context(cafile=ca_file, cadata=ca_text)
-    # From 3.13 on Python refuses authorities without key usage or key identifier, which kubectl accepts.
+    # Match Go: any certificate can be a trust anchor, and CAs need no key usage or key identifier extension.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context
 
 
-class Closable(Protocol):
-    """Connections to a server that can be closed."""
-
-    async def close(self) -> None:
-        """Close them; requests that are still under way end with an error."""
-        ...
+class _Closable(Protocol):
+    async def close(self) -> None: ...
 
 
-S = TypeVar("S", bound=Closable)
+S = TypeVar("S", bound=_Closable)
 
 
-class _Session(Generic[S]):
-    """A session, in use while its block lasts; it closes itself when it is retired and idle."""
+class _CountedSession(Generic[S]):
+    """A reference-counted session that closes once it is retired and idle."""
 
-    def __init__(self, http: S) -> None:
-        self.http = http
+    def __init__(self, session: S) -> None:
+        self.session = session
         self._users = 0
-        self._retired = False
+        self._is_retired = False
 
     async def __aenter__(self) -> S:
         self._users += 1
-        return self.http
+        return self.session
 
     async def __aexit__(self, *_: object) -> None:
         self._users -= 1
-        if self._retired and not self._users:
-            await self.http.close()
+        if self._is_retired and not self._users:
+            await self.session.close()
 
     async def retire(self) -> None:
-        self._retired = True
+        self._is_retired = True
         if not self._users:
-            await self.http.close()
+            await self.session.close()
 
 
 class Sessions(Generic[S]):
-    """The session with the present certificates. Close it when done."""
+    """The current session for one server, and older sessions that are draining. Call `close` when done."""
 
     def __init__(
         self,
-        place: str,
+        server: str,
         *,
         files: Iterable[str | None],
         context: Callable[[Certificate | None], ssl.SSLContext] | None,
         http: Callable[[Tls], S],
         time_s: Callable[[], float],
-        looked_at_s: float = 0.0,
+        poll_interval_s: float = 0.0,
     ) -> None:
-        """`place` names the server in logs; `files` are looked at every `looked_at_s`, and read only once they change.
+        """Configure the sessions. The first one is created on demand.
 
-        `context` reads them, in a thread, and raises CertificatesError; None where there is no TLS. `http` makes a
-        session with what it gives.
+        Args:
+            server: The server's name in logs.
+            files: The certificate and key files to check for changes.
+            context: Loads the TLS context or raises CertificatesError. None for plain HTTP.
+            http: Creates a session from a TLS context.
+            time_s: A monotonic clock.
+            poll_interval_s: The minimum time between checks of `files`.
         """
-        self._place = place
+        self._server = server
         self._files = tuple(files)
-        self._context = context
-        self._http = http
+        self._load_context = context
+        self._create_session = http
         self._time_s = time_s
-        self._looked_at_s = looked_at_s
-        self._session: _Session[S] | None = None
-        self._retired: WeakSet[_Session[S]] = WeakSet()
-        self._building = asyncio.Lock()
+        self._poll_interval_s = poll_interval_s
+        self._tls: Tls = True
+        self._current: _CountedSession[S] | None = None
+        self._all: WeakSet[_CountedSession[S]] = WeakSet()
+        self._lock = asyncio.Lock()
         self._certificate: Certificate | None = None
-        self._due_s = 0.0
-        self._in_use: tuple[FileVersions, Certificate | None] | None = None
-        self._unusable: tuple[FileVersions, Certificate | None] | None = None
-        self._retry_s = 0.0
-        self._closed = False
+        self._loaded: tuple[FileVersions, Certificate | None] | None = None
+        self._failed: tuple[FileVersions, Certificate | None] | None = None
+        self._poll_at_s = self._retry_at_s = -math.inf
+        self._is_closed = False
 
     async def current(self, certificate: Certificate | None = None) -> AbstractAsyncContextManager[S]:
-        """A session with the certificates as they are now, or with the last ones that can be used.
+        """Return the session with the newest valid certificates. Enter it immediately, for one request or watch.
 
-        It is to be entered at once, for one request or one watch. `certificate` goes before that of the files.
+        `certificate` overrides the client certificate files.
 
         Raises:
-            CertificatesError: there never were any that can be used.
-            ConnectionAbortedError: it is closed.
+            CertificatesError: The certificates have never been valid.
+            ConnectionAbortedError: `close` was called.
         """
-        if self._is_due(certificate):
-            async with self._building:
-                if self._is_due(certificate):
-                    await self._look(certificate)
-        session = self._session
-        if session is None:
-            raise ConnectionAbortedError("the connection is closed")
-        return session
+        if self._needs_poll(certificate):
+            async with self._lock:
+                if self._needs_poll(certificate) and not self._is_closed:
+                    await self._reload(certificate)
+                    self._certificate, self._poll_at_s = certificate, self._time_s() + self._poll_interval_s
+        if self._current is None:
+            raise ConnectionAbortedError("the client is closed")
+        return self._current
 
-    def look_again(self) -> None:
-        """Have the next request look at the files: they may have been replaced since the last look."""
-        self._due_s = self._time_s()
+    def invalidate(self) -> None:
+        """Make the next request check the files for changes."""
+        self._poll_at_s = -math.inf
+
+    async def reconnect(self) -> None:
+        """Replace the current session, keeping its certificates."""
+        if self._current is not None:
+            await self._replace()
 
     async def close(self) -> None:
-        """Have no session any more: requests that are still under way end with an error."""
-        self._closed = True
-        async with self._building:
-            for session in (*self._retired, *filter(None, (self._session,))):
-                await session.http.close()
-            self._session = None
+        """Close all sessions. Requests in flight fail."""
+        self._is_closed = True
+        async with self._lock:
+            sessions, self._current = list(self._all), None
+            for counted in sessions:
+                await counted.session.close()
 
-    def _is_due(self, certificate: Certificate | None) -> bool:
-        """Whether it is time to look at the certificates again."""
-        return self._session is None or certificate != self._certificate or self._time_s() >= self._due_s
+    def _needs_poll(self, certificate: Certificate | None) -> bool:
+        return self._current is None or certificate != self._certificate or self._time_s() >= self._poll_at_s
 
-    async def _look(self, certificate: Certificate | None) -> None:
-        if self._closed:
-            return
-        now_s = self._time_s()
-        self._certificate, self._due_s = certificate, now_s + self._looked_at_s
-        found = (file_versions(self._files), certificate)
-        put_off = found == self._unusable and now_s < self._retry_s
-        if self._session is not None and (found == self._in_use or put_off):
+    async def _reload(self, certificate: Certificate | None) -> None:
+        version = (file_versions(self._files), certificate)
+        if version == self._loaded or (version == self._failed and self._time_s() < self._retry_at_s):
             return
         try:
-            # Loading a trust store takes tens of milliseconds, too long for the loop.
-            context: Tls = True if self._context is None else await asyncio.to_thread(self._context, certificate)
+            if self._load_context is not None:
+                # Loading a trust store blocks for tens of milliseconds.
+                self._tls = await asyncio.to_thread(self._load_context, certificate)
         except CertificatesError as error:
-            if self._session is None:
+            if self._current is None:
                 raise
-            # Perhaps half-written files: a later look finds them whole.
-            if found != self._unusable:
-                _log.warning("new certificates cannot be used, going on with those from before", error=str(error))
-            self._unusable, self._retry_s = found, now_s + RETRY_S
+            # The files may be only partly written.
+            if version != self._failed:
+                _log.warning("cannot load the new certificates; keeping the previous ones", error=str(error))
+            self._failed, self._retry_at_s = version, self._time_s() + RETRY_S
             return
-        except asyncio.CancelledError:
-            self._due_s = now_s  # whoever comes next has to look in its place
-            raise
-        old, self._session, self._in_use = self._session, _Session(self._http(context)), found
-        if old is not None:
-            _log.info("certificates have changed, new connections use the new ones", server=self._place)
-            self._retired.add(old)
-            await old.retire()
+        if self._current is not None:
+            _log.info("certificates reloaded", server=self._server)
+        self._loaded = version
+        await self._replace()
+
+    async def _replace(self) -> None:
+        previous, self._current = self._current, _CountedSession(self._create_session(self._tls))
+        self._all.add(self._current)
+        if previous is not None:
+            await previous.retire()

@@ -240,7 +240,7 @@ async def test_missing_scale_subresource_is_reported() -> None:
     async with serving(handle) as server, connected_to(server.url) as client:
         found = (await build_client(client).read("shop", WIDGET, live=True)).scale
         assert isinstance(found, ScaleFailure)
-        assert "widgets.example.com cannot be scaled: they have no scale subresource" in found.message
+        assert "widgets.example.com cannot be scaled: the resource has no scale subresource" in found.message
 
 
 async def test_discovery_error_and_invalid_reference_have_different_causes() -> None:

@@ -1,366 +1,204 @@
+"""TLS verification, certificate rotation and proxies, configured through a kubeconfig."""
+
 import asyncio
+import base64
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
 import pytest
-import structlog
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from structlog.testing import capture_logs
+from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
+from yarl import URL
 
-from controller.kube.credentials import Credentials, NoCredentials
 from controller.kube.errors import AuthError, TransportError
 from controller.kube.flowcontrol import RequestClass
-from controller.kube.rest.connection import CERTIFICATES_CHECKED_S, Connection
+from controller.kube.rest.connection import CERTIFICATE_POLL_S
 from controller.kube.rest.error_mapping import UntrustedCertificate
-from controller.lab.apiserver.server import ServingCertificate
-from controller.util.clock import Clock
 from tests.support.certificates import make_certificate
-from tests.support.kube_clients import SetClock, access_to, client_on, connected
-from tests.support.raw_server import WAIT_S, RawServer, Received, answer, serving
+from tests.support.kube_clients import SetClock, connected
+from tests.support.raw_server import RawServer, Received, answer, serving, wait_until
+
+ISSUERS = {"root": "root", "other": "other", "cluster": "root", "server": "cluster", "old": "root", "new": "root"}
+CLIENT_FILES = {"client-certificate": "old.crt", "client-key": "old.key"}
 
 
-def serving_tls(files: ServingCertificate) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(files.certificate, files.key)
-    return context
+def write_certificates(directory: Path) -> None:
+    keys = {name: ec.generate_private_key(ec.SECP256R1()) for name in ISSUERS}
+    names = {name: x509.Name.from_rfc4514_string(f"CN={name}") for name in ISSUERS}
+    pem, pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+    for name, issuer in ISSUERS.items():
+        certificate = (
+            x509.CertificateBuilder(names[issuer], names[name], keys[name].public_key(), x509.random_serial_number())
+            .not_valid_before(datetime(2020, 1, 1, tzinfo=UTC))
+            .not_valid_after(datetime(2120, 1, 1, tzinfo=UTC))
+            .add_extension(x509.BasicConstraints(name in ISSUERS.values(), None), critical=True)
+            .add_extension(x509.SubjectAlternativeName([x509.DNSName("api.example")]), critical=False)
+            .sign(keys[issuer], hashes.SHA256())
+        )
+        (directory / f"{name}.crt").write_bytes(certificate.public_bytes(pem))
+        (directory / f"{name}.key").write_bytes(keys[name].private_bytes(pem, pkcs8, serialization.NoEncryption()))
+    encrypted = keys["old"].private_bytes(pem, pkcs8, serialization.BestAvailableEncryption(b"passphrase"))
+    (directory / "encrypted.key").write_bytes(encrypted)
 
 
-async def test_only_the_named_authority_is_trusted(tmp_path: Path) -> None:
-    for name in ("ours", "other"):
-        (tmp_path / name).mkdir()
-    ours, other = make_certificate(tmp_path / "ours"), make_certificate(tmp_path / "other")
-    async with serving(answer(b"{}"), serving_tls(ours)) as server:
-        async with connected(access_to(server.url, ca_file=str(ours.authority))) as client:
-            assert await client.get("/x", RequestClass.LIST) == b"{}"
-        async with connected(access_to(server.url, ca_file=str(other.authority))) as client:
-            with pytest.raises(UntrustedCertificate, match="its certificate is not trusted"):
-                await client.get("/x", RequestClass.LIST)
-        async with connected(access_to(server.url, verify=False)) as client:
-            assert await client.get("/x", RequestClass.LIST) == b"{}"
-        access = access_to(server.url, ca_file=str(ours.authority), server_name="api.example")
-        async with connected(access) as client:
-            with pytest.raises(UntrustedCertificate, match=r"api\.example"):
-                await client.get("/x", RequestClass.LIST)
-        access = access_to(server.url, ca_file=str(ours.authority), server_name="127.0.0.1.")
-        async with connected(access) as client:
-            assert await client.get("/x", RequestClass.LIST) == b"{}"
+class Cluster:
+    """A TLS server that responds with the client certificate's name."""
+
+    server: RawServer
+
+    def __init__(self, directory: Path) -> None:
+        self.directory, self.clock, self.release = directory, SetClock(), asyncio.Event()
+
+    async def respond(self, request: Received, writer: asyncio.StreamWriter) -> None:
+        peer = writer.get_extra_info("peercert")
+        name = peer["subject"][0][0][1] if peer else "anonymous"
+        if request.target == "/slow":
+            await self.release.wait()
+        if request.target != "/hang":
+            writer.write(answer(name.encode(), status="401 No" if request.target == f"/reject-{name}" else "200 OK"))
+
+    def connect(self, cluster: dict[str, Any], user: dict[str, Any] | None = None) -> Any:
+        defaults = {"server": self.server.url, "certificate-authority": "cluster.crt", "tls-server-name": "api.example"}
+        return connected(load_config(self.directory, defaults | cluster, user), self.clock)
+
+    async def identify(self, cluster: dict[str, Any], user: dict[str, Any] | None = None) -> bytes:
+        async with self.connect(cluster, user) as client:
+            return bytes(await client.get("/x", RequestClass.LIST))
+
+    def read(self, name: str) -> str:
+        return (self.directory / name).read_text()
+
+    def move(self, source: str, target: str) -> None:
+        (self.directory / source).replace(self.directory / target)
 
 
-async def test_a_replaced_authority_is_used_by_new_requests_while_old_ones_end_in_peace(tmp_path: Path) -> None:
-    served, path, gate = make_certificate(tmp_path), tmp_path / "ca.crt", asyncio.Event()
-    path.write_bytes(served.authority.read_bytes())
-
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
-        if received.target == "/slow":
-            await gate.wait()
-        writer.write(answer(b"{}"))
-
-    async with serving(say, serving_tls(served)) as server, asyncio.timeout(WAIT_S):
-        clock = SetClock()
-        connection = Connection(access_to(server.url, ca_file=str(path)), clock)
-        client = client_on(connection)
-        await client.get("/x", RequestClass.LIST)
-        slow = asyncio.create_task(client.get("/slow", RequestClass.LIST))
-        while len(server.requests) < 2:  # noqa: ASYNC110 - bounded above
-            await asyncio.sleep(0.01)
-        clock.now_s += CERTIFICATES_CHECKED_S
-        path.write_text("half-written")
-        assert await client.get("/x", RequestClass.LIST) == b"{}"
-        before = server.connections
-        clock.now_s += CERTIFICATES_CHECKED_S
-        path.write_bytes(served.authority.read_bytes() + b"\n")
-        assert await client.get("/x", RequestClass.LIST) == b"{}"
-        assert server.connections == before + 1, "new certificates come with a new connection"
-        await client.get("/x", RequestClass.LIST)
-        assert server.connections == before + 1, "one context per change"
-        gate.set()
-        assert await slow == b"{}"
-        await connection.close()
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
+    write_certificates(tmp_path)
+    context, cluster = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), Cluster(tmp_path)
+    context.load_cert_chain(tmp_path / "server.crt", tmp_path / "server.key")
+    context.load_verify_locations(tmp_path / "root.crt")
+    context.verify_mode = ssl.CERT_OPTIONAL
+    async with serving(cluster.respond, context) as cluster.server:
+        yield cluster
 
 
-async def test_certificates_may_be_text(tmp_path: Path) -> None:
-    for name in ("server", "client"):
-        (tmp_path / name).mkdir()
-    ours, theirs = make_certificate(tmp_path / "server"), make_certificate(tmp_path / "client", "client")
-    context = serving_tls(ours)
-    context.verify_mode = ssl.CERT_REQUIRED
-    context.load_verify_locations(theirs.authority)
-    authority, certificate = ours.authority.read_text(), (theirs.certificate.read_text(), theirs.key.read_text())
-    async with serving(answer(b"{}"), context) as server:
-        async with connected(access_to(server.url, ca_text=authority, certificate=certificate)) as client:
-            assert await client.get("/x", RequestClass.LIST) == b"{}"
-        async with connected(access_to(server.url, ca_text=authority)) as client:
-            with pytest.raises(TransportError):
-                await client.get("/x", RequestClass.LIST)
+@pytest.mark.parametrize(
+    "settings",
+    [{}, {"certificate-authority": "server.crt"}, {"certificate-authority": None, "insecure-skip-tls-verify": True}],
+    ids=["intermediate CA", "server certificate as CA", "insecure"],
+)
+async def test_server_is_trusted(cluster: Cluster, settings: dict[str, Any]) -> None:
+    assert await cluster.identify(settings) == b"anonymous"
 
 
-async def test_certificates_that_were_never_good_are_told(tmp_path: Path) -> None:
-    path = tmp_path / "ca.crt"
-    path.write_text("nonsense")
-    async with connected(access_to("https://127.0.0.1:1", ca_file=str(path))) as client:
-        with pytest.raises(TransportError, match="the certificate authority cannot be used"):
+@pytest.mark.parametrize(
+    "settings",
+    [{"certificate-authority": "other.crt"}, {"certificate-authority": None}, {"tls-server-name": None}],
+    ids=["other CA", "system CAs", "wrong name"],
+)
+async def test_server_is_not_trusted(cluster: Cluster, settings: dict[str, Any]) -> None:
+    with pytest.raises(UntrustedCertificate):
+        await cluster.identify(settings)
+
+
+async def test_inline_certificates_take_precedence_over_files_and_exec(cluster: Cluster) -> None:
+    def encode(name: str) -> str:
+        return base64.encodebytes(f"# Société\n{cluster.read(name)}".encode()).decode()
+
+    settings = {"certificate-authority": "other.crt", "certificate-authority-data": encode("cluster.crt")}
+    user = {"client-certificate-data": encode("new.crt"), "client-key": "new.key"} | exec_user("exit 1")
+    assert await cluster.identify(settings, user) == b"new"
+
+
+async def test_unusable_certificates_are_reported(cluster: Cluster) -> None:
+    with pytest.raises(TransportError, match="certificate authority"):
+        await cluster.identify({"certificate-authority": "old.key"})
+    with pytest.raises(TransportError, match="is encrypted"):
+        await cluster.identify({}, CLIENT_FILES | {"client-key": "encrypted.key"})
+
+
+async def test_rotated_ca_is_loaded(cluster: Cluster) -> None:
+    async with cluster.connect({"certificate-authority": "other.crt"}) as client:
+        with pytest.raises(UntrustedCertificate):
             await client.get("/x", RequestClass.LIST)
+        cluster.move("cluster.crt", "other.crt")
+        cluster.clock.now_s += CERTIFICATE_POLL_S
+        assert await client.get("/x", RequestClass.LIST) == b"anonymous"
 
 
-async def test_a_client_key_with_a_pass_phrase_is_told_and_asks_nobody(tmp_path: Path) -> None:
-    files = make_certificate(tmp_path, encrypted=True)
-    by_name = {"certificate_file": str(files.certificate), "key_file": str(files.key)}
-    async with connected(access_to("https://127.0.0.1:1", **by_name)) as client:
-        with pytest.raises(TransportError, match=r"tls\.key is encrypted; keep it without a pass phrase"):
-            await client.get("/x", RequestClass.LIST)
-    certificate = (files.certificate.read_text(), files.key.read_text())
-    async with connected(access_to("https://127.0.0.1:1", certificate=certificate)) as client:
-        with pytest.raises(TransportError, match="its key cannot be used: the key is encrypted"):
-            await client.get("/x", RequestClass.LIST)
+async def test_client_certificate_rotates_without_interrupting_requests(cluster: Cluster) -> None:
+    async with cluster.connect({}, CLIENT_FILES) as client:
+        slow, hanging = (asyncio.create_task(client.get(path, RequestClass.LIST)) for path in ("/slow", "/hang"))
+        await wait_until(lambda: len(cluster.server.requests) == 2)
+        with capture_logs() as logs:
+            for suffix, expected in (("crt", b"old"), ("key", b"new")):
+                cluster.move(f"new.{suffix}", f"old.{suffix}")
+                for _ in range(3):
+                    cluster.clock.now_s += CERTIFICATE_POLL_S
+                    assert await client.get("/x", RequestClass.LIST) == expected
+        assert [line["log_level"] for line in logs].count("warning") == 1
+        assert cluster.server.connections == 4
+        cluster.release.set()
+        assert await slow == b"old"
+    with pytest.raises(TransportError, match="closed"):
+        await hanging
 
 
-async def test_after_closing_nothing_is_sent() -> None:
-    async with serving(answer(b"{}")) as server:
-        connection = Connection(access_to(server.url), SetClock())
-        client = client_on(connection)
-        await connection.close()
-        with pytest.raises(TransportError, match="closed"):
-            await client.get("/x", RequestClass.LIST)
-        assert server.connections == 0
+@pytest.mark.parametrize("uses_plugin", [False, True])
+async def test_401_reloads_client_certificate(cluster: Cluster, tmp_path: Path, *, uses_plugin: bool) -> None:
+    for name in ("old", "new"):
+        status = {"clientCertificateData": cluster.read(f"{name}.crt"), "clientKeyData": cluster.read(f"{name}.key")}
+        (tmp_path / f"{name}.json").write_text(exec_credential(**status))
+    async with cluster.connect({}, exec_user(f"cat {tmp_path}/old.json") if uses_plugin else CLIENT_FILES) as client:
+        with pytest.raises(AuthError):
+            await client.get("/reject-old", RequestClass.LIST)
+        for suffix in ("crt", "key", "json"):
+            cluster.move(f"new.{suffix}", f"old.{suffix}")
+        assert await client.get("/reject-old", RequestClass.LIST) == b"new"
 
 
 @asynccontextmanager
-async def serving_clients_of(tmp_path: Path, *names: str) -> AsyncIterator[tuple[RawServer, str, list[Path]]]:
-    """A server that demands a client certificate of one of these, its authority, and the folders of their files."""
-    folders = [tmp_path / name for name in ("server", *names)]
-    for folder in folders:
-        folder.mkdir()
-    ours, *theirs = [make_certificate(folder, folder.name) for folder in folders]
-    context = serving_tls(ours)
-    context.verify_mode = ssl.CERT_REQUIRED
-    for files in theirs:
-        context.load_verify_locations(files.authority)
-    async with serving(answer(b"{}"), context) as server:
-        yield server, str(ours.authority), folders[1:]
+async def run_proxy(scheme: str, server_url: str) -> AsyncIterator[str]:
+    """Run an HTTP CONNECT or SOCKS5 proxy that routes `private.invalid` to the server."""
+    tunnels: list[asyncio.Task[None]] = []
+
+    async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(ConnectionError):
+            while data := await reader.read(65536):
+                writer.write(data)
+        writer.close()
+
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if scheme == "http":
+            await reader.readuntil(b"\r\n\r\n")
+            writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        else:
+            await reader.readexactly(3)
+            writer.write(b"\x05\x00")
+            await reader.readuntil(b"private.invalid\x01\xbb")
+            writer.write(b"\x05\x00\x00\x01" + bytes(6))
+        server_reader, server_writer = await asyncio.open_connection("127.0.0.1", URL(server_url).port)
+        tunnels.extend(map(asyncio.create_task, (pipe(reader, server_writer), pipe(server_reader, writer))))
+
+    async with await asyncio.start_server(handle, "127.0.0.1", 0) as proxy:
+        yield f"{scheme}://127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
+        await wait_until(lambda: all(task.done() for task in tunnels))
 
 
-async def test_client_certificates_may_be_files_which_are_looked_at_every_ten_seconds(tmp_path: Path) -> None:
-    async with serving_clients_of(tmp_path, "old", "new") as (server, authority, (old, new)):
-        clock, files = SetClock(), {"certificate_file": str(old / "tls.crt"), "key_file": str(old / "tls.key")}
-        async with connected(access_to(server.url, ca_file=authority, **files), clock) as client:
-            await client.get("/x", RequestClass.LIST)
-            clock.now_s += 9
-            for name in ("tls.crt", "tls.key"):
-                (old / name).write_bytes((new / name).read_bytes())
-            await client.get("/x", RequestClass.LIST)
-            assert server.connections == 1
-            clock.now_s += 1
-            await client.get("/x", RequestClass.LIST)
-            assert server.connections == 2
-
-
-@pytest.mark.parametrize("name", ["tls.crt", "tls.key"])
-async def test_half_a_client_certificate_is_told_or_waited_for(tmp_path: Path, name: str) -> None:
-    """The other half comes a moment later: whichever of the two it is, a change of it is noticed."""
-    async with serving_clients_of(tmp_path, "old", "new") as (server, authority, (old, new)):
-        clock, files = SetClock(), {"certificate_file": str(old / "tls.crt"), "key_file": str(old / "tls.key")}
-        whole = (new / name).read_bytes()
-        for one in ("tls.crt", "tls.key"):
-            (old / one).write_bytes((new / one).read_bytes())
-        (old / name).write_text("half-written")
-        async with connected(access_to(server.url, ca_file=authority, **files), clock) as client:
-            with pytest.raises(TransportError, match="the client certificate and its key cannot be used"):
-                await client.get("/x", RequestClass.LIST)
-            (old / name).write_bytes(whole)
-            await client.get("/x", RequestClass.LIST)
-            before = server.connections
-            clock.now_s += CERTIFICATES_CHECKED_S
-            (old / name).write_text("half-written")
-            await client.get("/x", RequestClass.LIST)
-            clock.now_s += CERTIFICATES_CHECKED_S
-            (old / name).write_bytes(whole + b"\n")
-            await client.get("/x", RequestClass.LIST)
-            assert server.connections == before + 1
-
-
-class Certificates(NoCredentials):
-    """A plug-in that prints certificates; those that are refused are replaced by the next ones."""
-
-    def __init__(self, *printed: tuple[str, str]) -> None:
-        self.printed = list(printed)
-
-    async def credentials(self, clock: Clock) -> Credentials:
-        del clock
-        return Credentials(None, self.printed[0])
-
-    def refused(self, credentials: Credentials) -> bool:
-        assert credentials.certificate == self.printed[0]
-        return len(self.printed) > 1 and bool(self.printed.pop(0))
-
-
-def pem(folder: Path) -> tuple[str, str]:
-    return (folder / "tls.crt").read_text(), (folder / "tls.key").read_text()
-
-
-async def test_a_new_certificate_of_a_plug_in_is_used_at_once(tmp_path: Path) -> None:
-    async with serving_clients_of(tmp_path, "old", "new") as (server, authority, (old, new)):
-        tokens = Certificates(pem(old))
-        async with connected(access_to(server.url, ca_file=authority, tokens=tokens), SetClock()) as client:
-            for _ in range(2):
-                await client.get("/x", RequestClass.LIST)
-            assert server.connections == 1
-            tokens.printed = [pem(new)]
-            for _ in range(2):
-                await client.get("/x", RequestClass.LIST)
-            assert server.connections == 2
-
-
-async def test_a_certificate_of_a_plug_in_that_cannot_be_used_leaves_the_one_from_before(tmp_path: Path) -> None:
-    async with serving_clients_of(tmp_path, "old") as (server, authority, (old,)):
-        tokens = Certificates(pem(old))
-        async with connected(access_to(server.url, ca_file=authority, tokens=tokens), SetClock()) as client:
-            await client.get("/x", RequestClass.LIST)
-            tokens.printed = [("nonsense", "nonsense")]
-            for _ in range(2):
-                await client.get("/x", RequestClass.LIST)
-            assert server.connections == 1
-
-
-async def test_a_refusal_has_the_certificate_files_looked_at_again(tmp_path: Path) -> None:
-    """Not a minute later: who was refused is who has old files."""
-    paths = [tmp_path / name for name in ("old", "new")]
-    for folder in paths:
-        folder.mkdir()
-    old, new = (make_certificate(folder, folder.name) for folder in paths)
-    served = make_certificate(tmp_path)
-
-    async def say(_: Received, writer: asyncio.StreamWriter) -> None:
-        peer = writer.get_extra_info("ssl_object").getpeercert()
-        good = ("commonName", "new") in [pair for part in peer["subject"] for pair in part]
-        writer.write(answer(b"{}") if good else answer(b"no", status="401 Unauthorized"))
-
-    context = serving_tls(served)
-    context.verify_mode = ssl.CERT_REQUIRED
-    for files in (old, new):
-        context.load_verify_locations(files.authority)
-    async with serving(say, context) as server:
-        access = access_to(
-            server.url, ca_file=str(served.authority), certificate_file=str(old.certificate), key_file=str(old.key)
-        )
-        async with connected(access, SetClock()) as client:
-            with pytest.raises(AuthError):
-                await client.get("/x", RequestClass.LIST)
-            assert len(server.requests) == 2, "once more, with the same"
-            for source, target in ((new.certificate, old.certificate), (new.key, old.key)):
-                target.write_bytes(source.read_bytes())
-            assert await client.get("/x", RequestClass.LIST) == b"{}"
-
-
-async def test_credentials_that_are_refused_are_replaced(tmp_path: Path) -> None:
-    """A plug-in hears of it, and what it prints next is tried."""
-    paths = [tmp_path / name for name in ("old", "new")]
-    for folder in paths:
-        folder.mkdir()
-        make_certificate(folder, folder.name)
-
-    async def say(_: Received, writer: asyncio.StreamWriter) -> None:
-        writer.write(answer(b"no", status="401 Unauthorized"))
-
-    async with serving(say) as server:
-        tokens = Certificates(pem(paths[0]), pem(paths[1]))
-        async with connected(access_to(server.url, tokens=tokens), SetClock()) as client:
-            with pytest.raises(AuthError):
-                await client.get("/x", RequestClass.LIST)
-            assert len(server.requests) == 2
-            assert tokens.printed == [pem(paths[1])]
-
-
-async def test_more_requests_are_under_way_than_a_library_allows_by_default() -> None:
-    hangs = asyncio.Event()
-
-    async def say(_: Received, writer: asyncio.StreamWriter) -> None:
-        await hangs.wait()
-        writer.write(answer(b"{}"))
-
-    async with serving(say) as server, connected(access_to(server.url), SetClock()) as client, asyncio.timeout(WAIT_S):
-        kinds = (RequestClass.SCALE, RequestClass.RESOURCE_METRICS)
-        asked = [asyncio.create_task(client.get("/x", kind)) for kind in kinds for _ in range(60)]
-        while len(server.requests) < len(asked):  # noqa: ASYNC110 - bounded above
-            await asyncio.sleep(0.01)
-        hangs.set()
-        assert await asyncio.gather(*asked) == [b"{}"] * len(asked)
-
-
-async def test_of_several_requests_under_way_on_old_certificates_each_ends_in_peace(tmp_path: Path) -> None:
-    served, path = make_certificate(tmp_path), tmp_path / "ca.crt"
-    path.write_bytes(served.authority.read_bytes())
-    gates = {"/first": asyncio.Event(), "/second": asyncio.Event()}
-
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
-        if received.target in gates:
-            await gates[received.target].wait()
-        writer.write(answer(b"{}"))
-
-    async with serving(say, serving_tls(served)) as server, asyncio.timeout(WAIT_S):
-        clock = SetClock()
-        async with connected(access_to(server.url, ca_file=str(path)), clock) as client:
-            slow = [asyncio.create_task(client.get(target, RequestClass.LIST)) for target in gates]
-            while len(server.requests) < 2:  # noqa: ASYNC110 - bounded above
-                await asyncio.sleep(0.01)
-            clock.now_s += CERTIFICATES_CHECKED_S
-            path.write_bytes(served.authority.read_bytes() + b"\n")
-            await client.get("/x", RequestClass.LIST)
-            for task, gate in zip(slow, gates.values(), strict=True):
-                gate.set()
-                assert await task == b"{}"
-
-
-async def test_closing_ends_what_is_under_way_on_old_certificates(tmp_path: Path) -> None:
-    served, path = make_certificate(tmp_path), tmp_path / "ca.crt"
-    path.write_bytes(served.authority.read_bytes())
-
-    async def say(received: Received, writer: asyncio.StreamWriter) -> None:
-        if received.target == "/slow":
-            await asyncio.Event().wait()
-        writer.write(answer(b"{}"))
-
-    async with serving(say, serving_tls(served)) as server, asyncio.timeout(WAIT_S):
-        clock = SetClock()
-        async with connected(access_to(server.url, ca_file=str(path)), clock) as client:
-            slow = asyncio.create_task(client.get("/slow", RequestClass.LIST, timeout_s=10 * WAIT_S))
-            while not server.requests:  # noqa: ASYNC110 - bounded above
-                await asyncio.sleep(0.01)
-            clock.now_s += CERTIFICATES_CHECKED_S
-            path.write_bytes(served.authority.read_bytes() + b"\n")
-            await client.get("/x", RequestClass.LIST)
-        with pytest.raises(TransportError):
-            await slow
-
-
-async def test_certificates_that_cannot_be_used_are_told_once(tmp_path: Path) -> None:
-    served, path, clock = make_certificate(tmp_path), tmp_path / "ca.crt", SetClock()
-    path.write_bytes(served.authority.read_bytes())
-    async with (
-        serving(answer(b"{}"), serving_tls(served)) as server,
-        connected(access_to(server.url, ca_file=str(path)), clock) as client,
-    ):
-        await client.get("/x", RequestClass.LIST)
-        path.write_text("half-written")
-        with structlog.testing.capture_logs() as logs:
-            for _ in range(3):
-                clock.now_s += CERTIFICATES_CHECKED_S
-                await client.get("/x", RequestClass.LIST)
-    assert [line["event"].endswith("going on with those from before") for line in logs] == [True]
-
-
-async def test_certificates_that_stay_keep_their_connections(tmp_path: Path) -> None:
-    served, clock = make_certificate(tmp_path), SetClock()
-    async with serving(answer(b"{}"), serving_tls(served)) as server:
-        async with connected(access_to(server.url, ca_file=str(served.authority)), clock) as client:
-            for _ in range(5):
-                await client.get("/x", RequestClass.LIST)
-                clock.now_s += CERTIFICATES_CHECKED_S
-        assert server.connections == 1
-
-
-async def test_a_refusal_is_believed_where_there_are_no_other_credentials() -> None:
-    async with serving(answer(b"no", status="401 Unauthorized")) as server:
-        async with connected(access_to(server.url), SetClock()) as client:
-            with pytest.raises(AuthError):
-                await client.get("/x", RequestClass.LIST)
-        assert len(server.requests) == 1
+@pytest.mark.parametrize("scheme", ["http", "socks5"])
+async def test_proxy_tunnels_verified_tls(cluster: Cluster, scheme: str) -> None:
+    async with run_proxy(scheme, cluster.server.url) as proxy_url:
+        settings = {"server": "https://private.invalid", "proxy-url": proxy_url}
+        assert await cluster.identify(settings, CLIENT_FILES) == b"old"
+        with pytest.raises(UntrustedCertificate):
+            await cluster.identify(settings | {"tls-server-name": "wrong.example"})
+    with pytest.raises(TransportError, match="cannot connect"):
+        await cluster.identify(settings)

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from controller.algorithm.record import SyncRecord
 from controller.cli.main import Parser
 from controller.kube.config import RestConfig, load
-from controller.kube.credentials import NoCredentials
 from controller.kube.errors import ClusterUnreachable
 from controller.lab.apiserver.faults import Reject, Target
 from controller.lab.apiserver.server import LabServer
@@ -267,7 +266,7 @@ async def test_it_can_be_stopped_at_any_moment_of_its_start(lab: LabServer, tmp_
 async def test_it_can_be_stopped_while_the_api_server_does_not_answer() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(0)
-        where = RestConfig(f"http://127.0.0.1:{silent.getsockname()[1]}", "a server that hangs", NoCredentials())
+        where = RestConfig(f"http://127.0.0.1:{silent.getsockname()[1]}", "a server that hangs")
         async with running(where) as controller:
             connection, _ = await asyncio.wait_for(asyncio.get_running_loop().sock_accept(silent), _PATIENCE_S)
             with connection:

@@ -239,7 +239,7 @@ def test_a_missing_certificate_is_told_with_its_flag(tmp_path: Path) -> None:
 
 def test_a_key_with_a_pass_phrase_is_told_at_once_and_asks_nobody(tmp_path: Path) -> None:
     make_certificate(tmp_path, encrypted=True)
-    with pytest.raises(BindError, match=r"--metrics-cert-dir: .*tls\.key is encrypted; keep it without a pass phrase"):
+    with pytest.raises(BindError, match=r"--metrics-cert-dir: .*tls\.key is encrypted; remove its passphrase"):
         ServingCertificate(str(tmp_path))
     make_certificate(tmp_path)
     certificate = ServingCertificate(str(tmp_path))

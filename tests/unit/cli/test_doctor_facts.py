@@ -107,8 +107,8 @@ AVAILABLE = {"status": {"conditions": [{"type": "Available", "status": "True"}]}
 @pytest.mark.parametrize(
     ("served", "unavailable"),
     [
-        ({f"/apis/{RESOURCE_METRICS}": 503, SERVICE: AVAILABLE}, ["the server answered with HTTP status 503"]),
-        ({f"/apis/{RESOURCE_METRICS}": 500}, ["the server answered with HTTP status 500"]),
+        ({f"/apis/{RESOURCE_METRICS}": 503, SERVICE: AVAILABLE}, ["the server returned HTTP status 503"]),
+        ({f"/apis/{RESOURCE_METRICS}": 500}, ["the server returned HTTP status 500"]),
         ({f"/apis/{RESOURCE_METRICS}": {}}, []),
         ({f"/apis/{RESOURCE_METRICS}": 403}, []),
         ({f"/apis/{RESOURCE_METRICS}": 503, HPAS: listed()}, []),

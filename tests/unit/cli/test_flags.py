@@ -52,25 +52,28 @@ def test_durations_are_written_as_in_go(text: str, seconds: float) -> None:
         ("--horizontal-pod-autoscaler-sync-period=-1s", "is negative"),
         ("--horizontal-pod-autoscaler-tolerance=nan", "is not a number"),
         ("--horizontal-pod-autoscaler-tolerance=1_0", "is not a number"),
-        ("--concurrent-horizontal-pod-autoscaler-syncs=1.5", "is not a whole number from 1 on"),
+        ("--concurrent-horizontal-pod-autoscaler-syncs=1.5", "is not an integer of at least 1"),
         ("--leader-elect=yes", "is not true or false"),
         ("--kube-api-qps=-1", "is negative"),
-        ("--kube-api-burst=0", "is not a whole number from 1 on"),
-        ("--kube-api-content-type=application/vnd.kubernetes.protobuf", "is not known, only 'application/json'"),
+        ("--kube-api-burst=0", "is not an integer of at least 1"),
+        (
+            "--kube-api-content-type=application/vnd.kubernetes.protobuf",
+            "is not supported; expected 'application/json'",
+        ),
         ("--log-level=loud", "invalid choice"),
         ("--leader-elect-renew-deadline=1s", "must be longer than 1.2 × --leader-elect-retry-period"),
         ("--leader-elect-retry-period=9s", "must be longer than 1.2 × --leader-elect-retry-period"),
         ("--leader-elect-resource-name=", "is empty: name a Lease"),
-        ("--concurrent-horizontal-pod-autoscaler-syncs=" + "0" * 12 + "5", "is not a whole number from 1 on"),
+        ("--concurrent-horizontal-pod-autoscaler-syncs=" + "0" * 12 + "5", "is not an integer of at least 1"),
         ("--leader-elect-renew-deadline=15s", "must be longer than --leader-elect-renew-deadline"),
         ("--leader-elect-lease-duration=10.9s", "must be longer than --leader-elect-renew-deadline, in whole seconds"),
         ("--feature-gates=X", "--feature-gates"),
         ("--record=", "it is empty; name a folder"),
         ("--record-max-bytes=1G1", "'1G1' is no number of bytes such as 500Mi or 2Gi"),
         ("--record-max-bytes=1000k", "'1000k' is too little; give at least 1Mi"),
-        ("--namespaces=shop,Bank", "'Bank' is no name of a namespace"),
-        ("--namespaces=shop,,bank", "'' is no name of a namespace"),
-        ("--foreign-writer-silence-periods=-1", "is not a whole number from 0 on"),
+        ("--namespaces=shop,Bank", "'Bank' is not a valid namespace name"),
+        ("--namespaces=shop,,bank", "'' is not a valid namespace name"),
+        ("--foreign-writer-silence-periods=-1", "is not an integer of at least 0"),
         ("--shadow=perhaps", "is not true or false"),
     ],
 )
@@ -127,7 +130,7 @@ def test_linting_waits_for_no_http_library() -> None:
 def test_modes_are_of_namespaces_that_there_can_be(command: str, name: str, capsys: pytest.CaptureFixture[str]) -> None:
     """An empty one is what a script makes of a variable that is not set."""
     assert main([command, name]) == 2
-    assert capsys.readouterr().err == f"hpa-controller: {command}: {name!r} is no name of a namespace\n"
+    assert capsys.readouterr().err == f"hpa-controller: {command}: {name!r} is not a valid namespace name\n"
 
 
 @pytest.mark.parametrize("address", ["http://127.0.0.1:1", "::1", "[::1]", "host:1/x", "host", "host:0", "host:65536"])

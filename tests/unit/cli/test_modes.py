@@ -78,7 +78,7 @@ async def test_a_server_that_does_not_do_it_is_named_with_its_kubeconfig(
         (["promote"], "promote: name the namespaces, or give --all"),
         (["demote"], "demote: name the namespaces, or give --all"),
         (["freeze", "shop", "--all"], "freeze: name the namespaces or give --all, not both"),
-        (["demote", "Shop"], "demote: 'Shop' is no name of a namespace"),
+        (["demote", "Shop"], "demote: 'Shop' is not a valid namespace name"),
     ],
 )
 def test_what_is_not_understood_is_said(arguments: list[str], words: str, capsys: pytest.CaptureFixture[str]) -> None:

@@ -432,7 +432,7 @@ def test_what_cannot_be_asked(
 
 def test_a_page_without_a_folder_is_refused_before_all(live: Path, capsys: pytest.CaptureFixture[str]) -> None:
     long = "x" * 300
-    for folder, error in (("/nowhere", "no such folder: /nowhere"), (long, f"{long}: file name too long")):
+    for folder, error in (("/nowhere", "no such directory: /nowhere"), (long, f"{long}: file name too long")):
         said = Said(capsys, "replay", live, "--report", f"{folder}/report.html")
         assert (said.code, said.output) == (2, "")
         assert f"argument --report: {error}\n" in said.errors
@@ -445,7 +445,7 @@ def test_what_is_empty_is_not_the_folder_that_one_is_in(
     monkeypatch.chdir(live.parent)
     said = Said(capsys, "replay", *empty)
     assert (said.code, said.output) == (2, "")
-    assert "it is empty; name a file" in said.errors
+    assert "the path is empty" in said.errors
 
 
 @pytest.mark.parametrize(

@@ -327,7 +327,7 @@ def test_a_report_needs_no_network(web: Path, tmp_path: Path, capsys: pytest.Cap
     assert "default-src 'none'" in page
     for name, error in (
         (tmp_path, "is a folder"),
-        (tmp_path / "none" / "x", "no such folder"),
+        (tmp_path / "none" / "x", "no such directory"),
         ("", "it is empty"),
         ("-", "name a file"),
     ):
@@ -413,7 +413,7 @@ def test_a_file_is_named_as_it_is_given(
     monkeypatch.chdir(web.parent)
     empty = Said(capsys, "simulate", "-f", "")
     assert (empty.code, empty.output) == (2, "")
-    assert "argument -f/--filename: it is empty; name a file" in empty.errors
+    assert "argument -f/--filename: the path is empty" in empty.errors
     url = Said(capsys, "simulate", "-f", "https://127.0.0.1:1/x.yaml")
     assert url.code == 2
     assert url.errors.startswith("hpa-controller: https://127.0.0.1:1/x.yaml: URLs are not read; ")

@@ -1,4 +1,4 @@
-"""Durations as Go reads and prints them."""
+"""Parsing and formatting of Go durations."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from controller.util.duration import format_duration, parse_duration
 
 SECOND = 10**9
 
-READ = {
+VALID = {
     "0": 0,
     "+0": 0,
     "-0": 0,
@@ -30,9 +30,9 @@ READ = {
 }
 
 
-@pytest.mark.parametrize("text", READ)
-def test_read(text: str) -> None:
-    assert parse_duration(text) == READ[text]
+@pytest.mark.parametrize("text", VALID)
+def test_parse_duration(text: str) -> None:
+    assert parse_duration(text) == VALID[text]
 
 
 @pytest.mark.parametrize(
@@ -56,18 +56,18 @@ def test_read(text: str) -> None:
         "1" * 200 + "s",
     ],
 )
-def test_refused(text: str) -> None:
+def test_parse_duration_rejects_malformed_input(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration such as 30s, 1m30s or 500ms"):
         parse_duration(text)
 
 
 @pytest.mark.parametrize("text", ["9223372036854775808ns", "2562048h", "-9999999999999999999s"])
-def test_too_long(text: str) -> None:
-    with pytest.raises(ValueError, match="is longer than a duration can be"):
+def test_parse_duration_rejects_overflow(text: str) -> None:
+    with pytest.raises(ValueError, match="exceeds the maximum duration of about 292 years"):
         parse_duration(text)
 
 
-PRINTED = {
+FORMATTED = {
     0: "0s",
     1: "1ns",
     1500: "1500ns",
@@ -82,7 +82,7 @@ PRINTED = {
 }
 
 
-@pytest.mark.parametrize("duration_ns", PRINTED)
-def test_printed(duration_ns: int) -> None:
-    assert format_duration(duration_ns) == PRINTED[duration_ns]
-    assert parse_duration(PRINTED[duration_ns]) == duration_ns
+@pytest.mark.parametrize("duration_ns", FORMATTED)
+def test_format_duration_round_trips(duration_ns: int) -> None:
+    assert format_duration(duration_ns) == FORMATTED[duration_ns]
+    assert parse_duration(FORMATTED[duration_ns]) == duration_ns

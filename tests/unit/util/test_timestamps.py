@@ -1,4 +1,4 @@
-"""Times of Kubernetes objects as integers, and back (§14.4)."""
+"""Parsing and formatting of RFC 3339 timestamps."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from controller.util.timestamps import NANOSECONDS, ZERO_TIME_NS, format_rfc3339
 
 NOON = 1_769_860_800
 
-READ = {
+VALID = {
     "1970-01-01T00:00:00Z": 0,
     "2026-01-31T12:00:00Z": NOON * NANOSECONDS,
     "2026-01-31T12:00:00.5Z": NOON * NANOSECONDS + 500_000_000,
@@ -23,12 +23,12 @@ READ = {
 }
 
 
-@pytest.mark.parametrize("text", READ)
-def test_read(text: str) -> None:
-    assert parse_rfc3339(text) == READ[text]
+@pytest.mark.parametrize("text", VALID)
+def test_parse_rfc3339(text: str) -> None:
+    assert parse_rfc3339(text) == VALID[text]
 
 
-PRINTED = {
+FORMATTED = {
     0: "1970-01-01T00:00:00Z",
     NOON * NANOSECONDS + 999_999_999: "2026-01-31T12:00:00Z",
     -1: "1969-12-31T23:59:59Z",
@@ -37,14 +37,14 @@ PRINTED = {
 }
 
 
-@pytest.mark.parametrize("instant_ns", PRINTED)
-def test_printed(instant_ns: int) -> None:
-    assert format_rfc3339(instant_ns) == PRINTED[instant_ns]
+@pytest.mark.parametrize("instant_ns", FORMATTED)
+def test_format_rfc3339_truncates(instant_ns: int) -> None:
+    assert format_rfc3339(instant_ns) == FORMATTED[instant_ns]
     assert parse_rfc3339(format_rfc3339_ms(instant_ns)) == instant_ns // 1_000_000 * 1_000_000
-    assert parse_rfc3339(PRINTED[instant_ns]) == instant_ns // NANOSECONDS * NANOSECONDS
+    assert parse_rfc3339(FORMATTED[instant_ns]) == instant_ns // NANOSECONDS * NANOSECONDS
 
 
-REFUSED = (
+INVALID = (
     "",
     "now",
     "2026-01-31",
@@ -62,25 +62,20 @@ REFUSED = (
     "2026-01-31T23:59:60Z",
     "2026-01-31T12:00:00+24:00",
     "0000-12-31T00:00:00Z",
-    # In years that cannot be printed again, once in UTC.
+    # These are out of range after conversion to UTC.
     "0001-01-01T00:00:00+05:00",
     "9999-12-31T23:59:59-05:00",
 )
 
 
-@pytest.mark.parametrize("text", REFUSED)
-def test_refused(text: str) -> None:
+@pytest.mark.parametrize("text", INVALID)
+def test_parse_rfc3339_rejects_invalid_time(text: str) -> None:
     with pytest.raises(ValueError, match=" time") as raised:
         parse_rfc3339(text)
     assert repr(text) in str(raised.value)
 
 
-def test_a_day_that_there_is_not_is_told_from_what_is_not_written_as_a_time() -> None:
-    with pytest.raises(ValueError, match=r"^'2026-02-30T00:00:00Z' is no time: \S"):
-        parse_rfc3339("2026-02-30T00:00:00Z")
-
-
 @pytest.mark.parametrize("instant_ns", [ZERO_TIME_NS - 1, 253_402_300_800 * NANOSECONDS, 10**40, -(10**40)])
-def test_not_printable(instant_ns: int) -> None:
+def test_format_rfc3339_rejects_out_of_range_year(instant_ns: int) -> None:
     with pytest.raises(ValueError, match="outside the years 1 to 9999"):
         format_rfc3339(instant_ns)

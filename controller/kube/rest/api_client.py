@@ -1,0 +1,166 @@
+"""The kubernetes-asyncio `ApiClient`, extended with raw bodies, a check before each write, and SOCKS5 proxies."""
+
+import asyncio
+import ssl
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Final, cast
+from urllib.parse import urlencode
+
+import aiohttp
+import aiohttp_socks
+from aiohttp.abc import AbstractStreamWriter
+from kubernetes_asyncio import client
+from multidict import CIMultiDict
+from yarl import URL
+
+from controller.kube.config import RestConfig
+from controller.kube.errors import NotSent
+from controller.kube.rest.sessions import Tls
+from controller.util.version import USER_AGENT
+
+if TYPE_CHECKING:
+    from controller.kube.rest.connection import Request
+
+CONNECT_TIMEOUT_S: Final = 10.0
+_READ_BUFFER_BYTES: Final = 256 * 1024
+
+# The generated methods cannot pass extra arguments on to `ApiClient.request`.
+_current: ContextVar[tuple["Request", str | None]] = ContextVar("request")
+
+
+class ApiClient(client.ApiClient):
+    """A connection pool for one set of certificates, with the generated API groups as attributes.
+
+    The generated methods take JSON as bytes and return aiohttp's response, because decoding into the library's models
+    is far slower than msgspec. Their type stubs therefore do not apply.
+    """
+
+    def __init__(self, config: RestConfig, tls: Tls, keep_alive_s: float) -> None:
+        super().__init__(client.Configuration(host=config.server))
+        self._config = config
+        self._http_proxy = config.proxy if config.proxy and config.proxy.startswith("http") else None
+        self.user_agent = USER_AGENT
+        self.set_default_header("Accept", "application/json")
+        self.set_default_header("Accept-Encoding", "identity")  # Saves CPU; bandwidth is cheap inside a cluster.
+        # The library has no options for keep-alive, TLS flags or SOCKS, so replace its still unused session.
+        self.rest_client.pool_manager.detach()
+        self.rest_client.pool_manager = create_session(config, tls, keep_alive_s)
+
+        self.apis: Any = client.ApisApi(self)
+        self.apps_v1: Any = client.AppsV1Api(self)
+        self.authentication_v1: Any = client.AuthenticationV1Api(self)
+        self.authorization_v1: Any = client.AuthorizationV1Api(self)
+        self.autoscaling_v2: Any = client.AutoscalingV2Api(self)
+        self.coordination_v1: Any = client.CoordinationV1Api(self)
+        self.core: Any = client.CoreApi(self)
+        self.core_v1: Any = client.CoreV1Api(self)
+        self.version: Any = client.VersionApi(self)
+
+    async def send(self, request: "Request", authorization: str | None) -> aiohttp.ClientResponse:
+        """Run the request's operation and return the unread response, whatever its status."""
+        token = _current.set((request, authorization))
+        try:
+            return await request.operation(self)
+        except aiohttp.ClientConnectionError as error:
+            if isinstance(error.__cause__, NotSent):
+                raise error.__cause__ from None
+            raise
+        finally:
+            _current.reset(token)
+
+    def call_api(self, resource_path: str, *args: Any, **kwargs: Any) -> Any:
+        """Send a request without decoding the response. Every generated method calls this."""
+        # The library requests "/apis/" and "/api/"; RBAC rules and proxies expect client-go's "/apis" and "/api".
+        return super().call_api(resource_path.rstrip("/"), *args, **kwargs | {"_preload_content": False})
+
+    def request(  # type: ignore[override]  # The library passes the other arguments by keyword.
+        self, method: str, url: str, *, query_params: Any, headers: dict[str, str], body: bytes | None, **_: Any
+    ) -> Awaitable[aiohttp.ClientResponse]:
+        """Pass a request that the library has prepared to its aiohttp session."""
+        request, authorization = _current.get()
+        payload = None
+        if method != "GET":
+            request.check_write()
+            payload = _GuardedPayload(body or b"", request.check_write)
+        request.method = method
+        if query_params:
+            url += "?" + urlencode([(k, str(v).lower() if isinstance(v, bool) else v) for k, v in query_params])
+        return self.rest_client.pool_manager.request(
+            method,
+            URL(url, encoded=True),
+            data=payload,
+            allow_redirects=False,
+            timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT_S, sock_read=request.idle_timeout_s),
+            **self._build_options(headers, authorization),
+        )
+
+    async def open_websocket(
+        self, path: str, protocol: str, authorization: str | None
+    ) -> aiohttp.ClientWebSocketResponse:
+        """Open a WebSocket. The library's `WsApiClient` would ignore `proxy-url` and `tls-server-name`."""
+        return await self.rest_client.pool_manager.ws_connect(
+            URL(self._config.server + path, encoded=True),
+            protocols=(protocol,),
+            **self._build_options({"User-Agent": USER_AGENT}, authorization),
+        )
+
+    def _build_options(self, headers: dict[str, str], authorization: str | None) -> dict[str, Any]:
+        merged = CIMultiDict((*headers.items(), *self._config.headers))  # Impersonate-Group may repeat.
+        if authorization is not None:
+            merged["Authorization"] = authorization
+        return {"headers": merged, "proxy": self._http_proxy, "server_hostname": self._config.server_name}
+
+
+def create_session(config: RestConfig, tls: Tls, keep_alive_s: float) -> aiohttp.ClientSession:
+    """Create the aiohttp session. It has no connection limit, because each request class has its own."""
+    options: dict[str, Any] = {"limit": 0, "ssl": tls, "keepalive_timeout": keep_alive_s}
+    proxy = URL(config.proxy or "")
+    connector = (
+        _SocksConnector(
+            proxy.host or "", proxy.port or 1080, username=proxy.user, password=proxy.password, rdns=True, **options
+        )
+        if proxy.scheme.startswith("socks5")
+        else aiohttp.TCPConnector(**options)
+    )
+    return aiohttp.ClientSession(
+        connector=connector,
+        read_bufsize=_READ_BUFFER_BYTES,
+        cookie_jar=aiohttp.DummyCookieJar(),
+        timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT_S),
+    )
+
+
+class _GuardedPayload(aiohttp.BytesPayload):
+    """A JSON body that runs a check immediately before it is written to the socket.
+
+    An earlier check is not enough: connecting takes time, and aiohttp resends a PUT if a pooled connection is dead.
+    """
+
+    def __init__(self, body: bytes, check: Callable[[], None]) -> None:
+        super().__init__(body, content_type="application/json")
+        self._check = check
+
+    async def write_with_length(self, writer: AbstractStreamWriter, content_length: int | None) -> None:
+        self._check()
+        await super().write_with_length(writer, content_length)
+
+
+class _SocksConnector(aiohttp_socks.ProxyConnector):
+    """A SOCKS connector that honors `tls-server-name` and raises aiohttp's error types."""
+
+    async def _wrap_create_connection(self, *args: Any, **kwargs: Any) -> Any:
+        try:
+            transport, protocol = await super()._wrap_create_connection(*args, **kwargs | {"ssl": None})
+        except Exception as error:  # The proxy errors have no common base class.
+            raise aiohttp.ClientConnectionError(f"cannot connect through the SOCKS5 proxy: {error}") from error
+        if kwargs.get("ssl"):
+            try:
+                upgraded = await asyncio.get_running_loop().start_tls(
+                    transport, protocol, kwargs["ssl"], server_hostname=kwargs["server_hostname"]
+                )
+            except ssl.SSLCertVerificationError as error:
+                raise aiohttp.ClientConnectorCertificateError(kwargs["req"].connection_key, error) from error
+            transport = cast("asyncio.Transport", upgraded)
+            protocol.connection_made(transport)
+        return transport, protocol

@@ -1,0 +1,126 @@
+"""Correlation and delivery of events, in virtual time."""
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+
+from controller.api.codec.watched import decode_watched_autoscaler
+from controller.api.events import Event
+from controller.kube.events.correlator import COMBINED_PREFIX
+from controller.kube.events.recorder import QUEUED_MAX, EventRecorder
+from controller.util.timestamps import format_rfc3339
+from tests.support.control_loop.tasks import running
+from tests.support.kube_clients import LoopClock, StubRequest, StubResponse, half, stub_client
+
+pytestmark = pytest.mark.looptime
+
+
+class Harness:
+    """A recorder whose server returns the given responses and then succeeds."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *responses: StubResponse) -> None:
+        self.methods: list[str] = []
+        self.bodies: list[dict[str, Any]] = []
+        self._responses = iter(responses)
+        self.recorder = EventRecorder(stub_client(monkeypatch, self._handle), LoopClock(), half)
+
+    async def _handle(self, request: StubRequest) -> StubResponse:
+        self.methods.append(request.method)
+        self.bodies.append(json.loads(request.body))
+        return next(self._responses, StubResponse())
+
+    async def emit(self, *messages: str, name: str = "web", uid: str = "u", warning: bool = False) -> None:
+        metadata = {"name": name, "namespace": "shop", "uid": uid, "resourceVersion": "7"}
+        hpa, _ = decode_watched_autoscaler(json.dumps({"metadata": metadata, "spec": {}}).encode())
+        for message in messages:
+            self.recorder.emit(hpa, Event("Warning" if warning else "Normal", "SuccessfulRescale", message))
+        async with running(self.recorder.run()):
+            await self.recorder.drained()
+
+
+async def test_repeated_event_is_patched_unless_hpa_was_recreated(monkeypatch: pytest.MonkeyPatch) -> None:
+    events = Harness(monkeypatch)
+    await events.emit("a", "a")
+    await events.emit("a", uid="new")
+    assert events.methods == ["POST", "PATCH", "POST"]
+    assert [body["count"] for body in events.bodies] == [1, 2, 1]
+
+
+async def test_spam_filter_is_per_hpa_and_type_and_refills(monkeypatch: pytest.MonkeyPatch) -> None:
+    events = Harness(monkeypatch)
+    await events.emit(*"a" * 30)
+    await events.emit("a", name="api")
+    await events.emit("a", warning=True)
+    assert len(events.bodies) == 27
+    await asyncio.sleep(301)
+    await events.emit("a", "a")
+    assert (events.bodies[-1]["count"], events.recorder.dropped["spam-filtered"]) == (31, 6)
+
+
+async def test_similar_events_are_combined_from_tenth_message(monkeypatch: pytest.MonkeyPatch) -> None:
+    events = Harness(monkeypatch)
+    await events.emit(*"abcdefghijkk")
+    await asyncio.sleep(601)
+    await events.emit("l")
+    assert [body["message"] for body in events.bodies[8:]] == [
+        "i",
+        COMBINED_PREFIX + "j",
+        COMBINED_PREFIX + "k",
+        "k",
+        "l",
+    ]
+    assert events.methods[9:11] == ["POST", "PATCH"]
+
+
+async def test_long_hpa_name_gives_valid_event_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    events = Harness(monkeypatch)
+    await events.emit("a", name="a-" * 126 + "a")
+    assert len(name := events.bodies[0]["metadata"]["name"]) <= 253
+    assert "-." not in name
+
+
+@pytest.mark.parametrize("status", [429, 502, 503, 504])
+async def test_transient_error_is_retried_with_original_timestamps(
+    monkeypatch: pytest.MonkeyPatch, status: int
+) -> None:
+    events, start_ns = Harness(monkeypatch, *[StubResponse(status=status)] * 2), LoopClock().now().wall_ns
+    await events.emit("a", "b")
+    assert [body["message"] for body in events.bodies] == [*"aaab"]
+    assert {body["lastTimestamp"] for body in events.bodies} == {format_rfc3339(start_ns)}
+    assert LoopClock().now().wall_ns - start_ns == pytest.approx(15e9)
+
+
+@pytest.mark.parametrize(
+    ("status", "cause", "reason"),
+    [
+        (403, "", "refused"),
+        (409, "", "refused"),
+        (500, "", "refused"),
+        (403, "NamespaceTerminating", "namespace-terminating"),
+    ],
+)
+async def test_rejected_event_is_dropped_and_created_next_time(
+    monkeypatch: pytest.MonkeyPatch, status: int, cause: str, reason: str
+) -> None:
+    body = {"kind": "Status", "message": "rejected", "details": {"causes": [{"reason": cause}]}}
+    events = Harness(monkeypatch, StubResponse(body, status))
+    await events.emit("a", "a")
+    assert events.methods == ["POST", "POST"]
+    assert +events.recorder.dropped == {reason: 1}
+
+
+async def test_existing_event_counts_as_created_and_expired_event_is_recreated(monkeypatch: pytest.MonkeyPatch) -> None:
+    exists = StubResponse({"kind": "Status", "message": "exists", "reason": "AlreadyExists"}, 409)
+    events = Harness(monkeypatch, exists, StubResponse(status=404))
+    await events.emit("a", "a")
+    assert events.methods == ["POST", "PATCH", "POST"]
+    assert events.recorder.dropped.total() == 0
+
+
+async def test_unencodable_and_overflowing_events_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+    events = Harness(monkeypatch)
+    await events.emit("\ud800", *"a" * QUEUED_MAX)
+    assert (events.recorder.dropped["failed"], events.recorder.dropped["queue-full"]) == (1, 1)
+    assert events.bodies[0]["message"] == "a"
