@@ -1,0 +1,157 @@
+"""Run the production `Manager` in virtual time. Only the HTTP session is replaced, by a minimal API server."""
+
+import asyncio
+import itertools
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import msgspec
+import pytest
+
+from controller.algorithm.record import SyncRecord
+from controller.cli.main import Parser
+from controller.manager.flags import add_flags
+from controller.manager.manager import Manager
+from controller.manager.options import Options, from_arguments
+from controller.manager.wiring import Components
+from tests.support.control_loop.tasks import now_s, running
+from tests.support.control_loop.world import LoopClock
+from tests.support.kube_clients import StubRequest, StubResponse, access_to, stub_http
+
+HPAS = "horizontalpodautoscalers"
+Object = dict[str, Any]
+
+
+def parse_options(*flags: str) -> Options:
+    """Parse flags of `run`. The HTTP listeners are disabled by default."""
+    parser = Parser(allow_abbrev=False)
+    add_flags(parser)
+    listeners = [f"--{name}-bind-address=0" for name in ("metrics", "health-probe", "introspection")]
+    return from_arguments(parser.parse_args([*listeners, *flags]))
+
+
+class WatchResponse(StubResponse):
+    """A watch stream that sends a bookmark whenever it is idle for 30 s."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._lines: asyncio.Queue[bytes] = asyncio.Queue()
+        self._version = "1"
+
+    def send(self, event_type: str, item: Object) -> None:
+        self._version = item["metadata"].setdefault("resourceVersion", self._version)
+        self._lines.put_nowait(msgspec.json.encode({"type": event_type, "object": item}) + b"\n")
+
+    async def read(self, size: int) -> bytes:  # noqa: ARG002 - lines are short
+        timer = asyncio.get_running_loop().call_later(30, self.send, "BOOKMARK", {"metadata": {}})
+        try:
+            return await self._lines.get()
+        finally:
+            timer.cancel()
+
+
+class StubCluster:
+    """Serves HPAs, Deployments and one external metric per HPA. All three have the same name.
+
+    Attributes:
+        version: The `gitVersion`, or an HTTP error status for `/version`.
+        hanging_metrics: The names whose metric requests get no response.
+        hanging_writes: The names whose scale writes get no response.
+        is_watch_lagging: If true, watches receive no updates.
+        syncs: The loop time and the record of each sync, by HPA name.
+    """
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, version: str | int = "v1.37.3") -> None:
+        self.version = version
+        self.demand: dict[str, int] = {}
+        self.hanging_metrics: set[str] = set()
+        self.hanging_writes: set[str] = set()
+        self.is_watch_lagging = False
+        self.objects: dict[str, dict[str, Object]] = {HPAS: {}, "deployments": {}, "pods": {}}
+        self.syncs: defaultdict[str, list[tuple[float, SyncRecord]]] = defaultdict(list)
+        self._watches: dict[str, WatchResponse] = {}
+        self._versions = itertools.count(2)
+        stub_http(monkeypatch, self._handle)
+
+    def add(self, name: str, namespace: str = "shop", *, demand: int = 2) -> None:
+        """Create a Deployment with two replicas, and an HPA whose metric requires `demand` replicas."""
+        metadata = {"name": name, "namespace": namespace, "uid": name, "generation": 1}
+        deployment = {"replicas": 2, "selector": {"matchLabels": {"app": name}}}
+        self._store("deployments", {"metadata": metadata, "spec": deployment, "status": {"replicas": 2}})
+        metric = {"metric": {"name": name}, "target": {"type": "AverageValue", "averageValue": "1"}}
+        spec = {
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name},
+            "minReplicas": 0,
+            "maxReplicas": 10,
+            "metrics": [{"type": "External", "external": metric}],
+        }
+        self._store(HPAS, {"metadata": metadata, "spec": spec})
+        self.demand[name] = demand
+
+    def replicas(self, name: str) -> int:
+        """Return the replica count of a Deployment."""
+        return int(self.objects["deployments"][name]["spec"]["replicas"])
+
+    @asynccontextmanager
+    async def run_controller(self, *flags: str) -> AsyncIterator[Components]:
+        """Run the controller during the block, without leader election."""
+        options = parse_options("--leader-elect=false", *flags)
+        components = Components(options, access_to("http://stub"), clock=LoopClock(), observers=(self._record,))
+        tasks_before = asyncio.all_tasks()
+        async with running(Manager(components).run(asyncio.Event())):
+            yield components
+        await asyncio.sleep(1)
+        assert asyncio.all_tasks() == tasks_before
+
+    def _record(self, sync: SyncRecord) -> None:
+        self.syncs[sync.autoscaler.name].append((now_s(), sync))
+
+    def _store(self, resource: str, item: Object) -> Object:
+        item["metadata"] = item["metadata"] | {"resourceVersion": str(next(self._versions))}
+        self.objects[resource][item["metadata"]["name"]] = item
+        if resource in self._watches and not self.is_watch_lagging:
+            self._watches[resource].send("MODIFIED", item)
+        return item
+
+    async def _handle(self, request: StubRequest) -> StubResponse:
+        await asyncio.sleep(0.01)
+        match request.url.path.strip("/").split("/"):
+            case ["version"]:
+                version = self.version
+                return (
+                    StubResponse(status=version) if isinstance(version, int) else StubResponse({"gitVersion": version})
+                )
+            case [*_, resource] if "watch" in request.url.query:
+                return self._watch(resource)
+            case [_, "external.metrics.k8s.io", _, "namespaces", _, name]:
+                if name in self.hanging_metrics:
+                    await asyncio.Event().wait()
+                return StubResponse({"items": [{"metricName": name, "value": str(self.demand[name])}]})
+            case [*_, name, "scale"]:
+                return await self._scale(name, request)
+            case [*_, name, "status"]:
+                status = msgspec.json.decode(request.body)["status"]
+                return StubResponse(self._store(HPAS, self.objects[HPAS][name] | {"status": status}))
+            case _:
+                return StubResponse(request.body or b"{}")
+
+    def _watch(self, resource: str) -> StubResponse:
+        watch = self._watches[resource] = WatchResponse()
+        for item in self.objects[resource].values():
+            watch.send("ADDED", item)
+        watch.send("BOOKMARK", {"metadata": {"annotations": {"k8s.io/initial-events-end": "true"}}})
+        return watch
+
+    async def _scale(self, name: str, request: StubRequest) -> StubResponse:
+        deployment = self.objects["deployments"][name]
+        if request.method == "PUT":
+            if name in self.hanging_writes:
+                await asyncio.Event().wait()
+            replicas = msgspec.json.decode(request.body)["spec"].get("replicas", 0)
+            deployment["spec"]["replicas"] = deployment["status"]["replicas"] = replicas
+            self._store("deployments", deployment)
+        spec = {"replicas": self.replicas(name)}
+        status = {**spec, "selector": f"app={name}"}
+        return StubResponse({"kind": "Scale", "metadata": deployment["metadata"], "spec": spec, "status": status})

@@ -1,0 +1,79 @@
+"""`run` follows the API server's version. These tests use the production wiring in virtual time."""
+
+import asyncio
+
+import pytest
+from structlog.testing import capture_logs
+
+from controller.manager.options import OptionsError
+from tests.support.control_loop.stub_cluster import HPAS, StubCluster, parse_options
+
+pytestmark = pytest.mark.looptime(noop_cycles=1)
+
+DISABLE_TOLERANCE = "--feature-gates=HPAConfigurableTolerance=false"
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> StubCluster:
+    cluster = StubCluster(monkeypatch)
+    cluster.add("web")
+    return cluster
+
+
+def has_observed_generation(cluster: StubCluster) -> bool:
+    return "observedGeneration" in cluster.objects[HPAS]["web"]["status"]
+
+
+@pytest.mark.parametrize(
+    ("server", "flags", "expected", "warnings"),
+    [
+        ("v1.33.2-eks-1", [], False, 0),
+        ("v1.37.3", [], True, 0),
+        ("v1.38.0", [], True, 1),
+        (403, [], True, 1),
+        ("v1.38.0", ["--emulated-version=1.36"], False, 0),
+        ("v1.36.3", ["--emulated-version=1.37"], True, 0),
+        ("v1.37.3", ["--feature-gates=HPAGeneration=false"], False, 0),
+    ],
+)
+async def test_behavior_follows_server_version_and_flags(
+    cluster: StubCluster, server: str | int, flags: list[str], *, expected: bool, warnings: int
+) -> None:
+    cluster.version = server
+    with capture_logs() as logs:
+        async with cluster.run_controller(*flags):
+            await asyncio.sleep(31)
+    assert has_observed_generation(cluster) is expected
+    assert sum(line["log_level"] == "warning" and "emulated_version" in line for line in logs) == warnings
+
+
+async def test_upgrade_enables_scale_to_zero_and_survives_response_from_old_server(cluster: StubCluster) -> None:
+    cluster.version = "v1.36.3"
+    async with cluster.run_controller("--horizontal-pod-autoscaler-downscale-stabilization=0s", DISABLE_TOLERANCE):
+        steps: list[tuple[str | int, bool]] = [("v1.36.3", False), (500, False), ("", False), ("v1.37.3", True)]
+        for version, expected in steps:
+            cluster.version = version
+            await asyncio.sleep(31)
+            assert has_observed_generation(cluster) is expected
+        cluster.version = "v1.36.3"
+        for demand in (0, 3):
+            cluster.demand["web"] = demand
+            await asyncio.sleep(31)
+            assert cluster.replicas("web") == demand
+
+
+async def test_disabling_ga_gate_fails_at_startup(cluster: StubCluster) -> None:
+    with pytest.raises(OptionsError, match="HPAConfigurableTolerance"):
+        parse_options("--emulated-version=1.37", DISABLE_TOLERANCE)
+    with pytest.raises(OptionsError, match="HPAConfigurableTolerance"):
+        async with cluster.run_controller(DISABLE_TOLERANCE):
+            await asyncio.sleep(1)
+
+
+async def test_stale_sync_skips_are_exported(cluster: StubCluster) -> None:
+    cluster.is_watch_lagging = True
+    async with cluster.run_controller() as components:
+        await asyncio.sleep(45)
+    name = "horizontal_pod_autoscaler_controller_stale_sync_skips_total"
+    assert components.monitor.registry.get_sample_value(name, {"group": "autoscaling", "resource": HPAS}) == 2
+    assert len(cluster.syncs["web"]) == 1
