@@ -1,32 +1,30 @@
 """The whole controller in process, against the lab's API server over HTTP."""
 
-from collections.abc import AsyncIterator
-from collections.abc import Callable
+import asyncio
+import gc
+import socket
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+
 from controller.algorithm.record import SyncRecord
-from controller.kube.config import RestConfig
-from controller.kube.config import load
+from controller.kube.config import RestConfig, load
 from controller.kube.errors import ClusterUnreachable
-from controller.lab.apiserver.faults import Reject
-from controller.lab.apiserver.faults import Target
+from controller.lab.apiserver.faults import Reject, Target
 from controller.lab.apiserver.server import LabServer
 from controller.lab.metrics_feed import Sample
 from controller.manager.manager import Manager
 from controller.manager.options import OptionsError
 from controller.manager.wiring import Components
 from controller.server.listener import BindError
-from controller.util.timestamps import NANOSECONDS
-from controller.util.timestamps import Now
-from pathlib import Path
+from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.control_loop.stub_cluster import parse_options
 from tests.support.control_loop.world import LoopClock
 from tests.support.kube_clients import access_to
-from typing import Any
-import aiohttp
-import asyncio
-import gc
-import pytest
-import socket
 
 # The Lease is long enough to survive a busy machine. Failover is still fast, because shutdown releases it.
 FLAGS = (
