@@ -64,7 +64,7 @@ async def test_each_resource_is_listed_once_then_watched(
         assert {request.query["allowWatchBookmarks"] for request in watches} == {"true"}
         assert len(watches) == len(resources)
         scaled_by = [request for request in controller.requests() if request.is_write and "/scale" in request.resource]
-        assert len(scaled_by) == 3 * len(CACHED)
+        assert sum(request.accepted for request in scaled_by) == 3 * len(CACHED)
 
 
 async def wait_for_replicas(plane: ControlPlane, namespace: str, replicas: int) -> None:

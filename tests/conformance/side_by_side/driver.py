@@ -36,7 +36,7 @@ PERIOD_S = 1.0
 """The sync period of the controllers under comparison."""
 
 # One process polls all scenarios, so faster polling would dominate the load.
-_POLL_S = 0.5
+_POLL_S = PERIOD_S
 _QUIET_PERIODS = 2
 _QUIET_PERIODS_WITHOUT_READS = 3
 # A step that does not settle within this many extra periods is recorded as it is.
@@ -246,6 +246,8 @@ class ScenarioDriver:
         reads_before = reads_changed = self._server.request_counts[self._namespace]
         reads_per_sync = len(self._scenario.metrics)
         last: Mapping[str, object] = {}
+        # Only the end of the step matters, so do not poll before then.
+        await asyncio.sleep((step.hold_periods + 0.5 - _QUIET_PERIODS) * PERIOD_S)
         while True:
             seen = await self._observe()
             now, reads = clock(), self._server.request_counts[self._namespace]

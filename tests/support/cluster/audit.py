@@ -49,10 +49,11 @@ class AuditLog:
         """Return the current end of the log as a byte offset for `entries`."""
         return self.path.stat().st_size if self.path.exists() else 0
 
-    def entries(self, start: int = 0) -> list[dict[str, Any]]:
+    def entries(self, start: int = 0, containing: str = "") -> list[dict[str, Any]]:
         """Return the complete entries from a byte offset, oldest first.
 
-        An entry appears shortly after the client has received the response.
+        An entry appears shortly after the client has received the response. Lines without the string `containing`
+        are skipped before parsing, which is the expensive step.
         """
         if not self.path.exists():
             return []
@@ -60,4 +61,5 @@ class AuditLog:
             # Seek one byte back, so that the first line always began before `start` and can be dropped.
             stream.seek(max(start - 1, 0))
             *complete, _unfinished = stream.read().split(b"\n")
-        return [json.loads(line) for line in complete[1 if start else 0 :]]
+        needle = containing.encode()
+        return [json.loads(line) for line in complete[1 if start else 0 :] if needle in line]

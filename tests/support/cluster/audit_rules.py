@@ -107,7 +107,7 @@ class AuditedRequest:
 def requests_of(plane: ControlPlane, user: str, start: int = 0) -> list[AuditedRequest]:
     """Return a user's requests from an audit log offset, oldest first. Each watch appears once."""
     seen: dict[str, AuditedRequest] = {}
-    for entry in plane.audit_entries(start):
+    for entry in plane.audit_log.entries(start, containing=user):
         if entry["user"].get("username") == user and entry["auditID"] not in seen:
             seen[entry["auditID"]] = AuditedRequest.from_entry(entry)
     return list(seen.values())

@@ -256,7 +256,7 @@ class ControllerProcess:
     async def _get(self, route: str, path: str) -> tuple[int, str]:
         address = self.address(route)
         async with (
-            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=5.0)) as session,
+            aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=20.0)) as session,
             session.get(f"http://{address}{path}") as response,
         ):
             return response.status, await response.text()

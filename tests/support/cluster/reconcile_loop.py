@@ -16,21 +16,26 @@ EXPECTED_ERRORS = (ApiError, *CONNECTION_ERRORS)
 
 _RETRY_PERIOD_S = 0.2
 # Covers events missed while a watch reconnects.
-_RESYNC_PERIOD_S = 2.0
+_RESYNC_PERIOD_S = 10.0
 
 
 class ReconcileLoop:
-    """A loop that calls `reconcile` at startup and after every watch event.
+    """A loop that calls `reconcile` at startup and after watch events for objects that start with `name_prefix`.
 
     `watched` maps collection paths to query parameters. `last_failure` is the most recent retried error.
     """
 
     def __init__(
-        self, client: ApiClient, watched: Mapping[str, Mapping[str, str]], reconcile: Callable[[], Awaitable[None]]
+        self,
+        client: ApiClient,
+        watched: Mapping[str, Mapping[str, str]],
+        reconcile: Callable[[], Awaitable[None]],
+        name_prefix: str = "",
     ) -> None:
         self.last_failure: Exception | None = None
         self._client = client
         self._watched = watched
+        self._name_prefix = name_prefix
         self._reconcile = reconcile
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -62,8 +67,9 @@ class ReconcileLoop:
         while True:
             with suppress(*EXPECTED_ERRORS):
                 async with aclosing(self._client.watch(path, query)) as events:
-                    async for _ in events:
-                        self._wake.set()
+                    async for event in events:
+                        if event["object"]["metadata"]["name"].startswith(self._name_prefix):
+                            self._wake.set()
             await asyncio.sleep(_RETRY_PERIOD_S)
 
     async def _reconcile_forever(self) -> None:

@@ -54,7 +54,7 @@ class WorkloadSimulator:
         self._started: set[str] = set()
         self._permits = asyncio.Semaphore(_CONCURRENCY)
         mine = {"fieldSelector": f"metadata.name={name}"}
-        self._loop = ReconcileLoop(client, {self._collection: mine, self._pods_path: {}}, self._reconcile)
+        self._loop = ReconcileLoop(client, {self._collection: mine, self._pods_path: {}}, self._reconcile, name)
 
     async def __aenter__(self) -> Self:
         self.start()
@@ -88,8 +88,7 @@ class WorkloadSimulator:
             self._loop.check()
             owner = await self._client.get(self._path)
             reported = owner.get("status", {}).get("replicas", 0)
-            pods = len(await self._active_pods(owner))
-            return bool(owner["spec"]["replicas"] == reported == pods == replicas)
+            return bool(owner["spec"]["replicas"] == reported == replicas == len(await self._active_pods(owner)))
 
         try:
             await wait_until(
@@ -140,7 +139,9 @@ class WorkloadSimulator:
         return ordered[: max(count, 0)]
 
     async def _active_pods(self, owner: Mapping[str, Any]) -> list[dict[str, Any]]:
-        listed = (await self._client.get(self._pods_path))["items"]
+        labels = owner["spec"]["template"]["metadata"]["labels"]
+        query = {"labelSelector": ",".join(f"{key}={value}" for key, value in labels.items())}
+        listed = (await self._client.get(self._pods_path, query))["items"]
         uid = owner["metadata"]["uid"]
         return [pod for pod in listed if is_active(pod) and is_owned_by(pod, uid)]
 

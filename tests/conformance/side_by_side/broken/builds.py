@@ -12,17 +12,15 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from controller.algorithm import behavior as limits
-from controller.algorithm import behavior as stabilize
-from controller.algorithm import decision
+from controller.algorithm import behavior, decision
 from controller.algorithm.details import GroupReason
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator import arithmetic, pods
 from controller.algorithm.result import MetricFailure, Proposal
-from controller.analysis import compare as judgement
+from controller.analysis import compare
 from controller.api.spec import Tolerance
 from controller.kube import scale
-from controller.reconciler import controller as reconcile
+from controller.reconciler import controller
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -83,12 +81,8 @@ def _paused_at_zero(original: Callable[..., Any], autoscaler: Any, target: Any, 
 
 
 def _young_is_ready(original: Callable[..., Any], *arguments: Any) -> Any:
-    verdict_of_pod = original(*arguments)
-    return (
-        GroupReason.READY
-        if verdict_of_pod in (GroupReason.SAMPLE_TOO_EARLY, GroupReason.INITIALIZING_UNREADY)
-        else verdict_of_pod
-    )
+    reason = original(*arguments)
+    return GroupReason.READY if reason in (GroupReason.SAMPLE_TOO_EARLY, GroupReason.INITIALIZING_UNREADY) else reason
 
 
 def _a_second_longer(original: Callable[..., Any], desired: int, current: int, history: History, *others: Any) -> Any:
@@ -99,19 +93,19 @@ def _a_second_longer(original: Callable[..., Any], desired: int, current: int, h
 
 def _unversioned(original: Callable[..., Any], *arguments: Any) -> Any:
     """Omit the resourceVersion, which makes the scale update unconditional."""
-    *target, read, expected = arguments
-    return original(*target, replace(read, version=""), expected)
+    *target, read, replicas = arguments
+    return original(*target, replace(read, version=""), replicas)
 
 
 BUILDS: tuple[Build, ...] = (
     Build(
         "no-stabilization",
-        stabilize,
+        behavior,
         "stabilize_recommendation_with_behaviors",
         _forget_recommendations,
         ("scale-down-window", "scale-up-window"),
     ),
-    Build("no-flag-window", stabilize, "stabilize_recommendation", _forget_recommendations, ("flag-window",)),
+    Build("no-flag-window", behavior, "stabilize_recommendation", _forget_recommendations, ("flag-window",)),
     Build(
         "wide-tolerance",
         decision,
@@ -125,7 +119,7 @@ BUILDS: tuple[Build, ...] = (
     Build("young-counted", pods, "_classify_for_cpu", _young_is_ready, ("young-pods",)),
     Build(
         "windows-a-second-longer",
-        stabilize,
+        behavior,
         "stabilize_recommendation_with_behaviors",
         _a_second_longer,
         ("no-window-down", "no-window-up"),
@@ -139,8 +133,8 @@ BUILDS: tuple[Build, ...] = (
         lambda original, scale, _overlapping: original(scale, ()),
         ("ambiguous-selector",),
     ),
-    Build("smallest-is-largest", limits, "_select_policy", _smallest_is_largest, ("smallest-policy",)),
-    Build("percent-cut-off", limits, "_bound_up", _percent_cut_off, ("percent-policies",)),
+    Build("smallest-is-largest", behavior, "_select_policy", _smallest_is_largest, ("smallest-policy",)),
+    Build("percent-cut-off", behavior, "_bound_up", _percent_cut_off, ("percent-policies",)),
     Build(
         "every-pod-ready",
         arithmetic,
@@ -177,25 +171,25 @@ class _Switch:
     def track_namespace(self, original: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a function to record the namespace of its first argument, an HPA, during the call."""
 
-        def switched(autoscaler: Any, *arguments: Any) -> Any:
+        def wrapper(autoscaler: Any, *arguments: Any) -> Any:
             self.namespace = autoscaler.namespace
             try:
                 return original(autoscaler, *arguments)
             finally:
                 self.namespace = ""
 
-        return switched
+        return wrapper
 
     def broken(self, build: Build, original: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a function to apply the bug in the build's namespaces."""
 
-        def chosen(*arguments: Any, **keywords: Any) -> Any:
+        def wrapper(*arguments: Any, **keywords: Any) -> Any:
             namespace = self.namespace if build.namespace_at is None else arguments[build.namespace_at]
             if namespace.startswith(f"{build.name}-"):
                 return build.replacement(original, *arguments, **keywords)
             return original(*arguments, **keywords)
 
-        return chosen
+        return wrapper
 
 
 def install() -> None:
@@ -203,5 +197,5 @@ def install() -> None:
     switch = _Switch()
     for build in BUILDS:
         setattr(build.module, build.function, switch.broken(build, getattr(build.module, build.function)))
-    for module, name in itertools.product((reconcile, judgement), ("decide", "conclude")):
+    for module, name in itertools.product((controller, compare), ("decide", "conclude")):
         setattr(module, name, switch.track_namespace(getattr(module, name)))
