@@ -93,9 +93,9 @@ bench: $(VENV)/.development ## Measure what things cost, as ratios to a yardstic
 bench-cluster: $(VENV)/.development e2e-tools ## Measure beside the built-in controller on the real control plane, an hour (needs Go)
 	$(BIN)/python -m tests.benchmarks.cluster $(BENCH_CLUSTER)
 
-.PHONY: sweep
-sweep: $(VENV)/.development ## Pour bad input by the million over everything that reads (about ten minutes)
-	$(BIN)/python -m tests.fuzz $(SWEEP)
+.PHONY: fuzz
+fuzz: $(VENV)/.development ## Fuzz the decoders and a running controller (options in FUZZ)
+	$(BIN)/python -m tests.fuzz $(FUZZ)
 
 .PHONY: chart-docs
 chart-docs: $(VENV)/.development ## Generate the chart values reference from values.yaml

@@ -10,7 +10,7 @@ CATCH_UP_MAX_S: Final = 3.0
 """A reopened watch that never goes quiet counts as caught up after this long."""
 
 REOPEN_MAX_S: Final = 3.0
-"""How long a store stays fresh between the normal end of one watch and the start of the next."""
+"""The time a store stays fresh between the normal end of one watch and the start of the next."""
 
 
 class Freshness:

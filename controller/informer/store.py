@@ -1,14 +1,10 @@
 """In-memory object stores with event handlers, like client-go's `cache.Store`."""
 
-import asyncio
-import math
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar
 
 from controller.util.aio import notify
-
-RESYNC_BATCH_SIZE: Final = 20
 
 T = TypeVar("T")
 T_contra = TypeVar("T_contra", contravariant=True)
@@ -18,7 +14,7 @@ class EventHandler(Protocol[T_contra]):
     """A receiver of store changes, like client-go's `ResourceEventHandler`."""
 
     def changed(self, old: T_contra | None, new: T_contra | None) -> None:
-        """Handle an add (`old` is None), a delete (`new` is None), an update or a resync.
+        """Handle an add (`old` is None), a delete (`new` is None) or an update.
 
         Called synchronously after the store has changed. It must not modify the store.
         """
@@ -91,12 +87,6 @@ class Store(Generic[T]):
         if (old := self._items.pop(key, None)) is not None:
             notify(self._handlers, key, old, None)
 
-    def resync(self, item: T) -> None:
-        """Send handlers an update for `item`, unless it has been replaced or removed."""
-        key = self._key_of(item)
-        if self._items.get(key) is item:
-            notify(self._handlers, key, item, item)
-
     def begin_replace(self, namespace: str = "") -> StagedReplace[T]:
         """Start replacing the objects of `namespace`, or of all namespaces if it is empty.
 
@@ -141,17 +131,3 @@ class _StagedObjects(Generic[T]):
 
     def commit(self) -> None:
         self._on_commit(self._items)
-
-
-async def resync_forever(store: Store[T], period_s: float) -> None:
-    """Resync every object once per period (at least 1 s), in batches spread over the period."""
-    period_s = max(period_s, 1.0)
-    while True:
-        items = list(store)
-        pause_s = period_s / max(1, math.ceil(len(items) / RESYNC_BATCH_SIZE))
-        for index, item in enumerate(items):
-            if index % RESYNC_BATCH_SIZE == 0:
-                await asyncio.sleep(pause_s)
-            store.resync(item)
-        if not items:
-            await asyncio.sleep(pause_s)

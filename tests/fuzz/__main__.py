@@ -1,6 +1,6 @@
-"""`make sweep`: damage by the million through every decoder, lint and replay, then minutes of it over a controller.
+"""`make fuzz`: feed mutated input to the decoders, lint and replay, then to a running controller.
 
-Exit code 1 if anything was raised, said badly or lost; the table shows the rest.
+Exits with 1 after a crash, an unusable error message, a slow input, a leak or an effect on the healthy HPA.
 """
 
 import argparse
@@ -13,95 +13,97 @@ from pathlib import Path
 from typing import Final
 
 from tests.benchmarks.micro.calibration import json_loads_us
-from tests.fuzz.controlled import ROUND_S, Figures, Run
-from tests.fuzz.decoders import Tally, run
+from tests.fuzz.controller_run import ROUND_S, Run, RunResults
+from tests.fuzz.decoders import TargetStats, run
 
 PROCESSES: Final = 2
 RSS_GROWTH_MAX: Final = 1.25
 RSS_GROWTH_FREE_MB: Final = 32.0
 SLOWEST_JSON_LOADS_MAX: Final = 10_000
-"""Per kilobyte of input, in json.loads of a kilobyte: far beyond any honest parser, far below what hangs."""
+"""The time limit per kB of input, as a multiple of the time `json.loads` takes for 1 kB."""
 
 
 def main() -> int:
-    """Sweep and print what came of it."""
-    parser = argparse.ArgumentParser(prog="make sweep", description="Bad input by the million.")
+    """Run the fuzzers, print the results and return the exit code."""
+    parser = argparse.ArgumentParser(prog="make fuzz", description="Fuzz the decoders and a running controller.")
     parser.add_argument("--inputs", type=int, default=1_000_000, help="for decoders, lint and replay (default 1000000)")
-    parser.add_argument("--seed", type=int, default=1, help="which inputs (default 1)")
-    parser.add_argument("--minutes", type=float, default=4.0, help="for the running controller (default 4)")
-    parser.add_argument("--per-round", type=int, default=20, help="damaged HPAs per quarter of a second (default 20)")
-    asked = parser.parse_args()
-    yardstick_us = json_loads_us()
-    half = -(-asked.inputs // PROCESSES)
+    parser.add_argument("--seed", type=int, default=1, help="random seed (default 1)")
+    parser.add_argument("--minutes", type=float, default=4.0, help="duration of the controller run (default 4)")
+    parser.add_argument("--per-round", type=int, default=20, help="mutated HPAs per 250 ms round (default 20)")
+    args = parser.parse_args()
+    baseline_us = json_loads_us()
+    per_process = -(-args.inputs // PROCESSES)
     with ProcessPoolExecutor(PROCESSES) as pool:
-        parts = list(pool.map(_part, [(asked.seed * PROCESSES + number, half) for number in range(PROCESSES)]))
-    tallies = [_joined(tallies) for tallies in zip(*(part for part, _ in parts), strict=True)]
+        parts = list(
+            pool.map(_run_worker, [(args.seed * PROCESSES + number, per_process) for number in range(PROCESSES)])
+        )
+    all_stats = [_merge(all_stats) for all_stats in zip(*(part for part, _ in parts), strict=True)]
     sys.stdout.write(
-        f"{table(tallies, yardstick_us)}\npeak memory of a process: {max(peak for _, peak in parts):.0f} MB\n"
+        f"{format_table(all_stats, baseline_us)}\npeak memory of a process: {max(peak for _, peak in parts):.0f} MB\n"
     )
-    problems = [failure for tally in tallies for failure in tally.failures]
-    slow = [tally.name for tally in tallies if tally.slowest_us > SLOWEST_JSON_LOADS_MAX * yardstick_us]
+    problems = [failure for stats in all_stats for failure in stats.failures]
+    slow = [stats.name for stats in all_stats if stats.slowest_us > SLOWEST_JSON_LOADS_MAX * baseline_us]
     problems += [f"{name}: an input takes too long for its size" for name in slow]
-    if asked.minutes > 0:
-        with tempfile.TemporaryDirectory(prefix="sweep-") as folder:
-            rounds = round(asked.minutes * 60 / ROUND_S)
-            figures = asyncio.run(Run(asked.seed, rounds, asked.per_round, Path(folder)).run())
-        sys.stdout.write(f"\n{described(figures)}\n")
-        problems += figures.problems
-        if figures.rss_end_mb > figures.rss_half_mb * RSS_GROWTH_MAX + RSS_GROWTH_FREE_MB:
+    if args.minutes > 0:
+        with tempfile.TemporaryDirectory(prefix="fuzz-") as directory:
+            rounds = round(args.minutes * 60 / ROUND_S)
+            results = asyncio.run(Run(args.seed, rounds, args.per_round, Path(directory)).run())
+        sys.stdout.write(f"\n{format_run(results)}\n")
+        problems += results.problems
+        if results.rss_end_mb > results.rss_half_mb * RSS_GROWTH_MAX + RSS_GROWTH_FREE_MB:
             problems.append(
-                f"memory grew from {figures.rss_half_mb:.0f} to {figures.rss_end_mb:.0f} MB in the second half"
+                f"memory grew from {results.rss_half_mb:.0f} to {results.rss_end_mb:.0f} MB in the second half"
             )
-    sys.stdout.write("".join(f"\n{problem}" for problem in problems) or "\nnothing found")
+    sys.stdout.write("".join(f"\n{problem}" for problem in problems) or "\nno problems found")
     sys.stdout.write("\n")
     return 1 if problems else 0
 
 
-def table(tallies: list[Tally], yardstick_us: float) -> str:
-    """The figures as a Markdown table; `slowest` is per kilobyte, in json.loads of a kilobyte."""
+def format_table(all_stats: list[TargetStats], baseline_us: float) -> str:
+    """Format a Markdown table. The last column is relative to `json.loads` of 1 kB."""
     lines = [
-        "| surface | inputs | refused | taken | kinds of message | slowest per kB |",
+        "| target | inputs | rejected | accepted | distinct messages | slowest per kB |",
         "| --- | ---: | ---: | ---: | ---: | ---: |",
     ]
     lines += [
-        f"| {tally.name} | {tally.inputs:,} | {tally.refused:,} | {tally.taken:,} | {len(tally.shapes):,} "
-        f"| {tally.slowest_us / yardstick_us:,.0f} |"
-        for tally in tallies
+        f"| {stats.name} | {stats.inputs:,} | {stats.rejected:,} | {stats.accepted:,} | {len(stats.shapes):,} "
+        f"| {stats.slowest_us / baseline_us:,.0f} |"
+        for stats in all_stats
     ]
-    return "\n".join([*lines, f"| all | {sum(tally.inputs for tally in tallies):,} | | | | |"])
+    return "\n".join([*lines, f"| all | {sum(stats.inputs for stats in all_stats):,} | | | | |"])
 
 
-def described(figures: Figures) -> str:
-    """A controller's run in lines."""
-    poured = (
-        f"damaged HPAs {figures.autoscalers:,} in watches, {figures.stored:,} stored ({figures.refused:,} refused); "
-        f"damaged pods {figures.objects:,}; damaged answers {figures.answers:,}; "
-        f"watches broken {figures.broken_watches}"
+def format_run(results: RunResults) -> str:
+    """Summarize a controller run."""
+    injected = (
+        f"mutated HPAs {results.autoscalers:,} in watches, {results.stored:,} stored ({results.rejected:,} rejected); "
+        f"mutated pods {results.objects:,}; mutated responses {results.responses:,}; "
+        f"watches broken {results.broken_watches}"
     )
-    good = (
-        f"the good HPA: {figures.decisions:,} decisions, {figures.turns:,} rescales, "
-        f"at most {figures.gap_periods:.2f} periods between two decisions"
+    healthy = (
+        f"the healthy HPA: {results.decisions:,} decisions, {results.rescales:,} rescales, "
+        f"at most {results.gap_periods:.2f} periods between two decisions"
     )
-    memory = f"memory {figures.rss_half_mb:.0f} MB at half, {figures.rss_end_mb:.0f} MB at the end"
-    return f"{poured}\n{good}\nlog lines {figures.log_lines:,}; {memory}"
+    memory = f"memory {results.rss_half_mb:.0f} MB at half, {results.rss_end_mb:.0f} MB at the end"
+    return f"{injected}\n{healthy}\nlog lines {results.log_lines:,}; {memory}"
 
 
-def _part(task: tuple[int, int]) -> tuple[list[Tally], float]:
+def _run_worker(task: tuple[int, int]) -> tuple[list[TargetStats], float]:
     seed, count = task
-    tallies = run(seed, count, timed=True)
-    return tallies, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
+    all_stats = run(seed, count, timed=True)
+    return all_stats, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
 
 
-def _joined(tallies: tuple[Tally, ...]) -> Tally:
-    slowest = max(tallies, key=lambda tally: tally.slowest_us)
-    return Tally(
-        tallies[0].name,
-        sum(tally.taken for tally in tallies),
-        sum(tally.refused for tally in tallies),
-        set().union(*(tally.shapes for tally in tallies)),
+def _merge(all_stats: tuple[TargetStats, ...]) -> TargetStats:
+    slowest = max(all_stats, key=lambda stats: stats.slowest_us)
+    return TargetStats(
+        all_stats[0].name,
+        sum(stats.accepted for stats in all_stats),
+        sum(stats.rejected for stats in all_stats),
+        set().union(*(stats.shapes for stats in all_stats)),
         slowest.slowest_us,
         slowest.slowest_bytes,
-        [failure for tally in tallies for failure in tally.failures],
+        [failure for stats in all_stats for failure in stats.failures],
     )
 
 

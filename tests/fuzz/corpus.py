@@ -1,4 +1,4 @@
-"""Sound documents of every kind that the controller, lint and replay read: what damage is done to."""
+"""The seed corpus: valid documents of each kind that the controller, lint and replay read."""
 
 import gzip
 import itertools
@@ -17,12 +17,12 @@ _TIME: Final = "2026-01-31T12:00:00Z"
 
 
 def metadata(name: str, **fields: object) -> dict[str, Any]:
-    """The metadata of an object in the namespace shop."""
+    """Build object metadata in the namespace shop."""
     return {"name": name, "namespace": "shop", "uid": f"uid-of-{name}", "resourceVersion": "7"} | fields
 
 
 def autoscaler(name: str = "web") -> dict[str, Any]:
-    """An HPA with every kind of metric, both directions of behavior and a status."""
+    """Build an HPA with every metric type, behavior and a status."""
     identifier = {"name": "hits", "selector": {"matchLabels": {"a": "b"}}}
     service = {"apiVersion": "v1", "kind": "Service", "name": "front"}
     expressions = [{"key": "zone", "operator": "In", "values": ["a", "b"]}]
@@ -67,7 +67,7 @@ def autoscaler(name: str = "web") -> dict[str, Any]:
 
 
 def autoscaler_v1() -> dict[str, Any]:
-    """An HPA of autoscaling/v1."""
+    """Build an autoscaling/v1 HPA."""
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     return {
         "apiVersion": "autoscaling/v1",
@@ -78,7 +78,7 @@ def autoscaler_v1() -> dict[str, Any]:
 
 
 def pod(name: str = "web-0") -> dict[str, Any]:
-    """A running pod with init containers, pod-level requests and overhead."""
+    """Build a running pod with init containers, pod-level requests and overhead."""
     requests = {"requests": {"cpu": "100m", "memory": "64Mi"}}
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": _TIME}
     return {
@@ -94,7 +94,7 @@ def pod(name: str = "web-0") -> dict[str, Any]:
 
 
 def scale() -> dict[str, Any]:
-    """An answer of a scale subresource."""
+    """Build a Scale."""
     return {
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
@@ -105,19 +105,19 @@ def scale() -> dict[str, Any]:
 
 
 def workload(name: str = "web") -> dict[str, Any]:
-    """A Deployment as far as its scale goes."""
+    """Build the scale-related fields of a Deployment."""
     expressions = [{"key": "tier", "operator": "NotIn", "values": ["x"]}]
     selector = {"matchLabels": {"app": name}, "matchExpressions": expressions}
     return {"metadata": metadata(name), "spec": {"replicas": 3, "selector": selector}, "status": {"replicas": 3}}
 
 
 def replication_controller() -> dict[str, Any]:
-    """A ReplicationController as far as its scale goes."""
+    """Build the scale-related fields of a ReplicationController."""
     return workload() | {"spec": {"replicas": 3, "selector": {"app": "web"}}}
 
 
 def pod_metrics(count: int = 3) -> dict[str, Any]:
-    """A PodMetricsList."""
+    """Build a PodMetricsList."""
     usage = [{"name": "app", "usage": {"cpu": "123456n", "memory": "64Mi"}}]
     return {
         "kind": "PodMetricsList",
@@ -135,7 +135,7 @@ def pod_metrics(count: int = 3) -> dict[str, Any]:
 
 
 def metric_values(version: str = "v1beta2", count: int = 3) -> dict[str, Any]:
-    """A MetricValueList; its versions differ in how they name window and metric."""
+    """Build a MetricValueList in the given API version."""
     extra: dict[str, object] = {"windowSeconds": 30, "metric": {"name": "hits"}}
     if version == "v1beta1":
         extra = {"window": 30, "metricName": "hits"}
@@ -145,19 +145,19 @@ def metric_values(version: str = "v1beta2", count: int = 3) -> dict[str, Any]:
 
 
 def external_values() -> dict[str, Any]:
-    """An ExternalMetricValueList."""
+    """Build an ExternalMetricValueList."""
     item = {"metricName": "backlog", "metricLabels": {"a": "b"}, "timestamp": _TIME, "value": "17"}
     return {"kind": "ExternalMetricValueList", "items": [item, item | {"value": "1500m"}]}
 
 
 def failure() -> dict[str, Any]:
-    """A Status."""
+    """Build a failure Status."""
     text = {"status": "Failure", "message": "too many requests", "reason": "TooManyRequests"}
     return {"kind": "Status", "code": 429, "details": {"retryAfterSeconds": 2}} | text
 
 
 def queries() -> dict[str, str]:
-    """What an annotation names: a query of each kind."""
+    """Build the contents of a query annotation."""
     return {
         "requests": 'sum by (pod) (rate(http_requests_total{code!~"5..",job="web"}[2m]))',
         "orders waiting": 'sum(queue_depth{queue="orders"} offset 1m) or vector(0)',
@@ -167,40 +167,40 @@ def queries() -> dict[str, str]:
 
 
 def watch_line(kind: str = "MODIFIED") -> dict[str, Any]:
-    """A line of a watch of pods."""
+    """Build a pod watch event."""
     return {"type": kind, "object": pod()}
 
 
 def bookmark() -> dict[str, Any]:
-    """The object of a bookmark that ends the initial events."""
+    """Build an initial-events-end bookmark."""
     return {"kind": "Pod", "metadata": {"resourceVersion": "9", "annotations": {"k8s.io/initial-events-end": "true"}}}
 
 
 def listing() -> dict[str, Any]:
-    """A page of pods."""
+    """Build one page of a PodList."""
     return {"kind": "PodList", "metadata": {"resourceVersion": "5", "continue": "t"}, "items": [pod(), pod("web-1")]}
 
 
 @cache
 def manifests() -> tuple[dict[str, Any], ...]:
-    """Manifests as users wrote them, evenly chosen from those in tests/data."""
+    """Return a sample of the manifests in tests/data."""
     lines = (DATA / "manifests.jsonl").read_bytes().splitlines()
     return tuple(json.loads(line)["manifest"] for line in lines[:: max(1, len(lines) // _MANIFESTS)])
 
 
 @cache
 def recordings() -> tuple[tuple[dict[str, Any], ...], ...]:
-    """Header and first ticks of recordings, evenly chosen from those in tests/data and not large."""
+    """Return the header and first ticks of several small recordings in tests/data."""
     paths = sorted((DATA / "recordings").glob("*.jsonl.gz"), key=lambda path: path.stat().st_size)
     chosen = paths[: len(paths) // 2 : max(1, len(paths) // 2 // _RECORDINGS)]
-    return tuple(_beginning(path) for path in chosen)
+    return tuple(_read_head(path) for path in chosen)
 
 
 def live_recording() -> bytes:
-    """A recording of version 2."""
+    """Build a version 2 recording."""
     return b"".join((header(CPU), *rising_and_falling()))
 
 
-def _beginning(path: Path) -> tuple[dict[str, Any], ...]:
+def _read_head(path: Path) -> tuple[dict[str, Any], ...]:
     with gzip.open(path) as file:
         return tuple(json.loads(line) for line in itertools.islice(file, _TICKS + 1))

@@ -1,4 +1,4 @@
-"""Inputs by the thousand through every surface, what came of them counted."""
+"""Run mutated inputs through the fuzz targets and count the outcomes."""
 
 import contextlib
 import sys
@@ -9,12 +9,12 @@ from typing import Any, Final
 
 import msgspec
 
-from tests.fuzz.damage import bomb, broken, huge, spoiled
-from tests.fuzz.judgement import complaint, shape
-from tests.fuzz.surfaces import Said, Surface, surfaces
+from tests.fuzz.message_checks import check_messages, normalize
+from tests.fuzz.mutations import bomb, huge, mutate_bytes, mutate_structure
+from tests.fuzz.targets import Outcome, Target, build_targets
 
 HEAVY_EVERY: Final = 500
-"""Every so many inputs one is a bomb or has a megabyte in it: they cost as much as hundreds of others."""
+"""One input in this many is a bomb or contains a 1 MB value. Each costs as much as hundreds of other inputs."""
 
 SHAPES_MAX: Final = 100_000
 CALLS_PER_BYTE_MAX: Final = 30
@@ -22,12 +22,12 @@ CALLS_FREE: Final = 20_000
 _FAILURES_MAX: Final = 20
 
 
-class Tally(msgspec.Struct):
-    """What came of the inputs of one surface; `slowest_us` is per input and kilobyte of it (at least one)."""
+class TargetStats(msgspec.Struct):
+    """The outcomes for one target. `slowest_us` is per kB of input, counting at least 1 kB."""
 
     name: str
-    taken: int = 0
-    refused: int = 0
+    accepted: int = 0
+    rejected: int = 0
     shapes: set[str] = msgspec.field(default_factory=set)
     slowest_us: float = 0.0
     slowest_bytes: int = 0
@@ -35,64 +35,66 @@ class Tally(msgspec.Struct):
 
     @property
     def inputs(self) -> int:
-        """All of them."""
-        return self.taken + self.refused
+        """The total number of inputs."""
+        return self.accepted + self.rejected
 
 
-def generated(surface: Surface, random: Random, count: int, *, heavy: bool = True) -> Iterator[bytes]:
-    """So many inputs for a surface; the same for the same seed."""
+def generate_inputs(target: Target, random: Random, count: int, *, heavy: bool = True) -> Iterator[bytes]:
+    """Generate `count` mutated inputs for a target."""
     for number in range(count):
-        document = random.choice(surface.documents)
+        document = random.choice(target.documents)
         if heavy and number % HEAVY_EVERY == HEAVY_EVERY - 1:
-            yield random.choice((bomb, huge, lambda dice, whole=document: _spoiled(surface, dice, whole, 1.0)))(random)
+            yield random.choice((bomb, huge, lambda rng, whole=document: _mutate(target, rng, whole, 1.0)))(random)
         elif random.random() < 0.7:
-            yield _spoiled(surface, random, document, 0.0)
+            yield _mutate(target, random, document, 0.0)
         else:
-            yield broken(random, document)
+            yield mutate_bytes(random, document)
 
 
-def sweep(surface: Surface, inputs: Iterator[bytes], tally: Tally, *, clock: Callable[[], float] | None = None) -> None:
-    """Read every input and judge what is said; with a clock (seconds), find the one that takes longest for its size."""
+def fuzz(
+    target: Target, inputs: Iterator[bytes], stats: TargetStats, *, clock: Callable[[], float] | None = None
+) -> None:
+    """Run each input and check its messages. With a `clock` (seconds), also record the slowest input."""
     for data in inputs:
-        began_s = clock() if clock is not None else 0.0
+        start_s = clock() if clock is not None else 0.0
         problem = None
         try:
-            said = surface.read(data)
-            problem = complaint(said)
-        except Exception as error:  # noqa: BLE001 - nothing may be raised: this is what we look for
-            said = Said(taken=False)
+            outcome = target.read(data)
+            problem = check_messages(outcome)
+        except Exception as error:  # noqa: BLE001  # Any exception is a finding.
+            outcome = Outcome(accepted=False)
             problem = f"raised {type(error).__name__}: {str(error)[:200]}"
         if clock is not None:
-            _time(surface, data, tally, clock() - began_s, clock)
-        tally.taken += said.taken
-        tally.refused += not said.taken
-        if len(tally.shapes) < SHAPES_MAX:
-            tally.shapes.update(map(shape, said.messages))
-        if problem is not None and len(tally.failures) < _FAILURES_MAX:
-            tally.failures.append(f"{surface.name}: {problem} - of {data[:1000]!r} ({len(data)} bytes)")
+            _time(target, data, stats, clock() - start_s, clock)
+        stats.accepted += outcome.accepted
+        stats.rejected += not outcome.accepted
+        if len(stats.shapes) < SHAPES_MAX:
+            stats.shapes.update(map(normalize, outcome.messages))
+        if problem is not None and len(stats.failures) < _FAILURES_MAX:
+            stats.failures.append(f"{target.name}: {problem}; input {data[:1000]!r} ({len(data)} bytes)")
 
 
-def run(seed: int, count: int, *, heavy: bool = True, timed: bool = False) -> list[Tally]:
-    """So many inputs altogether, evenly over the surfaces."""
-    tallies = []
-    known = surfaces()
-    for surface in known:
-        tally = Tally(surface.name)
-        inputs = generated(surface, Random(f"{seed} {surface.name}"), -(-count // len(known)), heavy=heavy)  # noqa: S311 - repeatable
-        sweep(surface, inputs, tally, clock=time.process_time if timed else None)
-        tallies.append(tally)
-    return tallies
+def run(seed: int, count: int, *, heavy: bool = True, timed: bool = False) -> list[TargetStats]:
+    """Run `count` inputs, divided evenly among the targets."""
+    all_stats = []
+    known = build_targets()
+    for target in known:
+        stats = TargetStats(target.name)
+        inputs = generate_inputs(target, Random(f"{seed} {target.name}"), -(-count // len(known)), heavy=heavy)  # noqa: S311
+        fuzz(target, inputs, stats, clock=time.process_time if timed else None)
+        all_stats.append(stats)
+    return all_stats
 
 
-def calls_of(work: Callable[[], object]) -> int:
-    """How many calls of functions the work takes: a measure that does not depend on the machine."""
+def count_calls(work: Callable[[], object]) -> int:
+    """Count the function calls that `work` makes, as a machine-independent measure of its cost."""
     count = 0
 
-    def counted(_frame: object, event: str, _argument: Any) -> None:
+    def on_event(_frame: object, event: str, _argument: Any) -> None:
         nonlocal count
         count += event in ("call", "c_call")
 
-    sys.setprofile(counted)
+    sys.setprofile(on_event)
     try:
         work()
     finally:
@@ -100,26 +102,26 @@ def calls_of(work: Callable[[], object]) -> int:
     return count
 
 
-def _spoiled(surface: Surface, random: Random, document: bytes, heavy: float) -> bytes:
+def _mutate(target: Target, random: Random, document: bytes, heavy: float) -> bytes:
     hits = random.choice((1, 1, 1, 2, 4))
-    if not surface.in_lines:
-        return spoiled(random, document, hits, heavy=heavy)
+    if not target.is_json_lines:
+        return mutate_structure(random, document, hits, heavy=heavy)
     lines = document.splitlines()
     at = random.randrange(len(lines))
-    lines[at] = spoiled(random, lines[at], hits, heavy=heavy)
+    lines[at] = mutate_structure(random, lines[at], hits, heavy=heavy)
     if random.random() < 0.1:
         random.shuffle(lines)
     return b"\n".join(lines) + b"\n"
 
 
-def _time(surface: Surface, data: bytes, tally: Tally, took_s: float, clock: Callable[[], float]) -> None:
+def _time(target: Target, data: bytes, stats: TargetStats, took_s: float, clock: Callable[[], float]) -> None:
     kilobytes = max(1.0, len(data) / 1024)
-    if took_s * 1e6 / kilobytes <= tally.slowest_us:
+    if took_s * 1e6 / kilobytes <= stats.slowest_us:
         return
-    # Once more: a first use or the garbage of others may have been in it. What it raises has been noted.
-    began_s = clock()
+    # Measure again, to exclude warm-up and garbage collection. Any exception is already recorded.
+    start_s = clock()
     with contextlib.suppress(Exception):
-        surface.read(data)
-    relative = min(took_s, clock() - began_s) * 1e6 / kilobytes
-    if relative > tally.slowest_us:
-        tally.slowest_us, tally.slowest_bytes = relative, len(data)
+        target.read(data)
+    relative = min(took_s, clock() - start_s) * 1e6 / kilobytes
+    if relative > stats.slowest_us:
+        stats.slowest_us, stats.slowest_bytes = relative, len(data)

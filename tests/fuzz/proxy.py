@@ -1,4 +1,4 @@
-"""A proxy between the controller and the lab that answers some requests itself, and speaks up in watches."""
+"""A proxy in front of the lab that overrides responses and injects watch events."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -9,26 +9,24 @@ from typing import Final, Self
 import aiohttp
 from aiohttp import web
 
-Answer = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
-"""Takes a request in the place of the lab."""
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 _HOP_BY_HOP: Final = {"transfer-encoding", "connection", "content-length", "content-encoding", "date", "server"}
 _QUEUED_LINES_MAX: Final = 1_000
 
 
 class Proxy:
-    """Within `async with`: everything goes to the server behind it unless `answers` has the path.
+    """Forwards requests to an upstream server unless their path is overridden.
 
     Attributes:
-        answers: answers by the beginning of a path (without the query); the longest one that fits is taken.
-        asked: how often each of them was.
-
+        overrides: Handlers by path prefix. The longest matching prefix wins.
+        hits: Request counts by overridden prefix.
     """
 
-    def __init__(self, behind: str) -> None:
-        self.answers: dict[str, Answer] = {}
-        self.asked: dict[str, int] = {}
-        self._behind = behind
+    def __init__(self, upstream_url: str) -> None:
+        self.overrides: dict[str, Handler] = {}
+        self.hits: dict[str, int] = {}
+        self._upstream_url = upstream_url
         self._watches: dict[str, list[asyncio.Queue[bytes]]] = {}
         self._session: aiohttp.ClientSession | None = None
         self._runner: web.ServerRunner | None = None
@@ -36,11 +34,11 @@ class Proxy:
 
     @property
     def url(self) -> str:
-        """Where it is found."""
+        """The proxy's base URL."""
         return f"http://127.0.0.1:{self._port}"
 
-    def say(self, path: str, line: bytes) -> int:
-        """Put a line into every open watch of a path; how many there were."""
+    def inject(self, path: str, line: bytes) -> int:
+        """Inject a line into every open watch of `path`, and return the number of watches."""
         watches = self._watches.get(path, [])
         for lines in watches:
             lines.put_nowait(line)
@@ -68,11 +66,11 @@ class Proxy:
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         path = request.path
-        fitting = [beginning for beginning in self.answers if path.startswith(beginning)]
-        if fitting and "watch" not in request.query:
-            chosen = max(fitting, key=len)
-            self.asked[chosen] = self.asked.get(chosen, 0) + 1
-            return await self.answers[chosen](request)
+        prefixes = [prefix for prefix in self.overrides if path.startswith(prefix)]
+        if prefixes and "watch" not in request.query:
+            chosen = max(prefixes, key=len)
+            self.hits[chosen] = self.hits.get(chosen, 0) + 1
+            return await self.overrides[chosen](request)
         return await self._forward(request)
 
     async def _forward(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -81,29 +79,31 @@ class Proxy:
         headers = {
             name: value for name, value in request.headers.items() if name.lower() not in ("host", "content-length")
         }
-        url = f"{self._behind}{request.path_qs}"
-        async with self._session.request(request.method, url, data=body or None, headers=headers) as answer:
-            kept = {name: value for name, value in answer.headers.items() if name.lower() not in _HOP_BY_HOP}
-            if "watch" not in request.query or answer.status != 200:
-                return web.Response(status=answer.status, headers=kept, body=await answer.read())
-            response = web.StreamResponse(status=200, headers=kept)
+        url = f"{self._upstream_url}{request.path_qs}"
+        async with self._session.request(request.method, url, data=body or None, headers=headers) as upstream:
+            response_headers = {
+                name: value for name, value in upstream.headers.items() if name.lower() not in _HOP_BY_HOP
+            }
+            if "watch" not in request.query or upstream.status != 200:
+                return web.Response(status=upstream.status, headers=response_headers, body=await upstream.read())
+            response = web.StreamResponse(status=200, headers=response_headers)
             await response.prepare(request)
-            await self._watch(request.path, answer, response)
+            await self._watch(request.path, upstream, response)
             return response
 
-    async def _watch(self, path: str, answer: aiohttp.ClientResponse, response: web.StreamResponse) -> None:
-        """Lines of the lab and our own, until one side has enough."""
+    async def _watch(self, path: str, upstream: aiohttp.ClientResponse, response: web.StreamResponse) -> None:
+        """Relay upstream and injected lines until either side disconnects."""
         lines: asyncio.Queue[bytes] = asyncio.Queue(_QUEUED_LINES_MAX)
         self._watches.setdefault(path, []).append(lines)
-        own = asyncio.create_task(_write(lines, response))
+        injector = asyncio.create_task(_write(lines, response))
         try:
-            # Line by line, so that ours do not fall into the middle of another.
+            # Forward whole lines, so that an injected line never splits an event.
             with suppress(ConnectionError, aiohttp.ClientError):
-                async for line in answer.content:
+                async for line in upstream.content:
                     await response.write(line)
         finally:
             self._watches[path].remove(lines)
-            own.cancel()
+            injector.cancel()
 
 
 async def _write(lines: asyncio.Queue[bytes], response: web.StreamResponse) -> None:

@@ -220,7 +220,8 @@ class PrometheusMetricsClient:
             found[name] = point
         if found.keys() == {""}:
             raise PrometheusError(
-                f"the rule at line {definition.rule.line} returned a series without the label {label}; aggregate by {label}",
+                f"the rule at line {definition.rule.line} returned a series without the label {label}; "
+                f"aggregate by {label}",
                 f"unlabelled {definition.rule.line}",
             )
         return found, times

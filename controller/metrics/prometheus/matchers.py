@@ -44,7 +44,7 @@ class Matchers:
         for requirement in () if selector is None else selector.requirements:
             if requirement.operator in _ORDERED:
                 raise QueryError(
-                    f"the metric's selector compares {requirement.key!r} with < or >, which PromQL matchers do not support"
+                    f"metric.selector compares {requirement.key!r} with < or >, which PromQL matchers do not support"
                 )
             if not _LABEL.fullmatch(requirement.key):
                 raise QueryError(

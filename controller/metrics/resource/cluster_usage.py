@@ -18,7 +18,7 @@ REQUEST_ITEMS: Final = 200
 """The server's fixed cost per request (proxying, authentication, authorization), measured in list items."""
 
 EARLY_FRACTION: Final = 0.08
-"""How early a sync may run, as a fraction of the period, while it drifts towards its namespace's slot."""
+"""The margin, in periods, for syncs that run early while drifting towards their namespace's slot."""
 
 PAUSE_PERIODS: Final = 8.0
 """Sync periods to wait before retrying a failed cluster-wide list."""

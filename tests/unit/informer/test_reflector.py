@@ -1,7 +1,6 @@
 """Listing, watching and error recovery of the reflector, in virtual time."""
 
 import asyncio
-from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
@@ -10,13 +9,12 @@ from structlog.testing import capture_logs
 
 from controller.informer.freshness import REOPEN_MAX_S
 from controller.informer.reflector import Reflector, ReflectorTimeouts
-from controller.informer.store import RESYNC_BATCH_SIZE, Store, resync_forever
+from controller.informer.store import Store
 from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
-from tests.support.control_loop.objects import list_anew
-from tests.support.control_loop.server import MemoryServer, Opened, Thing
 from tests.support.control_loop.tasks import running, settle
 from tests.support.control_loop.world import Numbers
+from tests.unit.informer.fake_server import MemoryServer, Thing, WatchRequest
 
 pytestmark = pytest.mark.looptime
 
@@ -98,7 +96,7 @@ async def test_streaming_list_continues_as_watch() -> None:
         harness.server.delete("a")
         await settle()
         assert harness.content == {B, C}
-        assert harness.server.opened == [Opened(0.0, "", initial=True)]
+        assert harness.server.opened == [WatchRequest(0.0, "", initial=True)]
         assert harness.server.pages_s == []
 
 
@@ -212,7 +210,7 @@ async def test_store_is_stale_until_watch_catches_up(*, is_expired: bool) -> Non
         await settle()
         harness.server.put(B)
         if is_expired:
-            harness.server.forget_history()
+            harness.server.compact()
         harness.server.first_event_s = 0.3
         await asyncio.sleep(1)
         assert (harness.watch_requests()[-1], harness.is_fresh) == ((0.8, "11"), False)
@@ -302,7 +300,7 @@ async def test_expired_version_on_resume_relists_atomically() -> None:
         harness.handler.clear()
         harness.server.delete("a")
         harness.server.put(C, Thing("b", 2))
-        harness.server.forget_history()
+        harness.server.compact()
         await asyncio.sleep(2)
         assert (harness.content, harness.is_fresh) == ({Thing("b", 2), C}, True)
         assert sorted(harness.handler.events) == [("added", "c"), ("changed", "b"), ("deleted", "a")]
@@ -537,21 +535,6 @@ async def test_cancel_closes_watch() -> None:
     async with run_reflector(MemoryServer(), A) as harness:
         assert len(harness.server._streams) == 1
     assert harness.server._streams == []
-
-
-@pytest.mark.parametrize("count", [1, 100])
-async def test_resync_notifies_each_object_once_per_period(count: int) -> None:
-    store: Store[Thing] = Store(lambda thing: thing.name)
-    handler = RecordingHandler(store)
-    list_anew(store, [Thing(f"{number}") for number in range(count)])
-    store.add_event_handler(handler)
-    async with running(resync_forever(store, 15.0)):
-        await asyncio.sleep(7.5)
-        assert len(handler.events) == pytest.approx(count / 2, abs=RESYNC_BATCH_SIZE)
-        await asyncio.sleep(7.6)
-        assert sorted(handler.events) == sorted(("changed", f"{number}") for number in range(count))
-        await asyncio.sleep(15)
-        assert Counter(handler.events) == dict.fromkeys((("changed", f"{number}") for number in range(count)), 2)
 
 
 async def test_other_error_resets_expiry_backoff() -> None:

@@ -1,4 +1,4 @@
-"""What a controller logs, counted instead of kept, so that hours of it fit into memory."""
+"""Count log lines without storing them, so that long runs use little memory."""
 
 from collections import Counter
 from collections.abc import Iterator, MutableMapping
@@ -8,8 +8,8 @@ from typing import Any
 import structlog
 
 
-class LogLedger:
-    """Lines by message, reason and HPA; `errors` has the last error said about an HPA."""
+class LogCounter:
+    """Counts lines by message, reason and HPA. `errors` holds the last error of each HPA."""
 
     def __init__(self) -> None:
         self.lines: Counter[tuple[str, str, str]] = Counter()
@@ -17,8 +17,8 @@ class LogLedger:
         self.unexpected: list[str] = []
 
     @contextmanager
-    def kept(self) -> Iterator[None]:
-        """Count whatever is logged in the block."""
+    def capture(self) -> Iterator[None]:
+        """Capture all logs within the block."""
         before = structlog.get_config()
         structlog.configure(processors=[self._count])
         try:
@@ -27,10 +27,10 @@ class LogLedger:
             structlog.configure(**before)
 
     def _count(self, _: object, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-        about = str(event.get("hpa") or "")
-        self.lines[str(event.get("event")), str(event.get("reason") or ""), about] += 1
-        if about and "error" in event:
-            self.errors[about] = str(event["error"])
+        hpa = str(event.get("hpa") or "")
+        self.lines[str(event.get("event")), str(event.get("reason") or ""), hpa] += 1
+        if hpa and "error" in event:
+            self.errors[hpa] = str(event["error"])
         if event.get("exc_info") and len(self.unexpected) < 10:
             self.unexpected.append(f"{event.get('event')}: {event}")
         raise structlog.DropEvent

@@ -1,4 +1,4 @@
-"""Answers that no honest server gives: garbage, false lengths and encodings, bodies without end."""
+"""Malformed HTTP responses: invalid bodies, wrong lengths and encodings, and endless streams."""
 
 import asyncio
 import gzip
@@ -9,21 +9,21 @@ from typing import Final
 from aiohttp import web
 
 from tests.fuzz import corpus
-from tests.fuzz.damage import bomb, broken, encoded, spoiled
-from tests.fuzz.proxy import Answer
+from tests.fuzz.mutations import bomb, encode, mutate_bytes, mutate_structure
+from tests.fuzz.proxy import Handler
 
 _CHUNK: Final = b" " * 65_536
 
 
-def garbage(random: Random, documents: tuple[bytes, ...]) -> Answer:
-    """A damaged document each time, now and then with a wrong content type or cut gzip."""
+def garbage(random: Random, documents: tuple[bytes, ...]) -> Handler:
+    """Build a handler that returns a mutated document, sometimes with a wrong status or headers."""
 
-    async def answer(_: web.BaseRequest) -> web.StreamResponse:
+    async def handle(_: web.BaseRequest) -> web.StreamResponse:
         document = random.choice(documents)
-        body = spoiled(random, document, 2) if random.random() < 0.5 else broken(random, document)
+        body = mutate_structure(random, document, 2) if random.random() < 0.5 else mutate_bytes(random, document)
         match random.randrange(12):
             case 0:
-                # Nobody asked for gzip, and its end is missing.
+                # Truncated gzip.
                 packed = gzip.compress(body)
                 return web.Response(body=packed[: len(packed) // 2], headers={"Content-Encoding": "gzip"})
             case 1:
@@ -35,17 +35,17 @@ def garbage(random: Random, documents: tuple[bytes, ...]) -> Answer:
             case 4:
                 return web.Response(status=random.choice((204, 300, 400, 418, 500, 599)), body=body)
             case 5:
-                return await _cut(_, body)
+                return await _send_truncated(_, body)
             case _:
                 return web.Response(body=body, content_type="application/json")
 
-    return answer
+    return handle
 
 
-def endless(bytes_max: int) -> Answer:
-    """A body of blanks that goes on until the reader has had enough, or this many bytes are sent."""
+def endless(bytes_max: int) -> Handler:
+    """Build a handler that streams spaces until the client disconnects or `bytes_max` is reached."""
 
-    async def answer(request: web.BaseRequest) -> web.StreamResponse:
+    async def handle(request: web.BaseRequest) -> web.StreamResponse:
         response = web.StreamResponse()
         await response.prepare(request)
         with suppress(ConnectionError):
@@ -54,18 +54,18 @@ def endless(bytes_max: int) -> Answer:
                 await asyncio.sleep(0)
         return response
 
-    return answer
+    return handle
 
 
 def samples() -> tuple[bytes, ...]:
-    """Sound answers of the metrics APIs, to be damaged."""
+    """Return valid metrics API responses to mutate."""
     return tuple(
-        map(encoded, (corpus.metric_values(), corpus.external_values(), corpus.pod_metrics(), corpus.failure()))
+        map(encode, (corpus.metric_values(), corpus.external_values(), corpus.pod_metrics(), corpus.failure()))
     )
 
 
-async def _cut(request: web.BaseRequest, body: bytes) -> web.StreamResponse:
-    """More is promised than comes."""
+async def _send_truncated(request: web.BaseRequest, body: bytes) -> web.StreamResponse:
+    """Send fewer bytes than the Content-Length."""
     response = web.StreamResponse(headers={"Content-Length": str(len(body) + 100)})
     await response.prepare(request)
     await response.write(body)

@@ -1,4 +1,4 @@
-"""Damage: seeded ways to spoil a document, in its structure, in its values and in its bytes."""
+"""Seeded mutations of a JSON document's structure, values and bytes."""
 
 from collections.abc import Callable, Sequence
 from random import Random
@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 DEPTH: Final = 100_000
-"""How deep the bombs are nested."""
+"""The nesting depth of a JSON bomb."""
 
 MEGABYTE: Final = 1_000_000
 
@@ -16,14 +16,14 @@ NUMBERS: Final = (
     b"-9223372036854775809", b"1e400", b"-1e400", b"1e-400", b"1e309", b"0.1", b"1.5e3", b"NaN", b"Infinity",
     b"-Infinity", b"01", b"1.", b".5", b"+1", b"0x10", b"1_000", b"9" * 400, b"1e2147483648", b"-0.0",
 )  # fmt: skip
-"""Numbers as JSON has them, and as it has not."""
+"""Boundary and invalid JSON numbers."""
 
 QUANTITIES: Final = (
     "NaN", "Inf", "-Inf", "1e400", "-0", "+5", "١٢", "9" * 400, "1" * 257, "-1", "-100m", "1e", "1E", "1Ei", "8Ei",
     "9223372036854775807", "9223372036854775808", "1e-400", "0.0000000001", "1n", "1u", "1µ", "1x", "1mm", "1 Gi", " 1",
     "1\n", "1\x00", "", ".", "-", "1.2.3", "0x1F", "1_0", "１２", "1e9999999999", "1e-9999999999", "1Kib", "∞", "½",
 )  # fmt: skip
-"""Quantities at the edges of what there is, and beyond."""
+"""Boundary and invalid quantities."""
 
 TIMES: Final = (
     "0001-01-01T00:00:00Z", "0000-01-01T00:00:00Z", "9999-12-31T23:59:59Z", "9999-12-31T23:59:59-23:59",
@@ -34,14 +34,14 @@ TIMES: Final = (
     "2226-01-01T00:00:00Z",
     "2026-1-31T12:00:00Z", "2026-01-31T12:00Z", "2026-01-31T12:00:00+0000", "2026-01-31T12:00:00-00:00",
 )  # fmt: skip
-"""Moments years off, leap seconds and the oddities of RFC 3339."""
+"""Boundary and invalid RFC 3339 timestamps."""
 
-TEXTS: Final = (
+STRINGS: Final = (
     "", " ", "\n", "a\nb", "\x00", "\x1b[31mred", "\u2028", "\ufeff", "a" * 300, "é" * 254, "../..", "a/b", "%2e%2e",
     "a,b=c", "In", "Deployment", "Utilization", "apps/v1", "v1", "1", "true", "null", "{}", "a=b", "!a", "x in (",
     "-1s", "1h" * 60, "9" * 30 + "h", "1e9s", "Resource", "Object", "Disabled", "True", "\U0001f4a3", "__proto__",
 )  # fmt: skip
-"""Texts that mean something to somebody."""
+"""Strings with a special meaning in some parser or terminal."""
 
 _RAW_TEXTS: Final = (
     b'"\\ud800"',
@@ -52,7 +52,7 @@ _RAW_TEXTS: Final = (
     b'"\\u0000"',
     b'"\\x"',
 )
-_TEXTS_RAW: Final = tuple(map(msgspec.json.encode, (*QUANTITIES, *TIMES, *TEXTS)))
+_TEXTS_RAW: Final = tuple(map(msgspec.json.encode, (*QUANTITIES, *TIMES, *STRINGS)))
 _TOKENS: Final = (*NUMBERS, *_RAW_TEXTS, *_TEXTS_RAW, b"true", b"false", b"null", b"[]", b"{}", b"[null]", b'{"":null}')
 _BYTES: Final = (
     b"\x00",
@@ -73,125 +73,125 @@ Slot = tuple[Any, Any]
 """A list or object, and an index or key in it."""
 
 
-def encoded(tree: object) -> bytes:
-    """The document as JSON; parts that are damaged beyond what Python values can be are in it as they are."""
+def encode(tree: object) -> bytes:
+    """Encode a document as JSON. `msgspec.Raw` parts are copied unchanged, even if invalid."""
     return msgspec.json.encode(tree)
 
 
 def slots(tree: object) -> list[Slot]:
-    """Every place of a document that holds a value."""
+    """Return the location of every value in a document."""
     found: list[Slot] = []
     left = [tree]
     while left:
-        holder: Any = left.pop()
-        keys = holder if isinstance(holder, dict) else range(len(holder)) if isinstance(holder, list) else ()
+        parent: Any = left.pop()
+        keys = parent if isinstance(parent, dict) else range(len(parent)) if isinstance(parent, list) else ()
         for key in keys:
-            found.append((holder, key))
-            left.append(holder[key])
+            found.append((parent, key))
+            left.append(parent[key])
     return found
 
 
 def bomb(random: Random) -> bytes:
-    """JSON of lists or objects that is nested deeply; now and then nobody closes it."""
+    """Generate deeply nested JSON, sometimes unterminated."""
     opening, closing = random.choice(((b"[", b"]"), (b'{"a":', b"}"), (b'[{"a":', b"}]")))
     return opening * DEPTH + b"1" + (closing * DEPTH if random.random() < 0.8 else b"")
 
 
 def huge(random: Random) -> bytes:
-    """A megabyte of one number, text or list."""
+    """Generate a 1 MB number, string or list."""
     return random.choice(
         (b"9" * MEGABYTE, b"0." + b"1" * MEGABYTE, b'"' + b"a" * MEGABYTE + b'"', b'"' + b"9" * MEGABYTE + b'"',
          b"[" + b"0," * (MEGABYTE // 2) + b"0]", b"1e" + b"9" * MEGABYTE)
     )  # fmt: skip
 
 
-def spoiled(random: Random, document: bytes, hits: int = 1, *, heavy: float = 0.0) -> bytes:
-    """The document, damaged so many times; `heavy` is the share of bombs and megabytes among damaged values."""
+def mutate_structure(random: Random, document: bytes, count: int = 1, *, heavy: float = 0.0) -> bytes:
+    """Apply `count` mutations. `heavy` is the probability that a mutation inserts a bomb or a 1 MB value."""
     tree = msgspec.json.decode(document)
-    for _ in range(hits):
-        places = slots(tree)
-        if not places:
+    for _ in range(count):
+        locations = slots(tree)
+        if not locations:
             break
         if random.random() < heavy:
-            holder, key = random.choice(places)
-            holder[key] = msgspec.Raw(random.choice((bomb, huge))(random))
+            parent, key = random.choice(locations)
+            parent[key] = msgspec.Raw(random.choice((bomb, huge))(random))
         else:
-            random.choice(STRUCTURAL)(random, places)
-    return encoded(tree)
+            random.choice(STRUCTURAL)(random, locations)
+    return encode(tree)
 
 
-def _drop(random: Random, places: Sequence[Slot]) -> None:
-    holder, key = random.choice(places)
-    del holder[key]
+def _drop(random: Random, locations: Sequence[Slot]) -> None:
+    parent, key = random.choice(locations)
+    del parent[key]
 
 
-def _retype(random: Random, places: Sequence[Slot]) -> None:
-    holder, key = random.choice(places)
-    holder[key] = msgspec.Raw(random.choice(_TOKENS))
+def _retype(random: Random, locations: Sequence[Slot]) -> None:
+    parent, key = random.choice(locations)
+    parent[key] = msgspec.Raw(random.choice(_TOKENS))
 
 
-def _nothing(random: Random, places: Sequence[Slot]) -> None:
-    holder, key = random.choice(places)
-    holder[key] = None
+def _nullify(random: Random, locations: Sequence[Slot]) -> None:
+    parent, key = random.choice(locations)
+    parent[key] = None
 
 
-def _nest(random: Random, places: Sequence[Slot]) -> None:
-    holder, key = random.choice(places)
-    value = holder[key]
-    holder[key] = random.choice(
+def _nest(random: Random, locations: Sequence[Slot]) -> None:
+    parent, key = random.choice(locations)
+    value = parent[key]
+    parent[key] = random.choice(
         ([value], {"value": value}, [value, value], {key if isinstance(key, str) else "a": value})
     )
 
 
-def _exchange(random: Random, places: Sequence[Slot]) -> None:
-    (one, here), (other, there) = random.choice(places), random.choice(places)
-    # Encoded, so that a thing may come to lie within itself.
-    one_value, other_value = encoded(one[here]), encoded(other[there])
+def _swap(random: Random, locations: Sequence[Slot]) -> None:
+    (one, here), (other, there) = random.choice(locations), random.choice(locations)
+    # Encode first, so that swapping a value with its ancestor creates no cycle.
+    one_value, other_value = encode(one[here]), encode(other[there])
     one[here], other[there] = msgspec.Raw(other_value), msgspec.Raw(one_value)
 
 
-def _turn(random: Random, places: Sequence[Slot]) -> None:
-    """A list becomes an object and an object a list; anything else is cut in two."""
-    holder, key = random.choice(places)
-    match value := holder[key]:
+def _change_container(random: Random, locations: Sequence[Slot]) -> None:
+    """Convert a list to an object or an object to a list. Wrap other values in a list."""
+    parent, key = random.choice(locations)
+    match value := parent[key]:
         case list():
-            holder[key] = {str(index): item for index, item in enumerate(value)}
+            parent[key] = {str(index): item for index, item in enumerate(value)}
         case dict():
-            holder[key] = [[name, item] for name, item in value.items()]
+            parent[key] = [[name, item] for name, item in value.items()]
         case _:
-            holder[key] = [value, value]
+            parent[key] = [value, value]
 
 
-def _rename(random: Random, places: Sequence[Slot]) -> None:
-    holder, key = random.choice(places)
-    if isinstance(holder, dict):
-        holder[random.choice((key.upper(), key + " ", "", "é", key + "s", *TEXTS))] = holder.pop(key)
+def _rename(random: Random, locations: Sequence[Slot]) -> None:
+    parent, key = random.choice(locations)
+    if isinstance(parent, dict):
+        parent[random.choice((key.upper(), key + " ", "", "é", key + "s", *STRINGS))] = parent.pop(key)
     else:
-        random.shuffle(holder)
+        random.shuffle(parent)
 
 
-def _twice(random: Random, places: Sequence[Slot]) -> None:
-    """A list's entry comes twice; so does an object's key, with another value the second time."""
-    holder, key = random.choice(places)
-    if isinstance(holder, list):
-        holder.insert(random.randrange(len(holder) + 1), holder[key])
+def _duplicate(random: Random, locations: Sequence[Slot]) -> None:
+    """Duplicate a list item or an object key."""
+    parent, key = random.choice(locations)
+    if isinstance(parent, list):
+        parent.insert(random.randrange(len(parent) + 1), parent[key])
         return
-    inner = holder[key]
+    inner = parent[key]
     if isinstance(inner, dict) and inner:
         name = random.choice(list(inner))
         again = msgspec.json.encode(name) + b":" + random.choice(_TOKENS)
-        holder[key] = msgspec.Raw(encoded(inner)[:-1] + b"," + again + b"}")
+        parent[key] = msgspec.Raw(encode(inner)[:-1] + b"," + again + b"}")
     else:
-        holder[key] = [inner] * random.choice((2, 50))
+        parent[key] = [inner] * random.choice((2, 50))
 
 
 STRUCTURAL: Final[tuple[Callable[[Random, Sequence[Slot]], None], ...]] = (
-    _drop, _retype, _retype, _retype, _retype, _nothing, _nest, _exchange, _turn, _rename, _twice,
+    _drop, _retype, _retype, _retype, _retype, _nullify, _nest, _swap, _change_container, _rename, _duplicate,
 )  # fmt: skip
 
 
-def broken(random: Random, document: bytes) -> bytes:
-    """The document with damaged bytes: flipped, cut off, overwritten, moved, or with something before or behind it."""
+def mutate_bytes(random: Random, document: bytes) -> bytes:
+    """Flip, truncate, insert, delete or re-encode bytes."""
     at = random.randrange(len(document) + 1)
     match random.randrange(8):
         case 0:

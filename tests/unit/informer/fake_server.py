@@ -1,4 +1,4 @@
-"""An API server's lists and watches in memory: versions, bookmarks, pages, expiry, and failures on command."""
+"""An in-memory list/watch server with bookmarks, pagination, compaction and fault injection."""
 
 import asyncio
 from collections import deque
@@ -15,14 +15,14 @@ BOOKMARK_PERIOD_S: Final = 60.0
 
 
 class Thing(msgspec.Struct, frozen=True):
-    """An object of which only its name and a value matter."""
+    """A minimal API object."""
 
     name: str
     value: int = 0
 
 
-class Opened(msgspec.Struct, frozen=True):
-    """A watch that somebody asked for."""
+class WatchRequest(msgspec.Struct, frozen=True):
+    """A recorded watch request."""
 
     at_s: float
     version: str
@@ -30,26 +30,26 @@ class Opened(msgspec.Struct, frozen=True):
 
 
 _Sent = WatchEvent[Thing] | Exception | None
-"""What goes down a stream; None ends it, an exception breaks it."""
+"""An item of a watch stream. None closes the stream and an exception fails it."""
 
 
 class MemoryServer:
-    """The port `ListWatch` for things."""
+    """A fake `ListWatch`."""
 
     def __init__(self, *, streaming: bool = True, page_items: int = 500) -> None:
-        """`streaming`: knows streaming lists. `page_items`: the most that it puts on a page, whatever is asked."""
+        """Create a server. `streaming` enables streaming lists and `page_items` caps the page size."""
         self.streaming = streaming
         self.page_items = page_items
         self.tokens_expire = False
         self.silent = False
         self.hangs = False
-        self.opened: list[Opened] = []
+        self.opened: list[WatchRequest] = []
         self.pages_s: list[float] = []
         self.list_faults: deque[Exception] = deque()
         self.watch_faults: deque[Exception] = deque()
         self.page_s = 0.0
         self.first_event_s = 0.0
-        """How long nothing comes by a watch that was accepted, not even what it begins with."""
+        """The delay between accepting a watch and sending its first event."""
         self.before_initial_end: list[WatchEvent[Thing]] = []
         self._version = 10
         self._expired = 0
@@ -71,25 +71,25 @@ class MemoryServer:
         self._send(Removed(name, self._next()))
 
     def swap(self, first: Thing, second: Thing) -> None:
-        """Both change, and the watches hear of the second change first."""
+        """Update both objects, and send the events in reverse order."""
         earlier, later = Put(first, self._next()), Put(second, self._next())
         self._things |= {first.name: first, second.name: second}
         self._send(later)
         self._send(earlier)
 
-    def forget_history(self) -> None:
-        """Compaction: no watch can go on from any version before this moment's."""
+    def compact(self) -> None:
+        """Expire all earlier resource versions, like etcd compaction."""
         self._expired = self._version
         self._log.clear()
 
     def restore(self, *things: Thing) -> None:
-        """Etcd comes back from a backup of long ago; watches that are open hear of it as of something new."""
+        """Simulate an etcd restore, which resets the resourceVersion."""
         self._version, self._things = 1, {}
         self._log.clear()
         self.put(*things)
 
     def end(self, error: Exception | None = None) -> None:
-        """End all open watches, orderly or with an error."""
+        """Close all open watches, normally or with an error."""
         for stream in self._streams:
             stream.put_nowait(error)
 
@@ -108,7 +108,7 @@ class MemoryServer:
     async def watch(
         self, version: str, timeout_s: float, take: Callable[[WatchEvent[Thing]], None], *, initial: bool
     ) -> None:
-        self.opened.append(Opened(now_s(), version, initial))
+        self.opened.append(WatchRequest(now_s(), version, initial))
         await self._admit()
         if initial and not self.streaming:
             raise ClientError("sendInitialEvents is forbidden", 422)
@@ -119,7 +119,7 @@ class MemoryServer:
             take(Bookmark(version))
             await asyncio.sleep(self.first_event_s)
             if not initial and int(version) < self._expired:
-                raise Expired("too old resource version", 410)  # said in the stream, behind a 200
+                raise Expired("too old resource version", 410)  # The real server sends this as an event after a 200.
             if initial:
                 for thing in list(self._things.values()):
                     take(Put(thing, str(self._version)))
@@ -142,7 +142,7 @@ class MemoryServer:
             self._streams.remove(stream)
 
     def _behind(self, version: str) -> int:
-        """Events up to this version are kept from a watch; as with kube-apiserver, bookmarks are as well."""
+        """Return the version up to which events are withheld from a watch that starts in the future."""
         return int(version) if int(version) > self._version else 0
 
     async def _admit(self) -> None:
@@ -152,7 +152,7 @@ class MemoryServer:
             raise self.watch_faults.popleft()
 
     async def _receive(self, stream: "asyncio.Queue[_Sent]", end_s: float) -> _Sent:
-        """The next event, or a bookmark when nothing has happened for a while; None at the end of the watch's time."""
+        """Return the next event, a bookmark when idle, or None when the watch times out."""
         if self.silent:
             await asyncio.get_running_loop().create_future()
         wait_s = min(BOOKMARK_PERIOD_S, end_s - now_s())
