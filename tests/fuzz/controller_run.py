@@ -14,10 +14,10 @@ import msgspec
 from controller.algorithm.record import SyncRecord
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.kube.config import load
+from controller.lab.apiserver.kubeconfig import write_kubeconfig
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster
-from controller.lab.apiserver.kubeconfig import write_kubeconfig
 from controller.manager.flags import add_flags
 from controller.manager.manager import Manager
 from controller.manager.options import from_arguments

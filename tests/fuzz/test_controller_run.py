@@ -2,9 +2,8 @@
 
 from pathlib import Path
 
-from tests.support.lab.clock import run_in_virtual_time
-
 from tests.fuzz.controller_run import Run
+from tests.support.lab.clock import run_in_virtual_time
 
 
 def test_healthy_hpa_is_unaffected(tmp_path: Path) -> None:

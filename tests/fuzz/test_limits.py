@@ -1,31 +1,26 @@
 """Size limits reject unbounded input and accept large valid input."""
 
-from aiohttp import web
+import asyncio
+import gzip
 from contextlib import suppress
+
+import msgspec
+import pytest
+from aiohttp import web
+
 from controller.api.observed import PodUsage
-from controller.kube.discovery import Discovery
-from controller.kube.discovery import NoMatch
-from controller.kube.discovery import VALID_S
-from controller.kube.errors import ApiError
-from controller.kube.errors import ClientError
-from controller.kube.errors import TransportError
+from controller.kube.discovery import VALID_S, Discovery, NoMatch
+from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RESPONSE_BYTES_MAX
-from controller.kube.rest.framing import LINE_BYTES_MAX
-from controller.kube.rest.framing import LineTooLong
-from controller.kube.rest.framing import Lines
+from controller.kube.rest.framing import LINE_BYTES_MAX, Lines, LineTooLong
 from controller.lab.apiserver.server import LabServer
 from tests.fuzz import corpus
 from tests.fuzz.bad_responses import endless
 from tests.fuzz.mutations import encode
 from tests.fuzz.proxy import Proxy
 from tests.support.kube_clients import connected_to
-from tests.unit.api.codec.lists import all_pod_metrics
-from tests.unit.api.codec.lists import each_pod_metrics
-import asyncio
-import gzip
-import msgspec
-import pytest
+from tests.unit.api.codec.lists import all_pod_metrics, each_pod_metrics
 
 MEBIBYTE = 1024 * 1024
 
