@@ -164,8 +164,8 @@ async def test_slots_do_not_depend_on_host_boot_time() -> None:
     assert offsets_s[0] == pytest.approx(offsets_s[1], abs=1e-5)
 
 
-@pytest.mark.looptime
-async def test_unreachable_api_server_fails_startup() -> None:
+async def test_unreachable_api_server_fails_startup(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller.kube.discovery.STARTUP_TIMEOUT_S", 0.5)
     async with run_manager(access_to("http://127.0.0.1:9")) as controller:
         with pytest.raises(ClusterUnreachable, match=r"127\.0\.0\.1:9"):
             await controller.task

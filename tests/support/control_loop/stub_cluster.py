@@ -102,8 +102,11 @@ class StubCluster:
         tasks_before = asyncio.all_tasks()
         async with running(Manager(components).run(asyncio.Event())):
             yield components
-        await asyncio.sleep(1)
-        assert asyncio.all_tasks() == tasks_before
+        # Closing a real HTTP session aborts its requests, but closing the stub does not.
+        requests = asyncio.all_tasks() - tasks_before
+        for task in requests:
+            task.cancel()
+        await asyncio.gather(*requests, return_exceptions=True)
 
     def _record(self, sync: SyncRecord) -> None:
         self.syncs[sync.autoscaler.name].append((now_s(), sync))
