@@ -31,7 +31,9 @@ class Bulkhead:
     therefore occupies a regular permit only once.
     """
 
-    def __init__(self, permits: int, timeout_s: float = TIMEOUT_S) -> None:
+    def __init__(self, permits: int, timeout_s: float = TIMEOUT_S, *, enforce_timeout: bool = True) -> None:
+        """Create a bulkhead. Disable `enforce_timeout` for `RestClient`, whose own timeout excludes rate limiting."""
+        self._enforce_timeout = enforce_timeout
         self._timeout_s = timeout_s
         self._regular = _Pool(permits)
         self._group_permits = max(1, permits * 3 // 4)
@@ -55,7 +57,7 @@ class Bulkhead:
             pools = await self._acquire(stack, key, group)
             start_s = time_s()
             try:
-                async with asyncio.timeout(self._timeout_s):
+                async with asyncio.timeout(self._timeout_s if self._enforce_timeout else None):
                     yield
             except Exception as error:
                 # A slow failure usually is a timeout in another layer, such as a 504 from a proxy.

@@ -37,7 +37,7 @@ class CustomMetricsClient:
         """Cache responses for `ttl_s` and the discovered API version for `version_ttl_s`."""
         self._client = client
         self._discovery = discovery
-        self._bulkhead = Bulkhead(PERMITS)
+        self._bulkhead = Bulkhead(PERMITS, enforce_timeout=False)
         self._versions: SingleFlightCache[str, str] = SingleFlightCache(self._find_version, time_s, version_ttl_s)
         self._cache: SingleFlightCache[PodsQuery | ObjectQuery, Reading] = SingleFlightCache(self._fetch, time_s, ttl_s)
 

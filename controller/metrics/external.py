@@ -25,7 +25,7 @@ class ExternalMetricsClient:
     def __init__(self, client: RestClient, time_s: Callable[[], float], ttl_s: float) -> None:
         """Cache responses for `ttl_s`."""
         self._client = client
-        self._bulkhead = Bulkhead(PERMITS)
+        self._bulkhead = Bulkhead(PERMITS, enforce_timeout=False)
         self._cache: SingleFlightCache[ExternalQuery, ExternalReading] = SingleFlightCache(self._fetch, time_s, ttl_s)
 
     async def read(self, query: MetricQuery) -> MetricResult:

@@ -85,7 +85,7 @@ async def open_rules_client(
         {"custom": ("prometheus",)}, connection, str(path), relist_s=relist_s, sample_times=sample_times
     )
     async with serving(_api) as api, connected_to(api.url) as client:
-        source = PrometheusFactory(connection, settings, _build_dependencies(client)).build_rules_client()
+        source = PrometheusFactory(connection, settings, build_dependencies(client)).build_rules_client()
         try:
             yield source
         finally:
@@ -100,7 +100,7 @@ async def open_annotation_client(
     settings = SourceSettings(query_annotations=True, sample_times=sample_times)
     async with serving(_api) as api, connected_to(api.url) as client:
         source = PrometheusFactory(
-            ServerSettings(fake.url, timeout_s=60.0), settings, _build_dependencies(client)
+            ServerSettings(fake.url, timeout_s=60.0), settings, build_dependencies(client)
         ).build_annotation_client()
         try:
             yield source
@@ -108,7 +108,7 @@ async def open_annotation_client(
             await source.close()
 
 
-def _build_dependencies(client: RestClient) -> Dependencies:
+def build_dependencies(client: RestClient) -> Dependencies:
     discovery = Discovery(client, asyncio.get_running_loop().time)
     return Dependencies(
         client=client,

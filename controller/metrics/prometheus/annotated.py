@@ -1,6 +1,5 @@
 """Run PromQL from an HPA's annotation, restricted to the HPA's namespace."""
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -64,10 +63,8 @@ class AnnotationMetricsClient:
         if selector is not None and selectors.from_object(selector).requirements:
             raise PromqlError("metric.selector cannot be combined with a query; write its labels into the query")
         per_pod = isinstance(query, PodsQuery)
-        vector, times = await asyncio.gather(
-            self._queries.get((promql.text, query.namespace)),
-            self._times.lookup(promql, (POD,) if per_pod else (), query.namespace),
-        )
+        vector = await self._queries.get((promql.text, query.namespace))
+        times = await self._times.lookup(promql, (POD,) if per_pod else (), query.namespace)
         if any(point.value_milli is None for point in vector.points) and not per_pod:
             raise PromqlError("the query returned NaN or infinity")
         match query:

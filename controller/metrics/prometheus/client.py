@@ -1,6 +1,5 @@
 """The Prometheus metrics client, which replaces prometheus-adapter's metrics providers."""
 
-import asyncio
 from collections.abc import Sequence
 
 from controller.api import selectors
@@ -174,16 +173,14 @@ class PrometheusMetricsClient:
             PrometheusError: The query failed, or returned a scalar although `scalar` is False.
         """
         try:
-            vector, times = await asyncio.gather(
-                self._queries.get((promql, line)), self._times.lookup(promql, labels, line)
-            )
+            vector = await self._queries.get((promql, line))
         except PrometheusError as error:
             raise error.with_rule_line(line) from error
         if vector.kind == "scalar" and not scalar:
             raise PrometheusError(
                 f"the rule at line {line}: the query returned a scalar, expected a vector", f"type {line}"
             )
-        return vector, times
+        return vector, await self._times.lookup(promql, labels, line)
 
     async def _query_objects(
         self,

@@ -66,7 +66,7 @@ class SampleTimes:
     async def lookup(self, query: Query | str, labels: Sequence[str], group: Hashable) -> Times:
         """Return the scrape times of a query, grouped by `labels`. Failures are logged and give unknown times.
 
-        `group` is the query's bulkhead group.
+        Call it after the query has succeeded, so that a hanging metric takes only one permit of its bulkhead `group`.
         """
         if not self._enabled:
             return Times()

@@ -49,7 +49,7 @@ class ResourceMetricsClient:
         Without `pod_counter` it always lists whole namespaces. Without `cluster` it never lists cluster-wide.
         """
         self._client = client
-        self._bulkhead = Bulkhead(PERMITS)
+        self._bulkhead = Bulkhead(PERMITS, enforce_timeout=False)
         self._time_s = time_s
         self._ttl_s = ttl_s
         self._demand = demand
