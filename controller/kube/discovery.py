@@ -31,7 +31,7 @@ from controller.kube.rest.sessions import CertificatesError
 from controller.kube.rest.urls import path_of
 
 VALID_S: Final = 30.0
-"""How long the resources of an API group are cached."""
+"""The cache lifetime of an API group's resources."""
 
 STARTUP_TIMEOUT_S: Final = 10.0
 _GROUPS_MAX: Final = 1000

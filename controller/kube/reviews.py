@@ -15,7 +15,7 @@ Admission = Literal["allowed", "unknown", "forbidden"]
 """`unknown` means that the token is invalid, and `forbidden` that its user lacks the RBAC permission."""
 
 CACHE_TTL_S: Final = 60.0
-"""How long a result is cached. A revoked token keeps working for up to this long."""
+"""The cache lifetime of a result. A revoked token keeps working for up to this long."""
 
 CACHE_SIZE: Final = 1000
 

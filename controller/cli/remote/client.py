@@ -11,6 +11,7 @@ import aiohttp
 from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, UnreachableError, find_leader_port
 from controller.kube import port_forward
 from controller.kube.config import RestConfig, load
+from controller.kube.discovery import is_configuration_error
 from controller.kube.errors import ApiError, AuthError
 from controller.kube.leaderelection.elector import ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
@@ -138,4 +139,6 @@ async def find_leader(connection: Connection, client: RestClient, location: Cont
 
 
 def _wrap_api_error(access: RestConfig, error: ApiError, remedy: str = "") -> UnreachableError:
+    if is_configuration_error(error):
+        return UnreachableError(str(error))
     return UnreachableError(f"API server {access.server} ({access.source}): {error}{remedy}")

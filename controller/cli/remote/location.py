@@ -8,13 +8,12 @@ import msgspec
 
 from controller.kube.errors import ApiError, AuthError, NotFound
 from controller.kube.flowcontrol import RequestClass
+from controller.kube.list_watch import Collection
 from controller.kube.port_forward import PodPort
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
-from controller.kube.rest.urls import path_of
 
 PORT_DEFAULT: Final = 8082
-_LEASES: Final = "/apis/coordination.k8s.io/v1/leases"
 _CONTROLLER_PODS: Final = {
     "labelSelector": "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"
 }
@@ -105,7 +104,7 @@ async def find_leader_port(client: RestClient, location: ControllerLocation) -> 
     # The identity is hostname_uuid, and a pod's hostname is its name.
     name = identity.rpartition("_")[0] or identity
     try:
-        body = await client.get(path_of("api", "v1", "namespaces", namespace, "pods", name), RequestClass.DISCOVERY)
+        body = await client.call(lambda api: api.core_v1.read_namespaced_pod(name, namespace), RequestClass.DISCOVERY)
     except NotFound as error:
         pod = await _find_pod_by_hostname(client, name)
         if pod is None:
@@ -125,9 +124,9 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
         ApiError: The request failed.
     """
     name, namespace = location.lease_name, location.lease_namespace
-    path = _LEASES if not namespace else _LEASES.replace("/leases", f"/namespaces/{namespace}/leases")
+    operation = Collection("leases", namespace).list(field_selector=f"metadata.name={name}")
     try:
-        body = await client.get(path, RequestClass.DISCOVERY, query={"fieldSelector": f"metadata.name={name}"})
+        body = await client.call(operation, RequestClass.DISCOVERY)
     except AuthError as error:
         hint = "" if namespace else "; specify the Lease's namespace with --lease-namespace"
         raise AuthError(f"{error}{hint}", error.status, error.reason) from error
@@ -176,8 +175,9 @@ def _pod_key(pod: _Pod) -> tuple[str, str]:
 
 async def _list_pods(client: RestClient, namespace: str) -> list[_Pod]:
     """List the chart's pods in a namespace, or in all namespaces if it is empty."""
-    segments = ("namespaces", namespace, "pods") if namespace else ("pods",)
-    body = await client.get(path_of("api", "v1", *segments), RequestClass.DISCOVERY, query=_CONTROLLER_PODS)
+    body = await client.call(
+        Collection("pods", namespace).list(label_selector=_CONTROLLER_PODS), RequestClass.DISCOVERY
+    )
     return decode_response(body, _Pods, RESPONSE).items or []
 
 

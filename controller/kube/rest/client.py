@@ -23,7 +23,7 @@ RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
 """The response size limit. The metrics of 100,000 pods take about 50 MB."""
 
 PART_BYTES_MAX: Final = 128 * 1024
-"""How much of a streamed response is processed before yielding to the event loop."""
+"""The number of streamed bytes that are processed before yielding to the event loop."""
 
 NO_RESPONSE: Final = "<error>"
 """The `code` label of a request that got no response, as in client-go."""
@@ -124,13 +124,12 @@ class RestClient:
         request_class: RequestClass,
         body: bytes,
         *,
-        content_type: str = "application/json",
         timeout_s: float = REQUEST_TIMEOUT_S,
         may_send: Callable[[], None] | None = None,
     ) -> bytes:
         """Send JSON to a percent-encoded path that has no generated method. Otherwise the same as `call`."""
         return await self.call(
-            lambda api: api.call_api(path, method, header_params={"Content-Type": content_type}, body=body),
+            lambda api: api.call_api(path, method, body=body),
             request_class,
             timeout_s=timeout_s,
             may_send=may_send,

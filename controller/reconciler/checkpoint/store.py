@@ -7,8 +7,8 @@ import msgspec
 from controller.kube.errors import NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
+from controller.kube.rest.connection import Operation
 from controller.kube.rest.error_mapping import decode_response
-from controller.kube.rest.urls import path_of
 
 KEY: Final = "history"
 TIMEOUT_S: Final = 10.0
@@ -65,41 +65,42 @@ class ConfigMapStore:
     async def load(self, number: int) -> StoredChunk:
         """Read a chunk. A missing ConfigMap is not an error."""
         try:
-            body = await self._client.get(self._path(number), RequestClass.HISTORY, timeout_s=TIMEOUT_S)
+            config_map = await self._call(
+                lambda api: api.core_v1.read_namespaced_config_map(self._name(number), self._namespace)
+            )
         except NotFound:
             return StoredChunk(None, "")
-        found = decode_response(body, _ConfigMap, _DESCRIPTION)
-        text = (found.binary_data or {}).get(KEY)
-        return StoredChunk(None if text is None else _decode_base64(text), found.metadata.resource_version)
+        encoded = (config_map.binary_data or {}).get(KEY)
+        return StoredChunk(None if encoded is None else _decode_base64(encoded), config_map.metadata.resource_version)
 
     async def save(self, number: int, body: bytes, version: str) -> str:
         """Create the ConfigMap or patch it at `version`, and return its new resourceVersion."""
-        metadata = {"name": self._name(number), "namespace": self._namespace}
+        name, namespace = self._name(number), self._namespace
         content = {"data": {"about": _ABOUT}, "binaryData": {KEY: body}}
-        if not version:
-            labels = {"app.kubernetes.io/managed-by": "hpa-controller"}
-            created = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {**metadata, "labels": labels}, **content}
-            return await self._send("POST", _collection(self._namespace), created, "application/json")
-        # The resourceVersion makes the patch conditional.
-        patch = {"metadata": {"resourceVersion": version}, **content}
-        return await self._send("PATCH", self._path(number), patch, "application/merge-patch+json")
+        if version:
+            # The resourceVersion makes the patch conditional.
+            patch = msgspec.json.encode({"metadata": {"resourceVersion": version}, **content})
+            saved = await self._call(
+                lambda api: api.core_v1.patch_namespaced_config_map(
+                    name, namespace, patch, _content_type="application/merge-patch+json"
+                )
+            )
+        else:
+            metadata = {
+                "name": name,
+                "namespace": namespace,
+                "labels": {"app.kubernetes.io/managed-by": "hpa-controller"},
+            }
+            manifest = msgspec.json.encode({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, **content})
+            saved = await self._call(lambda api: api.core_v1.create_namespaced_config_map(namespace, manifest))
+        return saved.metadata.resource_version
 
-    async def _send(self, method: str, path: str, content: dict[str, object], content_type: str) -> str:
-        body = msgspec.json.encode(content)
-        response = await self._client.write(
-            method, path, RequestClass.HISTORY, body, content_type=content_type, timeout_s=TIMEOUT_S
-        )
-        return decode_response(response, _ConfigMap, _DESCRIPTION).metadata.resource_version
+    async def _call(self, operation: Operation) -> _ConfigMap:
+        response = await self._client.call(operation, RequestClass.HISTORY, timeout_s=TIMEOUT_S)
+        return decode_response(response, _ConfigMap, _DESCRIPTION)
 
     def _name(self, number: int) -> str:
         return f"{self._lease_name}-history-{number}"
-
-    def _path(self, number: int) -> str:
-        return _collection(self._namespace) + path_of(self._name(number))
-
-
-def _collection(namespace: str) -> str:
-    return path_of("api", "v1", "namespaces", namespace, "configmaps")
 
 
 def _decode_base64(text: str) -> bytes:

@@ -21,7 +21,6 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.connection import CERTIFICATE_POLL_S
 from controller.kube.rest.error_mapping import UntrustedCertificate
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
-from tests.support.certificates import make_certificate
 from tests.support.kube_clients import SetClock, connected
 from tests.support.raw_server import RawServer, Received, answer, serving, wait_until
 

@@ -13,7 +13,6 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
-from controller.kube.rest.urls import path_of
 from controller.reconciler.modes import MODE_KEY, MODES_ANNOTATION, Mode, Modes, parse_modes
 
 
@@ -61,8 +60,11 @@ async def set_mode(location: ControllerLocation, name: str, mode: Mode, namespac
             own = [key for key in before if key.startswith(f"{MODE_KEY}.")]
             data = {MODE_KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(own))
         body = msgspec.json.encode({"data": data})
-        response = await client.write(
-            "PATCH", _path(namespace, name), RequestClass.STATUS, body, content_type="application/merge-patch+json"
+        response = await client.call(
+            lambda api: api.core_v1.patch_namespaced_config_map(
+                name, namespace, body, _content_type="application/merge-patch+json"
+            ),
+            RequestClass.STATUS,
         )
         modes, lease = _decode_modes(response), await _try_find_lease(client, location, namespace)
         notes = [note async for note in _check_namespaces(client, namespaces)]
@@ -96,7 +98,7 @@ async def _check_namespaces(client: RestClient, namespaces: tuple[str, ...]) -> 
     """Yield a note for each missing namespace. This is not an error, because it may be created later."""
     for namespace in namespaces:
         try:
-            await client.get(path_of("api", "v1", "namespaces", namespace), RequestClass.DISCOVERY)
+            await client.call(lambda api: api.core_v1.read_namespace(namespace), RequestClass.DISCOVERY)  # noqa: B023
         except NotFound:
             yield f"namespace {namespace} not found"
         except ApiError:
@@ -113,7 +115,9 @@ def _data(body: bytes) -> Mapping[str, str]:
 
 async def _get(client: RestClient, namespace: str, name: str) -> bytes:
     try:
-        return await client.get(_path(namespace, name), RequestClass.DISCOVERY)
+        return await client.call(
+            lambda api: api.core_v1.read_namespaced_config_map(name, namespace), RequestClass.DISCOVERY
+        )
     except NotFound as error:
         raise ConfigMapNotFoundError(
             f"ConfigMap {namespace}/{name} not found; run `kubectl -n {namespace} create configmap {name}` "
@@ -131,7 +135,3 @@ async def _find_namespace(client: RestClient, location: ControllerLocation) -> s
             f"Lease {location.lease_name} not found; specify the controller's namespace with --lease-namespace"
         )
     return namespace
-
-
-def _path(namespace: str, name: str) -> str:
-    return path_of("api", "v1", "namespaces", namespace, "configmaps", name)
