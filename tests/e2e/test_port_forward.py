@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 import pytest
 import pytest_asyncio
 
-from controller.analysis.explain.response import PATH
 from controller.cli.main import main
 from controller.kube.config import load
 from controller.kube.errors import ApiError
@@ -26,7 +25,7 @@ from tests.support.cluster.pods import is_ready
 from tests.support.cluster.roles import bind_cluster_role, define_cluster_role, user
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
-from tests.unit.cli.explain_cluster import page
+from tests.support.introspection import FakeController, make_sync
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -45,7 +44,9 @@ _LEASES = "/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
 async def listener() -> AsyncIterator[Listener]:
     """Serve /explain in place of the pod's introspection port."""
-    listening = Listener("127.0.0.1:0", {PATH: page()})
+    controller = FakeController()
+    controller.observe(make_sync(1600))
+    listening = Listener("127.0.0.1:0", controller.routes())
     await listening.start()
     yield listening
     await listening.stop()

@@ -12,7 +12,7 @@ from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, Unre
 from controller.kube import port_forward
 from controller.kube.config import RestConfig, load
 from controller.kube.discovery import is_configuration_error
-from controller.kube.errors import ApiError, AuthError
+from controller.kube.errors import ApiError, AuthError, ConfigurationError
 from controller.kube.leaderelection.elector import ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.rest.client import RestClient
@@ -109,8 +109,8 @@ async def connect_cluster(
         UnreachableError: The block raised an `ApiError`.
         ConfigurationError: There is no usable kubeconfig.
     """
-    access = load(location.kubeconfig or None, environment=os.environ, context=location.context or None)
-    connection = Connection(access, SystemClock())
+    config = load(location.kubeconfig or None, environment=os.environ, context=location.context or None)
+    connection = Connection(config, SystemClock())
     try:
         yield (
             connection,
@@ -122,7 +122,7 @@ async def connect_cluster(
             ),
         )
     except ApiError as error:
-        raise _wrap_api_error(access, error) from error
+        raise _wrap_api_error(config, error) from error
     finally:
         await connection.close()
 
@@ -138,7 +138,7 @@ async def find_leader(connection: Connection, client: RestClient, location: Cont
     return ControllerClient(f"the controller in {port}", None, connection, port)
 
 
-def _wrap_api_error(access: RestConfig, error: ApiError, remedy: str = "") -> UnreachableError:
+def _wrap_api_error(config: RestConfig, error: ApiError, remedy: str = "") -> UnreachableError | ConfigurationError:
     if is_configuration_error(error):
-        return UnreachableError(str(error))
-    return UnreachableError(f"API server {access.server} ({access.source}): {error}{remedy}")
+        return ConfigurationError(str(error))
+    return UnreachableError(f"API server {config.server} ({config.source}): {error}{remedy}")

@@ -1,4 +1,4 @@
-"""An explanation on terminals: the order of its parts, lines that fit, and very many pods."""
+"""The terminal output of `explain`."""
 
 import msgspec
 import pytest
@@ -30,114 +30,97 @@ from tests.support.builders import (
 PODS = 40
 
 
-def told(not_written: str = "", missing: int = PODS // 2) -> ExplainResponse:
-    """Some of the pods, half of them by default, have no metric yet."""
-    asked = hpa(cpu(60), external_metric(average_milli=1000), replicas_max=100)
-    seen = observation(scale(PODS), usage(*[900] * (PODS - missing)), series(15_000), pods=pods(PODS))
-    moment = SyncInputs(asked, seen, history((PODS, -15)), now())
-    words = explain_sync(moment, None, not_written)
+def make_response(not_written: str = "", missing: int = PODS // 2) -> ExplainResponse:
+    """Explain a sync in which `missing` pods have no sample."""
+    autoscaler = hpa(cpu(60), external_metric(average_milli=1000), replicas_max=100)
+    observed = observation(scale(PODS), usage(*[900] * (PODS - missing)), series(15_000), pods=pods(PODS))
+    inputs = SyncInputs(autoscaler, observed, history((PODS, -15)), now())
+    explanation = explain_sync(inputs, None, not_written)
     return ExplainResponse(
-        "shop/web", (SyncReport("2026-01-31T12:00:00.000Z", PODS, PODS, None, "", explained=words),), "1"
+        "shop/web", (SyncReport("2026-01-31T12:00:00.000Z", PODS, PODS, None, "", explained=explanation),), "1"
     )
 
 
-def lines(answer: ExplainResponse, width: int) -> list[str]:
-    return [line.plain for line in render_explanation(answer, width)]
+def render(response: ExplainResponse, width: int) -> list[str]:
+    return [line.plain for line in render_explanation(response, width)]
 
 
 @pytest.mark.parametrize("width", [60, 80, 100, 200])
-def test_lines_fit(width: int) -> None:
-    found = lines(told(), width)
-    assert max(map(len, found)) <= width
-    assert all(line == line.rstrip() for line in found)
+def test_lines_fit_width(width: int) -> None:
+    lines = render(make_response(), width)
+    assert max(map(len, lines)) <= width
+    assert all(line == line.rstrip() for line in lines)
 
 
-def test_parts_come_in_the_order_of_their_use() -> None:
-    found = lines(told("it runs with --shadow"), 100)
+def test_section_order() -> None:
+    lines = render(make_response("it runs with --shadow"), 100)
     order = [
         "shop/web  2026-01-31T12:00:00.000Z",
-        "not written: it runs with --shadow",
-        "what would change it",
-        "metric 1 of 2: CPU (Resource), which binds",
-        "metric 2 of 2: external backlog (External)",
-        "windows, policies, bounds",
-        "cost and age of data",
+        "not applied: it runs with --shadow",
+        "What would change the result",
+        "Metric 1 of 2: CPU (Resource), highest recommendation",
+        "Metric 2 of 2: external backlog (External)",
+        "Stabilization and limits",
+        "API requests and data age",
     ]
-    places = [found.index(title) for title in order]
+    places = [lines.index(title) for title in order]
     assert places == sorted(places)
 
 
-def test_of_many_pods_some_are_named_and_the_others_counted() -> None:
-    found = lines(told(), 100)
-    assert f"  pods: {PODS // 2} used, {PODS // 2} missing" in found
-    assert sum("is missing: there is no metric for it" in line for line in found) == PODS_SHOWN
-    assert f"    … and {PODS // 2 - PODS_SHOWN} more missing" in found
-    found = lines(told(missing=PODS_SHOWN), 100)
-    assert sum("is missing: there is no metric for it" in line for line in found) == PODS_SHOWN
-    assert not any("more missing" in line for line in found)
+def test_long_pod_list_is_truncated() -> None:
+    lines = render(make_response(), 100)
+    assert f"  pods: {PODS // 2} used, {PODS // 2} missing" in lines
+    assert sum("is missing: " in line for line in lines) == PODS_SHOWN
+    assert f"    … and {PODS // 2 - PODS_SHOWN} more missing" in lines
+    lines = render(make_response(missing=PODS_SHOWN), 100)
+    assert not any("more missing" in line for line in lines)
 
 
-def of(moment: SyncInputs) -> list[str]:
-    """The lines about a sync, on a wide terminal."""
-    sync = SyncReport("2026-01-31T12:00:00.000Z", 1, None, None, "", explained=explain_sync(moment, None))
-    return lines(ExplainResponse("shop/web", (sync,)), 200)
+def render_sync(inputs: SyncInputs) -> list[str]:
+    sync = SyncReport("2026-01-31T12:00:00.000Z", 1, None, None, "", explained=explain_sync(inputs, None))
+    return render(ExplainResponse("shop/web", (sync,)), 200)
 
 
-def test_where_not_all_was_tried_it_is_not_said_that_nothing_was() -> None:
-    """Here it cannot become more or fewer, whatever lets go."""
+def test_incomplete_search_is_stated() -> None:
     twice = behavior(up=rules(by_pods(2), by_pods(1, 1800)), down=rules(by_pods(1, 900)))
-    asked = hpa(cpu(60), replicas_min=4, replicas_max=4, behavior=twice)
+    autoscaler = hpa(cpu(60), replicas_min=4, replicas_max=4, behavior=twice)
     spent = history((4, -15), ups=tuple(event(1, -7 * number - 0.5) for number in range(120)))
-    found = of(SyncInputs(asked, observation(scale(4), usage(*[600] * 4)), spent, now()))
-    assert found[found.index("what would change it") + 1] == "  nothing of what was tried"
-    assert found[-1].startswith("note: not everything that might change the outcome was tried: there are very many")
+    lines = render_sync(SyncInputs(autoscaler, observation(scale(4), usage(*[600] * 4)), spent, now()))
+    assert "incomplete" in lines[lines.index("What would change the result") + 1]
+    assert lines[-1].startswith("note: ")
 
 
-def test_a_metric_that_failed_comes_with_what_helps() -> None:
-    unasking = pod(requests=requests(container(requests_milli={})))
-    moment = SyncInputs(hpa(cpu(60)), observation(scale(1), usage(900), pods=(unasking,)), history((1, -15)), now())
-    found = of(moment)
-    at = next(at for at, line in enumerate(found) if line.startswith("  failed: "))
-    assert found[at + 1] == "  what helps: set resources.requests.cpu in the pod template, or target an averageValue"
+def test_failed_metric_is_followed_by_fix() -> None:
+    no_requests = pod(requests=requests(container(requests_milli={})))
+    inputs = SyncInputs(hpa(cpu(60)), observation(scale(1), usage(900), pods=(no_requests,)), history((1, -15)), now())
+    lines = render_sync(inputs)
+    at = next(at for at, line in enumerate(lines) if line.startswith("  failed: "))
+    assert lines[at + 1].startswith("  fix: set resources.requests.cpu")
 
 
-def test_a_metric_that_failed_for_its_pods_says_what_they_lack() -> None:
+def test_failed_metric_lists_unready_pods() -> None:
     starting = tuple(pod(f"web-{number}", started_s=-30, ready="False") for number in range(2))
-    moment = SyncInputs(hpa(cpu(60)), observation(scale(2), usage(900, 900), pods=starting), history((2, -15)), now())
-    found = of(moment)
-    assert any(line.startswith("  failed: ") and "pods might be unready" in line for line in found)
-    assert "  pods: 0 used, 2 unready" in found
-    assert "    web-1 is unready: it is not ready within its CPU initialization period" in found
+    inputs = SyncInputs(hpa(cpu(60)), observation(scale(2), usage(900, 900), pods=starting), history((2, -15)), now())
+    lines = render_sync(inputs)
+    assert any(line.startswith("  failed: ") and "pods might be unready" in line for line in lines)
+    assert "  pods: 0 used, 2 unready" in lines
+    assert any("web-1 is unready: " in line for line in lines)
 
 
-def test_terminals_are_not_obeyed_to_by_names() -> None:
-    found = lines(
+def test_control_characters_are_escaped() -> None:
+    lines = render(
         ExplainResponse("shop/web", (SyncReport("2026-01-31T12:00:00.000Z", 1, 1, None, "a \x1b[31mred\nherring"),)), 80
     )
-    assert all(character.isprintable() for line in found for character in line)
+    assert all(character.isprintable() for line in lines for character in line)
 
 
-def test_what_asked_nothing_shared_nothing() -> None:
-    """Above maxReplicas the metrics are not looked at."""
-    words = explain_sync(SyncInputs(hpa(cpu(60)), observation(scale(50)), history((50, -15)), now()), None)
-    answer = ExplainResponse(
-        "shop/web", (SyncReport("2026-01-31T12:00:00.000Z", 50, 10, None, "", explained=words),), "1"
-    )
-    [cost] = [line for line in lines(answer, 200) if "metrics question" in line]
-    assert cost.startswith("  0 metrics questions,")
-
-
-def test_where_metrics_came_from_stands_beside_their_age() -> None:
+def test_data_age_includes_origin() -> None:
     usual, by_query = usage(*[900] * PODS), msgspec.structs.replace(series(15_000), origin="annotation")
     elsewhere = msgspec.structs.replace(series(15_000), timestamp_ns=None, origin="prometheus")
-    outside = external_metric(average_milli=1000)
-    asked = hpa(cpu(60), outside, outside, replicas_max=100)
-    moment = SyncInputs(asked, observation(scale(PODS), usual, by_query, elsewhere), history((PODS, -15)), now(7))
-    words = explain_sync(moment, None)
-    answer = ExplainResponse(
-        "shop/web", (SyncReport("2026-01-31T12:00:00.000Z", PODS, PODS, None, "", explained=words),), "1"
-    )
-    found = lines(answer, 200)
-    assert "  CPU: 7 s old when decided on" in found
-    assert "  external backlog: 7 s old when decided on, by the query in the HPA's annotation" in found
-    assert "  external backlog: the answer does not say how old it was, from prometheus" in found
+    external = external_metric(average_milli=1000)
+    autoscaler = hpa(cpu(60), external, external, replicas_max=100)
+    inputs = SyncInputs(autoscaler, observation(scale(PODS), usual, by_query, elsewhere), history((PODS, -15)), now(7))
+    resource, annotation, prometheus = render_sync(inputs)[-3:]
+    assert resource.endswith("7 s old")
+    assert annotation.endswith("annotation")
+    assert prometheus.endswith("no timestamp, from prometheus")

@@ -1,0 +1,140 @@
+"""A background event loop for servers, and an API server with Leases, pods, a ConfigMap and port forwarding."""
+
+import asyncio
+import json
+import threading
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+from aiohttp import web
+
+from tests.support.introspection import Handler, listen
+
+POD = "hpa-controller-7d9f-abcde"
+DEADLINE_S = 120
+T = TypeVar("T")
+
+
+class Servers:
+    """Runs servers in another thread, so that the CLI can use the main thread and install signal handlers."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        self._stack = AsyncExitStack()
+        self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
+        self._thread.start()
+
+    def start(self, server: AbstractAsyncContextManager[T]) -> T:
+        return asyncio.run_coroutine_threadsafe(self._stack.enter_async_context(server), self._loop).result(DEADLINE_S)
+
+    def address_flag(self, routes: Mapping[str, Handler]) -> str:
+        """Serve the routes and return the flag that connects to them."""
+        return f"--introspection-address=127.0.0.1:{self.start(listen(routes))}"
+
+    def close(self) -> None:
+        asyncio.run_coroutine_threadsafe(self._stack.aclose(), self._loop).result(DEADLINE_S)
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join(DEADLINE_S)
+        self._loop.close()
+
+
+def lease(holder: str = f"{POD}_8f14e45f", namespace: str = "kube-system") -> dict[str, Any]:
+    return {"metadata": {"name": "hpa-controller", "namespace": namespace}, "spec": {"holderIdentity": holder}}
+
+
+def pod(*arguments: str, phase: str = "Running", name: str = POD) -> dict[str, Any]:
+    return {
+        "metadata": {"name": name, "namespace": "kube-system"},
+        "spec": {"containers": [{"command": ["hpa-controller", "run"], "args": list(arguments)}]},
+        "status": {"phase": phase},
+    }
+
+
+class FakeCluster:
+    """A mutable API server.
+
+    Attributes:
+        ports: The local port behind each pod port.
+        responses: Fixed responses by path suffix: an HTTP status, raw bytes or a JSON value.
+        chunk_bytes: The size of port-forward messages.
+        forwarded: The port-forward requests received.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._kubeconfig = directory / "kubeconfig"
+        self.url = ""
+        self.leases = [lease()]
+        self.pods = [pod()]
+        self.modes: dict[str, str] = {}
+        self.ports: dict[int, int] = {}
+        self.responses: dict[str, Any] = {}
+        self.chunk_bytes = 4096
+        self.forwarded: list[web.Request] = []
+
+    def flag(self, namespace: str = "", user: Mapping[str, Any] | None = None) -> str:
+        """Write a kubeconfig and return the flag that selects it."""
+        config = {
+            "current-context": "fake",
+            "contexts": [{"name": "fake", "context": {"cluster": "fake", "user": "fake", "namespace": namespace}}],
+            "clusters": [{"name": "fake", "cluster": {"server": self.url}}],
+            "users": [{"name": "fake", "user": user or {}}],
+        }
+        self._kubeconfig.write_text(json.dumps(config))
+        return f"--kubeconfig={self._kubeconfig}"
+
+    @asynccontextmanager
+    async def serve(self) -> AsyncIterator[None]:
+        app = web.Application()
+        app.router.add_route("*", "/{path:.*}", self._handle)
+        runner = web.AppRunner(app, shutdown_timeout=1)
+        await runner.setup()
+        await web.TCPSite(runner, "127.0.0.1", 0).start()
+        self.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
+        try:
+            yield
+        finally:
+            await runner.cleanup()
+
+    async def _handle(self, request: web.Request) -> web.StreamResponse:
+        if request.method == "PATCH":
+            merged = self.modes | (await request.json())["data"]
+            self.modes = {key: value for key, value in merged.items() if value is not None}
+        objects = {
+            "/leases": {"items": self.leases},
+            "/api/v1/pods": {"items": self.pods},
+            "/namespaces/shop": {},
+            "/kube-system/configmaps/hpa-controller-modes": {"metadata": {"name": "modes"}, "data": self.modes},
+            **{f"/kube-system/pods/{item['metadata']['name']}": item for item in self.pods},
+        }
+        path = request.path.rstrip("/")
+        candidates = (*self.responses.items(), *objects.items())
+        body = next((body for suffix, body in candidates if path.endswith(suffix)), None)
+        if body is None and path.endswith("/portforward"):
+            return await self._forward(request)
+        if body is None or isinstance(body, int):
+            return web.json_response({"kind": "Status", "message": "injected"}, status=body or 404)
+        return web.Response(body=body) if isinstance(body, bytes) else web.json_response(body)
+
+    async def _forward(self, request: web.Request) -> web.StreamResponse:
+        """Act as the kubelet: send the port on the data and error channels, then relay one request."""
+        self.forwarded.append(request)
+        socket = web.WebSocketResponse(protocols=("v4.channel.k8s.io",))
+        await socket.prepare(request)
+        port = int(request.query["ports"])
+        for channel in (0, 1):
+            await socket.send_bytes(bytes((channel,)) + port.to_bytes(2, "little"))
+        if port in self.ports:
+            reader, writer = await asyncio.open_connection("127.0.0.1", self.ports[port])
+            try:
+                async with asyncio.timeout(DEADLINE_S):
+                    writer.write((await socket.receive_bytes())[1:])
+                    while chunk := await reader.read(self.chunk_bytes):
+                        await socket.send_bytes(b"\x00" + chunk)
+            finally:
+                writer.close()
+        else:
+            await socket.send_bytes(f"\x01error forwarding port {port}: connection refused".encode())
+        await socket.close()
+        return socket

@@ -1,0 +1,125 @@
+"""`doctor` against an API server and a controller."""
+
+import asyncio
+import json
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+
+from tests.integration.cli.fakes import FakeCluster, Servers
+from tests.support.cli import run_cli
+from tests.support.introspection import FakeController
+from tests.support.raw_server import Received, answer, serving
+
+HPAS = "/horizontalpodautoscalers"
+METRICS_API = "/apis/metrics.k8s.io/v1beta1"
+API_SERVICE = "/apiservices/v1beta1.metrics.k8s.io"
+ARGO = "/apis/argoproj.io/v1alpha1"
+SCALABLE = {"resources": [{"name": "rollouts", "kind": "Rollout"}, {"name": "rollouts/scale", "kind": "Scale"}]}
+METADATA = {"namespace": "shop", "name": "web", "labels": {"app": "web"}}
+APP = {"name": "app", "resources": {"requests": {"cpu": "1"}}}
+APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+MANAGER: dict[str, Any] = {"manager": "argocd", "operation": "Apply", "fieldsV1": {"f:spec": {"f:replicas": {}}}}
+
+
+def make_list(spec: dict[str, Any], **metadata: Any) -> dict[str, Any]:
+    return {"metadata": {}, "items": [{"metadata": METADATA | metadata, "spec": spec}]}
+
+
+def hpas(kind: str = "Deployment", api_version: str = "apps/v1") -> dict[str, Any]:
+    source = {"name": "cpu", "container": "app", "target": {"type": "Utilization", "averageUtilization": 60}}
+    metric = {"type": "ContainerResource", "containerResource": source}
+    target = {"kind": kind, "name": "web", "apiVersion": api_version}
+    return make_list({"scaleTargetRef": target, "maxReplicas": 9, "metrics": [metric]})
+
+
+def deployments(container: dict[str, Any] = APP, **metadata: Any) -> dict[str, Any]:
+    template = {"metadata": METADATA, "spec": {"containers": [container]}}
+    return make_list({"selector": {"matchLabels": METADATA["labels"]}, "template": template}, **metadata)
+
+
+def diagnose(cluster: FakeCluster, responses: dict[str, Any]) -> tuple[list[str], list[str]]:
+    """Return the finding codes and skipped checks for a healthy cluster with some responses replaced."""
+    groups = [
+        {"name": version.partition("/")[0], "versions": [{"groupVersion": version}]}
+        for version in ("metrics.k8s.io/v1beta1", "argoproj.io/v1alpha1")
+    ]
+    cluster.responses = {"/apis": {"groups": groups}, HPAS: hpas(), "/deployments": deployments(), **responses}
+    report = json.loads(run_cli("doctor", "-o=json", cluster.flag()).output)
+    return [finding["code"] for finding in report["findings"]], report["missing"]
+
+
+ROLLOUT = {HPAS: hpas("Rollout", "argoproj.io/v1beta1"), ARGO: SCALABLE}
+PODS = {"/shop/pods": make_list({"containers": [APP]})}
+STARTING = {"status": {"conditions": [{"type": "Available", "status": "Unknown", "reason": "Starting"}]}}
+CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
+    "lowercase kind": ({HPAS: hpas("deployment")}, []),
+    "custom target in another version": (ROLLOUT | {"/rollouts/web": {}}, []),
+    "missing custom target": (ROLLOUT, ["target-missing"]),
+    "no scale subresource": (ROLLOUT | {ARGO: {"resources": None}}, ["target-not-scalable"]),
+    "metrics API fails": ({METRICS_API: 503}, ["api-unavailable"]),
+    "metrics API is forbidden": ({METRICS_API: 403}, []),
+    "APIService is not available": ({API_SERVICE: STARTING}, ["api-unavailable"]),
+    "injected container": (PODS | {"/deployments": deployments(APP | {"name": "other"})}, []),
+    "defaulted request": (PODS | {"/deployments": deployments({"name": "app"})}, []),
+}
+
+
+@pytest.mark.parametrize(("responses", "codes"), CASES.values(), ids=CASES)
+def test_findings(cluster: FakeCluster, responses: dict[str, Any], codes: list[str]) -> None:
+    assert diagnose(cluster, responses) == (codes, [])
+
+
+@pytest.mark.parametrize(
+    ("metadata", "codes"),
+    [
+        ({"managedFields": [MANAGER]}, ["replicas-set"]),
+        ({"managedFields": [MANAGER | {"operation": "Update"}, MANAGER | {"subresource": "scale"}]}, []),
+        ({"annotations": {APPLIED: '{"spec": {"replicas": 3}}'}}, ["replicas-set"]),
+        *(({"annotations": {APPLIED: text}}, []) for text in ("[" * 100_000, "[]", '{"spec": "replicas"}')),
+    ],
+)
+def test_applied_replicas_field(cluster: FakeCluster, metadata: dict[str, Any], codes: list[str]) -> None:
+    assert diagnose(cluster, {"/deployments": deployments(**metadata)}) == (codes, [])
+
+
+@pytest.mark.parametrize(
+    ("responses", "fragment"),
+    [
+        (ROLLOUT | {"/rollouts/web": 403}, "cannot get rollouts"),
+        (ROLLOUT | {ARGO: b"<html>"}, "discovery failed"),
+        ({API_SERVICE: 403}, "APIServices"),
+        ({"/deployments": b"<html>"}, "cannot list deployments"),
+        ({"/deployments": deployments({"name": "app"}), "/shop/pods": 403}, "cannot list pods"),
+        ({"/portforward": 403}, "pods/portforward"),
+    ],
+)
+def test_failed_read_is_reported(cluster: FakeCluster, responses: dict[str, Any], fragment: str) -> None:
+    _, [skipped] = diagnose(cluster, responses)
+    assert fragment in skipped
+
+
+def test_only_leader_state_is_checked(cluster: FakeCluster, controller: FakeController) -> None:
+    controller.duplicates.add("shop/web")
+    assert diagnose(cluster, {}) == (["twin-writer"], [])
+    result = run_cli("doctor", cluster.flag())
+    assert (result.code, result.lines[-1]) == (1, "1 HPA checked: 1 problem, 0 warnings")
+    controller.leading = False
+    result = run_cli("doctor", cluster.flag())
+    assert result.code == 0
+    assert result.lines[0].startswith("partial: ")
+
+
+def test_hpa_list_is_paginated(cluster: FakeCluster, servers: Servers) -> None:
+    async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
+        url = urlsplit(received.target)
+        query = dict(parse_qsl(url.query))
+        if url.path.endswith(HPAS) and "limit" in query:
+            token = {"": "a", "a": "b", "b": ""}[query.get("continue", "")]
+            writer.write(answer(json.dumps(hpas() | {"metadata": {"continue": token}}).encode()))
+        else:
+            writer.write(answer(b"{}", status="404 Not Found"))
+
+    cluster.url = servers.start(serving(handle)).url
+    assert run_cli("doctor", cluster.flag()).lines[-1].startswith("3 HPAs checked")

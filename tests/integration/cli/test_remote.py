@@ -1,0 +1,109 @@
+"""Finding the leader, connecting to it, and reporting connection errors."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from controller.analysis.explain.response import PATH
+from tests.integration.cli.fakes import POD, FakeCluster, Servers, lease, pod
+from tests.support.cli import run_cli
+from tests.support.introspection import Handler, respond
+
+LONG_NAME = "a" * 62 + "-x2x4z"
+
+
+@pytest.mark.parametrize(
+    ("leases", "pods", "expected"),
+    [
+        pytest.param([lease()], [pod(name="a"), pod()], POD, id="lease holder"),
+        pytest.param([], [pod(name="a", phase="Pending"), pod()], POD, id="no lease"),
+        pytest.param([lease("")], [pod()], POD, id="released lease"),
+        pytest.param([lease("", "old"), lease()], [pod(name="a"), pod()], POD, id="leftover lease"),
+        pytest.param([lease(namespace="locks")], [pod(name="a"), pod()], POD, id="lease in another namespace"),
+        pytest.param([lease("a" * 62 + "_1")], [pod(name="a"), pod(name=LONG_NAME)], LONG_NAME, id="long pod name"),
+    ],
+)
+def test_leader_pod_is_found(cluster: FakeCluster, leases: list[Any], pods: list[Any], expected: str) -> None:
+    cluster.leases, cluster.pods = leases, pods
+    assert run_cli("top", cluster.flag()).code == 0
+    assert cluster.forwarded[0].path.endswith(f"/kube-system/pods/{expected}/portforward")
+
+
+@pytest.mark.parametrize(
+    ("leases", "pods", "error"),
+    [
+        ([lease("")], [], "has no holder"),
+        ([], [], "does not exist"),
+        ([lease(f"{POD}_2_1")], [pod()], "no such pod"),
+        ([lease(namespace="b"), lease(namespace="a")], [pod()], "--lease-namespace"),
+        ([lease()], [pod("--introspection-bind-address", "127.0.0.1:7777")], "port 7777: connection refused"),
+        ([lease()], [pod("--introspection-bind-address=0")], "fixed port"),
+        ([lease()], [pod(phase="Failed")], "is Failed"),
+    ],
+)
+def test_unreachable_leader(cluster: FakeCluster, leases: list[Any], pods: list[Any], error: str) -> None:
+    cluster.leases, cluster.pods = leases, pods
+    run_cli("top", cluster.flag()).assert_error(3, error)
+
+
+@pytest.mark.parametrize("command", ["explain", "record"])
+def test_forbidden_port_forward_names_permission(cluster: FakeCluster, command: str) -> None:
+    cluster.responses["/portforward"] = 403
+    run_cli(command, "shop/web", cluster.flag()).assert_error(3, "pods/portforward")
+
+
+def test_port_forward_sends_impersonation_groups(cluster: FakeCluster) -> None:
+    assert run_cli("top", cluster.flag(user={"as": "jane", "as-groups": ["a", "b"]})).code == 0
+    assert cluster.forwarded[0].headers.getall("Impersonate-Group") == ["a", "b"]
+
+
+def test_port_forward_reassembles_small_messages(cluster: FakeCluster) -> None:
+    cluster.chunk_bytes = 1
+    assert "shop/web" in run_cli("top", "-A", cluster.flag()).output
+
+
+@pytest.mark.parametrize("command", ["top", "freeze", "doctor"])
+@pytest.mark.parametrize("response", [500, 403, b"<html>"])
+def test_api_error_names_server(cluster: FakeCluster, command: str, response: object) -> None:
+    cluster.responses[""] = response
+    result = run_cli(command, cluster.flag())
+    result.assert_error(3, cluster.url)
+    assert "Helm" not in result.errors, "the chart does not grant the user's permissions"
+
+
+def test_unreachable_api_server_names_kubeconfig(cluster: FakeCluster, tmp_path: Path) -> None:
+    cluster.url = "http://127.0.0.1:1"
+    run_cli("modes", cluster.flag()).assert_error(3, str(tmp_path))
+
+
+@pytest.mark.parametrize("command", ["top", "modes", "doctor"])
+def test_failed_exec_plugin_is_a_configuration_error(cluster: FakeCluster, command: str) -> None:
+    plugin = {"apiVersion": "client.authentication.k8s.io/v1", "command": "/no/plugin", "interactiveMode": "Never"}
+    cluster.url = "https://127.0.0.1:1"
+    run_cli(command, cluster.flag(user={"exec": plugin})).assert_error(2, "/no/plugin")
+
+
+@pytest.mark.parametrize("command", [["top"], ["modes"], ["doctor"], ["record", "web"]])
+def test_missing_kubeconfig(command: list[str]) -> None:
+    run_cli(*command, "--kubeconfig=/no/kubeconfig").assert_error(2, "/no/kubeconfig")
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1:1", "a..b:8082"])
+def test_unreachable_address_fails_even_with_watch(address: str) -> None:
+    run_cli("top", "--watch", "--introspection-address", address).assert_error(3, address)
+
+
+@pytest.mark.parametrize(
+    ("handler", "error"),
+    [
+        (respond(b'{"error": "no such HPA"}', 404), "no such HPA"),
+        (respond(b"404: Not Found", 404), "--introspection-bind-address"),
+        (respond(b"<html>"), "cannot decode"),
+        (respond(b'{"x":' + b"[" * 100_000), "cannot decode"),
+        (respond(b'{"x":' + b"[" * 100_000, 500), "HTTP status 500"),
+        (respond(b'{"hpa": "shop/web", "syncs": []}'), "no recent sync"),
+    ],
+)
+def test_error_response(servers: Servers, handler: Handler, error: str) -> None:
+    run_cli("explain", "shop/web", servers.address_flag({PATH: handler})).assert_error(1, error)

@@ -1,0 +1,114 @@
+"""The real introspection routes, serving syncs that a test supplies."""
+
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+
+from aiohttp import web
+
+from controller.algorithm.decision import conclude, decide
+from controller.algorithm.record import BlockReason, SyncRecord
+from controller.algorithm.result import Written
+from controller.analysis.explain import response, shadow, top
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.status import Status
+from controller.metrics.options import FAMILIES
+from controller.server.listener import Listener
+from controller.server.observers.recorder import Source
+from controller.server.observers.shadow import Shadow
+from controller.server.observers.sync_log import SyncLog
+from controller.server.routes.explain import Standing, explain_route
+from controller.server.routes.record import Broadcast
+from controller.server.routes.shadow import shadow_route
+from controller.server.routes.top import Top, top_route
+from controller.util.clock import SystemClock
+from tests.support.builders import DEFAULTS, cpu, history, hpa, now, observation, scale, usage
+
+Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+def make_hpa(key: str = "shop/web", problem: str | None = None, **labels: str) -> HorizontalPodAutoscaler:
+    """Build an HPA that targets 60% CPU. `problem` is its decoding error."""
+    namespace, name = key.split("/")
+    metadata = json.dumps({"name": name, "labels": labels}).encode()
+    return HorizontalPodAutoscaler(namespace, name, "uid", "1", hpa(cpu(60)).spec, Status(), metadata, problem)
+
+
+def make_sync(
+    usage_milli: int = 600, at_s: float = 0, key: str = "shop/web", blocked: BlockReason | None = None
+) -> SyncRecord:
+    """Sync an HPA whose three pods each request one core and use `usage_milli`."""
+    cached, past, at = make_hpa(key), history((3, -15)), now(at_s)
+    autoscaler = hpa(cpu(60), namespace=cached.namespace, name=cached.name)
+    observed = observation(scale(3), usage(*[usage_milli] * 3), overlapping=(key,))
+    decision = decide(autoscaler, observed, past, at)
+    write = Written() if decision.rescales and blocked is None else None
+    result = conclude(autoscaler, observed.status, decision, write, at)
+    return SyncRecord(cached, observed, past, at, decision, write, result, at, blocked)
+
+
+def make_broadcaster(heartbeat_s: float = 0.001, write_timeout_s: float = 60.0) -> Broadcast:
+    """Build the `/record` broadcaster of a controller that started a day ago."""
+    return Broadcast(Source(DEFAULTS, 15.0, now(-86_400)), now, silence_s=heartbeat_s, unread_max_s=write_timeout_s)
+
+
+class FakeController:
+    """The state behind the routes. It starts as the leader, with one steady sync of `shop/web`.
+
+    It also stands in for the leader elector (`leading`, `holder`) and the foreign writer detector (`yielded`,
+    `duplicates`).
+    """
+
+    def __init__(self) -> None:
+        self.leading = True
+        self.holder = "self_1"
+        self.yielded: dict[str, str] = {}
+        self.duplicates: set[str] = set()
+        self.hpas = {"shop/web": make_hpa()}
+        self.sync_log = SyncLog(DEFAULTS)
+        self.top = Top()
+        self.shadow = Shadow(DEFAULTS, period_s=15.0)
+        self.state = Standing(self.hpas.get, self, "self_1")
+        self.observe(make_sync())
+
+    def observe(self, sync: SyncRecord) -> None:
+        """Pass a sync to the observers."""
+        self.sync_log(sync)
+        self.top(sync)
+
+    def routes(self) -> dict[str, Handler]:
+        """Return the `/explain`, `/top` and `/shadow` handlers by path."""
+        return {
+            response.PATH: explain_route(self.sync_log, self.state),
+            top.PATH: top_route(
+                self.top,
+                self.hpas.values(),
+                self.state,
+                SystemClock(),
+                DEFAULTS.gates,
+                FAMILIES,
+                15.0,
+                lambda: self.duplicates,
+            ),
+            shadow.PATH: shadow_route(self.shadow, self),
+        }
+
+
+def respond(body: bytes, status: int = 200) -> Handler:
+    """Build a handler with a fixed response."""
+
+    async def handle(_: web.Request) -> web.StreamResponse:
+        return web.Response(status=status, body=body)
+
+    return handle
+
+
+@asynccontextmanager
+async def listen(routes: Mapping[str, Handler]) -> AsyncIterator[int]:
+    """Serve routes on loopback and yield the port."""
+    listener = Listener("127.0.0.1:0", routes)
+    await listener.start()
+    try:
+        yield listener.port
+    finally:
+        await listener.stop()
