@@ -11,7 +11,7 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 
-Admission = Literal["allowed", "unknown", "forbidden"]
+AuthResult = Literal["allowed", "unknown", "forbidden"]
 """`unknown` means that the token is invalid, and `forbidden` that its user lacks the RBAC permission."""
 
 CACHE_TTL_S: Final = 60.0
@@ -42,9 +42,9 @@ class DelegatingAuthorizer:
 
     def __init__(self, client: RestClient, time_s: Callable[[], float]) -> None:
         self._client = client
-        self._cache: TTLCache[tuple[bytes, str], Admission] = TTLCache(CACHE_SIZE, CACHE_TTL_S, time_s)
+        self._cache: TTLCache[tuple[bytes, str], AuthResult] = TTLCache(CACHE_SIZE, CACHE_TTL_S, time_s)
 
-    async def admission(self, token: str, path: str) -> Admission:
+    async def authorize(self, token: str, path: str) -> AuthResult:
         """Check whether the token's user may `get` the non-resource URL `path`. Raises ApiError if a review fails."""
         if not token.isascii():
             return "unknown"
@@ -54,7 +54,7 @@ class DelegatingAuthorizer:
             result = self._cache[key] = await self._review(token, path)
         return result
 
-    async def _review(self, token: str, path: str) -> Admission:
+    async def _review(self, token: str, path: str) -> AuthResult:
         token_review = _encode("authentication.k8s.io/v1", "TokenReview", {"token": token})
         body = await self._client.call(
             lambda api: api.authentication_v1.create_token_review(token_review), RequestClass.REVIEW

@@ -119,7 +119,7 @@ class Manager:
                 await components.checkpointer.flush(complete=bool(drained))
         with suppress(TimeoutError):
             async with asyncio.timeout(EVENTS_DRAIN_S):
-                await components.event_recorder.drained()
+                await components.event_recorder.flush()
         if components.elector is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(RELEASE_S):

@@ -106,10 +106,10 @@ class Components:
             self.connection,
             leadership=ReadOnly() if options.shadow else self._leadership,
             random=self._random,
-            answered=self.monitor.answered,
+            observer=self.monitor.answered,
             qps=options.kube_api_qps,
             burst=options.kube_api_burst,
-            advise=rbac_hint,
+            auth_hint=rbac_hint,
         )
         self._discovery = Discovery(self.client, self._loop.time)
         self.server_info = ServerInfoReader(self.client)

@@ -57,7 +57,7 @@ class Server:
         metrics, tls = metrics_route(registry), None
         if self._certificate is not None:
             reviews = DelegatingAuthorizer(client, asyncio.get_running_loop().time)
-            metrics, tls = guarded(metrics, reviews.admission), self._certificate.context
+            metrics, tls = guarded(metrics, reviews.authorize), self._certificate.context
         livez = health_route({"ping": lambda: None})
         readyz = health_route({"caches": ready}, lambda: [line for reporter in reporters for line in reporter.lines()])
         probes = {"/healthz": livez, "/livez": livez, "/readyz": readyz}

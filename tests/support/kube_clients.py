@@ -60,7 +60,7 @@ class SetLeadership:
             raise NotLeading("not leading")
 
 
-class Answered(msgspec.Struct, frozen=True):
+class RequestSample(msgspec.Struct, frozen=True):
     """The labels of one request metric."""
 
     traffic: str
@@ -72,11 +72,11 @@ class Recorder:
     """Collects the client's request metrics."""
 
     def __init__(self) -> None:
-        self.answers: list[Answered] = []
+        self.samples: list[RequestSample] = []
 
-    def answered(self, traffic: str, verb: str, code: str, duration_s: float) -> None:
+    def observe(self, traffic: str, verb: str, code: str, duration_s: float) -> None:
         assert duration_s >= 0
-        self.answers.append(Answered(traffic, verb, code))
+        self.samples.append(RequestSample(traffic, verb, code))
 
 
 def always() -> None:
@@ -88,7 +88,7 @@ def half() -> float:
     return 0.5
 
 
-def access_to(url: str, **fields: Any) -> RestConfig:
+def build_config(url: str, **fields: Any) -> RestConfig:
     return RestConfig(**{"server": url, "source": "the test", **fields})
 
 
@@ -104,16 +104,16 @@ def client_on(
         connection,
         leadership=leadership or SetLeadership(),
         random=half,
-        answered=(recorder or Recorder()).answered,
+        observer=(recorder or Recorder()).observe,
         qps=qps,
         burst=burst,
     )
 
 
 @asynccontextmanager
-async def connected(access: RestConfig, clock: Clock | None = None, **options: Any) -> AsyncIterator[RestClient]:
+async def connected(config: RestConfig, clock: Clock | None = None, **options: Any) -> AsyncIterator[RestClient]:
     """Yield a client and close its connection afterwards. `options` are passed to `client_on`."""
-    connection = Connection(access, clock or LoopClock())
+    connection = Connection(config, clock or LoopClock())
     try:
         yield client_on(connection, **options)
     finally:
@@ -122,7 +122,7 @@ async def connected(access: RestConfig, clock: Clock | None = None, **options: A
 
 def connected_to(url: str, **options: Any) -> Any:
     """Return a context manager that yields an anonymous client."""
-    return connected(access_to(url), **options)
+    return connected(build_config(url), **options)
 
 
 class StubRequest(msgspec.Struct, frozen=True):
@@ -173,4 +173,4 @@ def stub_http(monkeypatch: pytest.MonkeyPatch, handler: Handler) -> None:
 def stub_client(monkeypatch: pytest.MonkeyPatch, handler: Handler, **options: Any) -> RestClient:
     """Build a real client on `stub_http`. It holds no sockets and need not be closed."""
     stub_http(monkeypatch, handler)
-    return client_on(Connection(access_to("http://stub"), LoopClock()), **options)
+    return client_on(Connection(build_config("http://stub"), LoopClock()), **options)

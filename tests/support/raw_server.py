@@ -28,7 +28,7 @@ class Received(msgspec.Struct):
         return [value for key, value in self.headers if key == name]
 
 
-Say = Callable[[Received, asyncio.StreamWriter], Awaitable[None]]
+Responder = Callable[[Received, asyncio.StreamWriter], Awaitable[None]]
 """Responds to one request. Closing the writer ends the connection."""
 
 
@@ -50,7 +50,7 @@ async def silent(_: Received, __: asyncio.StreamWriter) -> None:
 class RawServer:
     """Records requests in order and counts accepted connections."""
 
-    def __init__(self, say: Say) -> None:
+    def __init__(self, say: Responder) -> None:
         self.say = say
         self.requests: list[Received] = []
         self.connections = 0
@@ -101,7 +101,7 @@ async def _read(reader: asyncio.StreamReader) -> Received | None:
 
 
 @asynccontextmanager
-async def serving(say: Say | bytes, tls: ssl.SSLContext | None = None) -> AsyncIterator[RawServer]:
+async def serving(say: Responder | bytes, tls: ssl.SSLContext | None = None) -> AsyncIterator[RawServer]:
     """Run a server on loopback. A `bytes` argument is the response to every request."""
     server = RawServer(_always(say) if isinstance(say, bytes) else say)
     listener = await asyncio.start_server(server.handle, "127.0.0.1", 0, ssl=tls, limit=2**20)
@@ -115,18 +115,18 @@ async def serving(say: Say | bytes, tls: ssl.SSLContext | None = None) -> AsyncI
         await listener.wait_closed()
 
 
-def _always(said: bytes) -> Say:
+def _always(data: bytes) -> Responder:
     async def say(_: Received, writer: asyncio.StreamWriter) -> None:
-        writer.write(said)
+        writer.write(data)
 
     return say
 
 
-def cut_after(said: bytes) -> Say:
+def cut_after(data: bytes) -> Responder:
     """Return a responder that sends the bytes and closes the connection."""
 
     async def say(_: Received, writer: asyncio.StreamWriter) -> None:
-        writer.write(said)
+        writer.write(data)
         await writer.drain()
         writer.close()
 

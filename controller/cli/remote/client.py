@@ -118,7 +118,7 @@ async def connect_cluster(
                 connection,
                 leadership=leadership or ReadOnly(),
                 random=random.SystemRandom().random,
-                answered=lambda *_: None,
+                observer=lambda *_: None,
             ),
         )
     except ApiError as error:

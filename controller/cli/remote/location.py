@@ -14,9 +14,7 @@ from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 
 PORT_DEFAULT: Final = 8082
-_CONTROLLER_PODS: Final = {
-    "labelSelector": "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"
-}
+_CONTROLLER_PODS: Final = "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"
 """Selects the chart's pods, regardless of `nameOverride`."""
 _BIND: Final = re.compile(r"--introspection-bind-address[= ](\S+)")
 _HOST_NAME_MAX: Final = 63

@@ -60,7 +60,7 @@ class EventRecorder:
             self._queue.task_done()
             await asyncio.sleep(0)  # A long run of dropped events must not block the event loop.
 
-    async def drained(self) -> None:
+    async def flush(self) -> None:
         """Wait until every queued event has been written or dropped."""
         await self._queue.join()
 

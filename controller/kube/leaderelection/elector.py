@@ -49,7 +49,7 @@ class AlwaysLeading:
     """The `Leadership` for `--leader-elect=false`."""
 
     term = 1
-    tenure = None
+    lease_epoch = None
 
     def check(self) -> None:
         """Allow every write."""
@@ -98,7 +98,7 @@ class LeaderElector:
         return self._is_leader
 
     @property
-    def tenure(self) -> int | None:
+    def lease_epoch(self) -> int | None:
         """The lease epoch, or None if this replica is not the leader."""
         if not self.leading or self._observed is None:
             return None

@@ -16,11 +16,11 @@ class Leadership(Protocol):
         ...
 
 
-class Tenured(Leadership, Protocol):
+class EpochLeadership(Leadership, Protocol):
     """A `Leadership` that numbers successive leaders across replicas."""
 
     @property
-    def tenure(self) -> int | None:
+    def lease_epoch(self) -> int | None:
         """The lease epoch: the previous leader's epoch plus one, unless the Lease was recreated.
 
         None if this replica is not the leader or leader election is disabled.

@@ -51,17 +51,17 @@ class RestClient:
         *,
         leadership: Leadership,
         random: Random,
-        answered: RequestObserver,
+        observer: RequestObserver,
         qps: float = 0.0,
         burst: int = 30,
-        advise: Callable[[str], str] | None = None,
+        auth_hint: Callable[[str], str] | None = None,
     ) -> None:
         """Limit each request class to `qps` (0: unlimited). `auth_hint` returns a suffix for a 401 or 403 message."""
         self._connection = connection
         self._leadership = leadership
         self._random = random
-        self._observe = answered
-        self._auth_hint = advise
+        self._observe = observer
+        self._auth_hint = auth_hint
         self._limiters = {request_class: Limiter(request_class, qps, burst) for request_class in RequestClass}
         self._time_s = asyncio.get_running_loop().time
         self._has_logged_in = False

@@ -20,7 +20,7 @@ from controller.api.observed import Scale
 from controller.api.spec import Autoscaler, Settings
 from controller.informer.store import Store
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
-from controller.kube.leaderelection.leadership import Tenured
+from controller.kube.leaderelection.leadership import EpochLeadership
 from controller.kube.retry import Random
 from controller.reconciler.checkpoint.chunks import Chunk, digest, encode_chunk
 from controller.reconciler.checkpoint.loader import CheckpointLoader
@@ -58,7 +58,7 @@ class Checkpointer:
         self,
         store: CheckpointStore,
         autoscalers: Store[HorizontalPodAutoscaler],
-        leadership: Tenured,
+        leadership: EpochLeadership,
         clock: Clock,
         random: Random,
         settings: Settings,
@@ -158,7 +158,7 @@ class Checkpointer:
             term = self._leadership.term
             if term == self._term:
                 return
-            lease_epoch = self._leadership.tenure
+            lease_epoch = self._leadership.lease_epoch
             if self._term and lease_epoch is not None and lease_epoch == self._lease_epoch:
                 # No other instance led in between, so memory is newer than the checkpoint.
                 self._states.begin_term(self._clock.now(), self._window_ns)

@@ -17,7 +17,7 @@ from controller.kube.rest.client import PART_BYTES_MAX
 from controller.kube.rest.connection import Connection
 from controller.kube.status import KubeStatusWriter
 from controller.util.version import USER_AGENT
-from tests.support.kube_clients import SetClock, SetLeadership, access_to, always, client_on, connected_to
+from tests.support.kube_clients import SetClock, SetLeadership, always, build_config, client_on, connected_to
 from tests.support.raw_server import CHUNKED, Received, answer, chunk, cut_after, serving
 
 OK = answer(b"{}")
@@ -89,7 +89,7 @@ async def test_keep_alive_outlasts_sync_period(
     monkeypatch: pytest.MonkeyPatch, period_s: float, idle_s: float, connections: int
 ) -> None:
     async with serving(OK) as server:
-        connection = Connection(access_to(server.url), SetClock(), period_s)
+        connection = Connection(build_config(server.url), SetClock(), period_s)
         client = client_on(connection)
         await client.get("/x", RequestClass.SCALE)
         monkeypatch.setattr("aiohttp.connector.monotonic", lambda: time.monotonic() + idle_s)

@@ -24,7 +24,7 @@ from controller.server.listener import BindError
 from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.control_loop.stub_cluster import parse_options
 from tests.support.control_loop.world import LoopClock
-from tests.support.kube_clients import access_to
+from tests.support.kube_clients import build_config
 
 # The Lease is long enough to survive a busy machine. Failover is still fast, because shutdown releases it.
 FLAGS = (
@@ -158,7 +158,7 @@ class HostClock:
 async def test_slots_do_not_depend_on_host_boot_time() -> None:
     offsets_s = []
     for boot_s in (1_795_000_000.0, 1_795_612_345.678):
-        components = Components(parse_options(), access_to("http://127.0.0.1:9"), clock=HostClock(boot_s))
+        components = Components(parse_options(), build_config("http://127.0.0.1:9"), clock=HostClock(boot_s))
         offsets_s.append((boot_s + components.queue.rate_limiter.delay_until_slot_s("shop/web", 0)) % 15)
         await components.connection.close()
     assert offsets_s[0] == pytest.approx(offsets_s[1], abs=1e-5)
@@ -166,7 +166,7 @@ async def test_slots_do_not_depend_on_host_boot_time() -> None:
 
 async def test_unreachable_api_server_fails_startup(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("controller.kube.discovery.STARTUP_TIMEOUT_S", 0.5)
-    async with run_manager(access_to("http://127.0.0.1:9")) as controller:
+    async with run_manager(build_config("http://127.0.0.1:9")) as controller:
         with pytest.raises(ClusterUnreachable, match=r"127\.0\.0\.1:9"):
             await controller.task
 
@@ -174,7 +174,7 @@ async def test_unreachable_api_server_fails_startup(monkeypatch: pytest.MonkeyPa
 async def test_kube_controller_manager_lease_is_rejected_in_default_namespace() -> None:
     options = parse_options("--leader-elect-resource-name=kube-controller-manager")
     with pytest.raises(OptionsError, match="is the control plane's own Lease"):
-        Components(options, access_to("https://127.0.0.1:1", namespace="kube-system"))
+        Components(options, build_config("https://127.0.0.1:1", namespace="kube-system"))
 
 
 @pytest.mark.parametrize("name", ["metrics", "health-probe", "introspection"])

@@ -27,7 +27,7 @@ async def store(lab: LabServer, directory: Path) -> AsyncIterator[ConfigMapStore
         connection,
         leadership=SetLeadership(),
         random=half,
-        answered=Recorder().answered,
+        observer=Recorder().observe,
     )
     try:
         yield ConfigMapStore(client, "default", "hpa-controller")

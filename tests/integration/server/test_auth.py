@@ -72,7 +72,7 @@ async def reviewing() -> AsyncIterator[tuple[Reviewer, DelegatingAuthorizer, Clo
 
 async def test_the_api_server_says_who_may() -> None:
     async with reviewing() as (reviewer, reviews, _):
-        assert await reviews.admission("of-prometheus", "/metrics") == "allowed"
+        assert await reviews.authorize("of-prometheus", "/metrics") == "allowed"
         assert reviewer.asked == [
             {"token": "of-prometheus"},
             {
@@ -83,34 +83,34 @@ async def test_the_api_server_says_who_may() -> None:
                 "nonResourceAttributes": {"path": "/metrics", "verb": "get"},
             },
         ]
-        assert await reviews.admission("of-a-stranger", "/metrics") == "forbidden"
-        assert await reviews.admission("of-nobody", "/metrics") == "unknown"
+        assert await reviews.authorize("of-a-stranger", "/metrics") == "forbidden"
+        assert await reviews.authorize("of-nobody", "/metrics") == "unknown"
 
 
 async def test_a_token_that_is_no_text_is_unknown() -> None:
     """As aiohttp hands on what is no UTF-8; it could not even be sent on."""
     async with reviewing() as (reviewer, reviews, _):
         for token in ("caf\udce9", "café"):
-            assert await reviews.admission(token, "/metrics") == "unknown"
+            assert await reviews.authorize(token, "/metrics") == "unknown"
         assert reviewer.asked == []
 
 
 async def test_an_answer_holds_for_a_minute_and_for_its_token_and_path_only() -> None:
     async with reviewing() as (reviewer, reviews, clock):
         for _ in range(3):
-            await reviews.admission("of-prometheus", "/metrics")
+            await reviews.authorize("of-prometheus", "/metrics")
         assert len(reviewer.asked) == 2
-        await reviews.admission("of-prometheus", "/other")
+        await reviews.authorize("of-prometheus", "/other")
         assert len(reviewer.asked) == 4
         clock.now_s = CACHE_TTL_S
-        await reviews.admission("of-prometheus", "/metrics")
+        await reviews.authorize("of-prometheus", "/metrics")
         assert len(reviewer.asked) == 6
 
 
 async def test_guessing_takes_no_memory_without_bound() -> None:
     async with reviewing() as (_, reviews, _):
         for number in range(CACHE_SIZE + 5):
-            assert await reviews.admission(f"guess-{number}", "/metrics") == "unknown"
+            assert await reviews.authorize(f"guess-{number}", "/metrics") == "unknown"
         assert len(reviews._known) <= CACHE_SIZE
 
 
@@ -118,12 +118,12 @@ async def test_no_answer_is_no_verdict_and_is_not_remembered() -> None:
     async with reviewing() as (reviewer, reviews, _):
         reviewer.answer = web.Response(status=403, text="{}")
         with pytest.raises(AuthError):
-            await reviews.admission("of-prometheus", "/metrics")
+            await reviews.authorize("of-prometheus", "/metrics")
         reviewer.answer = web.Response(text="[]")
         with pytest.raises(ApiError, match="cannot be decoded"):
-            await reviews.admission("of-prometheus", "/metrics")
+            await reviews.authorize("of-prometheus", "/metrics")
         reviewer.answer = None
-        assert await reviews.admission("of-prometheus", "/metrics") == "allowed"
+        assert await reviews.authorize("of-prometheus", "/metrics") == "allowed"
 
 
 async def page(_: web.Request) -> web.Response:

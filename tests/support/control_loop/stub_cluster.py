@@ -18,7 +18,7 @@ from controller.manager.options import Options, from_arguments
 from controller.manager.wiring import Components
 from tests.support.control_loop.tasks import now_s, running
 from tests.support.control_loop.world import LoopClock
-from tests.support.kube_clients import StubRequest, StubResponse, access_to, stub_http
+from tests.support.kube_clients import StubRequest, StubResponse, build_config, stub_http
 
 HPAS = "horizontalpodautoscalers"
 Object = dict[str, Any]
@@ -98,7 +98,7 @@ class StubCluster:
     async def run_controller(self, *flags: str) -> AsyncIterator[Components]:
         """Run the controller during the block, without leader election."""
         options = parse_options("--leader-elect=false", *flags)
-        components = Components(options, access_to("http://stub"), clock=LoopClock(), observers=(self._record,))
+        components = Components(options, build_config("http://stub"), clock=LoopClock(), observers=(self._record,))
         tasks_before = asyncio.all_tasks()
         async with running(Manager(components).run(asyncio.Event())):
             yield components

@@ -123,7 +123,7 @@ class Succession:
         self.histories = MemoryHistories()
         self.stage.metrics = self.demand = Demand()
         self.asked: list[Asked] = []
-        self.tenure = 0
+        self.lease_epoch = 0
         self.keeper: Checkpointer | None = None
         self.election = Election()
         self._keep = keep
@@ -139,10 +139,10 @@ class Succession:
 
     def start(self, first_s: float = PERIOD_S, ahead_s: float = 0.0) -> None:
         """Start a new controller. It syncs every HPA after `first_s` seconds, and then exactly once per period."""
-        self.tenure += 1
+        self.lease_epoch += 1
         self.election = Election()
-        self.election.tenure = self.tenure
-        clock = ProcessClock(self.tenure * 7_919 * NANOSECONDS, ahead_s)
+        self.election.lease_epoch = self.lease_epoch
+        clock = ProcessClock(self.lease_epoch * 7_919 * NANOSECONDS, ahead_s)
         stage = self.stage
         keeper = None
         if self._keep:

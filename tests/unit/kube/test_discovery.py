@@ -6,7 +6,7 @@ import pytest
 
 from controller.kube.discovery import VALID_S, Discovery, NoMatch, ServerInfoReader, wait_for_server
 from controller.kube.errors import ClusterUnreachable, ServerFailure
-from tests.support.kube_clients import StubRequest, StubResponse, access_to, stub_client
+from tests.support.kube_clients import StubRequest, StubResponse, build_config, stub_client
 
 pytestmark = pytest.mark.looptime
 
@@ -74,11 +74,11 @@ async def test_forbidden_version_is_unknown_and_not_requested_again(monkeypatch:
 async def test_startup_retries_until_server_responds(monkeypatch: pytest.MonkeyPatch) -> None:
     server = Server(monkeypatch, 503)
     asyncio.get_running_loop().call_later(3, server.documents.update, {"/version": {"gitVersion": "v1.37.3"}})
-    assert (await wait_for_server(server.client, access_to("http://stub")))["server_version"] == "v1.37.3"
+    assert (await wait_for_server(server.client, build_config("http://stub")))["server_version"] == "v1.37.3"
 
 
 async def test_startup_does_not_retry_rejected_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
     server = Server(monkeypatch, 401)
     with pytest.raises(ClusterUnreachable, match="credentials"):
-        await wait_for_server(server.client, access_to("http://stub"))
+        await wait_for_server(server.client, build_config("http://stub"))
     assert server.requests == 1

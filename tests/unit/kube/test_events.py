@@ -37,7 +37,7 @@ class Harness:
         for message in messages:
             self.recorder.emit(hpa, Event("Warning" if warning else "Normal", "SuccessfulRescale", message))
         async with running(self.recorder.run()):
-            await self.recorder.drained()
+            await self.recorder.flush()
 
 
 async def test_repeated_event_is_patched_unless_hpa_was_recreated(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -246,13 +246,13 @@ async def test_epoch_increases_per_holder_but_not_per_renewal(monkeypatch: pytes
         lease = build_elector(name)
         async with running(lease.run(server.client)):
             await wait_until_leading(lease)
-            epoch = lease.tenure
+            epoch = lease.lease_epoch
             assert epoch is not None
             epochs.append(epoch)
             await asyncio.sleep(30)
-            assert lease.tenure == epoch
+            assert lease.lease_epoch == epoch
         await lease.release(server.client)
-        assert lease.tenure is None
+        assert lease.lease_epoch is None
     assert epochs == [epochs[0], epochs[0] + 1, epochs[0] + 2]
 
 
@@ -275,13 +275,13 @@ async def test_former_holder_gets_new_epoch_when_recreating_lease(monkeypatch: p
     server, lease = LeaseServer(monkeypatch), build_elector("a")
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
-        before = lease.tenure
+        before = lease.lease_epoch
         server.set_holder("b")
         await asyncio.sleep(5)
         assert not can_write(lease)
         server.stored = None
         await wait_until_leading(lease)
-        assert lease.tenure not in (None, before)
+        assert lease.lease_epoch not in (None, before)
 
 
 async def elect_twice(server: LeaseServer) -> list[int]:
@@ -292,8 +292,8 @@ async def elect_twice(server: LeaseServer) -> list[int]:
         lease = build_elector(name)
         async with running(lease.run(server.client)):
             await wait_until_leading(lease)
-            assert lease.tenure is not None
-            epochs.append(lease.tenure)
+            assert lease.lease_epoch is not None
+            epochs.append(lease.lease_epoch)
         await lease.release(server.client)
     assert epochs[1] == epochs[0] + 1
     return epochs

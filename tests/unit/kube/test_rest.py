@@ -49,14 +49,14 @@ async def test_retry_after_is_honored_within_timeout(
     with pytest.raises((errors.Throttled, errors.ServerFailure)):
         await stub_client(monkeypatch, server, recorder=recorder).get("/x", RequestClass.SCALE)
     assert server.times_s == pytest.approx([2.1 * attempt for attempt in range(attempts)])
-    assert [(sample.verb, sample.code) for sample in recorder.answers] == [("GET", str(status))] * attempts
+    assert [(sample.verb, sample.code) for sample in recorder.samples] == [("GET", str(status))] * attempts
 
 
 async def test_timeout_is_counted_without_status_code(monkeypatch: pytest.MonkeyPatch) -> None:
     recorder = Recorder()
     with pytest.raises(errors.TransportError, match="timed out after 30 s"):
         await stub_client(monkeypatch, Server(), recorder=recorder).get("/hang", RequestClass.SCALE)
-    assert [sample.code for sample in recorder.answers] == ["<error>"]
+    assert [sample.code for sample in recorder.samples] == ["<error>"]
 
 
 async def test_may_send_is_checked_before_retry(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -254,7 +254,7 @@ async def test_skipped_lease_epoch_makes_records_partial() -> None:
     succession = await scale_up_and_stop()
     assert decode(succession.histories.objects[0][0]).complete
     # Another leader held the Lease without saving.
-    succession.tenure += 1
+    succession.lease_epoch += 1
     succession.start(first_s=1)
     await asyncio.sleep(13)
     history = last_history(succession)

@@ -71,7 +71,7 @@ async def test_memory_is_discarded_after_another_leader() -> None:
     succession.election.lose()
     succession.histories.objects.clear()
     succession.election.win()
-    succession.election.tenure = 7
+    succession.election.lease_epoch = 7
     succession.stage.statuses.stored.clear()
     await asyncio.sleep(PERIOD_S)
     assert get_checkpointer(succession).restored_count == 1
@@ -89,7 +89,7 @@ async def test_saving_continues_when_new_term_has_fewer_chunks(later_s: int) -> 
     succession.election.lose()
     succession.histories.objects.clear()
     succession.election.win()
-    succession.election.tenure = 7
+    succession.election.lease_epoch = 7
     await asyncio.sleep(2 * REFRESH_INTERVAL_S)
     succession.histories.objects.clear()
     await asyncio.sleep(2 * REFRESH_INTERVAL_S)

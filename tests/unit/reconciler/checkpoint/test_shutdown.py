@@ -79,7 +79,7 @@ async def test_save_from_previous_term_is_not_retried() -> None:
 
     def another_term() -> None:
         versions.append(succession.histories.put(0, successor_body))
-        election.tenure = 9
+        election.lease_epoch = 9
         election.win()
 
     succession.histories.before_save.append(another_term)
