@@ -327,7 +327,7 @@ def test_summary_is_printed_after_error(live: Path) -> None:
     assert result.lines[-1].startswith("A: downscaleStabilization=0s: differs in 2 of 6 syncs")
 
 
-def test_unreadable_path(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unreadable_path() -> None:
     result = run_cli("replay", "x" * 300)
     assert (result.code, result.errors) == (2, f"hpa-controller: {'x' * 300}: file name too long\n")
 

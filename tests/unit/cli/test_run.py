@@ -29,7 +29,7 @@ def test_defaults() -> None:
 
 def test_repeated_list_flags_accumulate() -> None:
     options = parse("--feature-gates=PodLevelResources=false,HPAScaleToZero=true", "--feature-gates=HPAScaleToZero=f")
-    assert options.gate_overrides == {"PodLevelResources": False, "HPAScaleToZero": False}
+    assert (options.decide.gates.pod_level_resources, options.decide.gates.scale_to_zero) == (False, False)
     assert parse("--namespaces=shop,bank", "--namespaces=mail,shop").namespaces == ("shop", "bank", "mail")
 
 
