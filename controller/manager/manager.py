@@ -58,11 +58,11 @@ class Manager:
             cleanup.push_async_callback(components.connection.close)
             cleanup.push_async_callback(components.metrics.close)
             cleanup.push_async_callback(components.server.stop)
-            if (recorder := components.observers.recorder) is not None:
-                recorder.start()
-                cleanup.push_async_callback(asyncio.to_thread, recorder.stop)
             await run_until_stopped(stop, self._connect())
             if not stop.is_set():
+                if (recorder := components.observers.recorder) is not None:
+                    recorder.start(components.versions.get_settings())
+                    cleanup.push_async_callback(asyncio.to_thread, recorder.stop)
                 await components.server.start()
                 async with self._tasks:
                     self._start_background_tasks()

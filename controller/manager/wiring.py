@@ -91,7 +91,7 @@ class Components:
         self.checkpointer = self._build_checkpointer()
         self._init_control_loop(observers)
         self.preflight = PreflightChecks(
-            self.server_info, self.autoscalers, options.decide.gates, options.sources.from_apis
+            self.server_info, self.autoscalers, self.versions.get_settings, options.sources.from_apis
         )
         self.server = self._build_server()
         self.monitor.publish(self._collect_metrics)

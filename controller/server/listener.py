@@ -1,89 +1,89 @@
-"""HTTP listeners, and the pages on health: `/healthz`, `/readyz`."""
+"""An HTTP listener with client timeouts, and the handler for health probes."""
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import Final
 
 import structlog
 from aiohttp import web
+from aiohttp.typedefs import Handler
 
 from controller.util.files import describe_error
 from controller.util.flags import split_host_port
 
 Check = Callable[[], str | None]
-"""Gives None when all is well, else what is wrong in a few words."""
+"""A health check. It returns None on success, or a short description of the failure."""
 
 SHUTDOWN_S: Final = 1.0
-IDLE_MAX_S: Final = 90.0
-"""As long as the API server lets a connection idle; longer than Prometheus pauses by default."""
+IDLE_TIMEOUT_S: Final = 90.0
+"""The same idle timeout as kube-apiserver. It exceeds the default Prometheus scrape interval."""
 
-UNREAD_MAX_S: Final = 60.0
+WRITE_TIMEOUT_S: Final = 60.0
 
-_LEFT: Final = 499
-"""What nginx calls it; nobody is there to read it."""
+_CLIENT_CLOSED_REQUEST: Final = 499
+"""The status that nginx uses when the client disconnects first."""
 
 _log = structlog.get_logger(__name__)
 
 
 class BindError(Exception):
-    """The address cannot be listened on; the message names it."""
+    """A listener cannot start, because its address or certificate is unusable."""
 
 
 class Listener:
-    """An HTTP server on one address; `address` empty or `0` means none."""
+    """An HTTP server for GET routes on one address."""
 
     def __init__(
         self,
         address: str,
-        routes: Mapping[str, Callable[[web.Request], Awaitable[web.StreamResponse]]],
+        routes: Mapping[str, Handler],
         context: ssl.SSLContext | None = None,
         *,
         flag: str = "",
-        idle_max_s: float = IDLE_MAX_S,
-        unread_max_s: float = UNREAD_MAX_S,
+        idle_timeout_s: float = IDLE_TIMEOUT_S,
+        write_timeout_s: float = WRITE_TIMEOUT_S,
     ) -> None:
-        """`address` is `host:port`, `:port` for all interfaces; `context` None: without TLS.
+        """Configure the listener without binding it.
 
-        `flag` is where the address comes from, for whoever has to choose another one.
-
-        `idle_max_s`: a connection on which nothing is asked for so long is closed.
-
-        `unread_max_s`: a visitor who has not taken the end of an answer for so long is cut off.
-
-        Raises:
-            ValueError: it is no address.
+        Args:
+            address: `host:port`, or `:port` for all interfaces. Empty or `0` disables the listener.
+            routes: Handlers by path.
+            context: TLS configuration, or None for plain HTTP.
+            flag: The flag that set the address, for error messages.
+            idle_timeout_s: Time after which a connection without requests is closed.
+            write_timeout_s: Time a client has to read the rest of a response after its handler returns.
         """
         self._address = address
         self._host, self._port = split_host_port(address)
         self._routes = routes
         self._flag = flag or " ".join(routes)
         self._context = context
-        self._idle_max_s = idle_max_s
-        self._unread_max_s = unread_max_s
+        self._idle_timeout_s = idle_timeout_s
+        self._write_timeout_s = write_timeout_s
         self._runner: web.AppRunner | None = None
         self.port = 0
 
     @property
     def address(self) -> str:
-        """Where it listens, `host:port`; empty while it does not."""
+        """The bound `host:port`, or an empty string if not listening."""
         return f"{self._host}:{self.port}" if self.port else ""
 
     async def start(self) -> None:
-        """Listen; `port` then says where (an address with port 0 takes a free one).
+        """Bind the address and set `port`. Port 0 selects a free port.
 
         Raises:
-            BindError: the address is taken or not ours.
+            BindError: The address is in use or not local.
         """
         if not self._address or self._address == "0":
             return
-        app = web.Application(middlewares=[self._until_they_leave])
+        app = web.Application(middlewares=[self._finish_response])
         app.router.add_get("/", self._index)
         for path, handler in self._routes.items():
             app.router.add_get(path, handler)
         self._runner = web.AppRunner(
-            app, access_log=None, shutdown_timeout=SHUTDOWN_S, keepalive_timeout=self._idle_max_s
+            app, access_log=None, shutdown_timeout=SHUTDOWN_S, keepalive_timeout=self._idle_timeout_s
         )
         await self._runner.setup()
         site = web.TCPSite(self._runner, self._host or None, self._port, reuse_address=True, ssl_context=self._context)
@@ -96,56 +96,48 @@ class Listener:
         _log.info("listening", address=self.address, paths=sorted(self._routes))
 
     async def _index(self, _: web.Request) -> web.StreamResponse:
-        """What there is, as the API server's root tells it."""
+        """List the available paths, like the API server's root endpoint."""
         return web.json_response({"paths": sorted(self._routes)})
 
     async def stop(self) -> None:
-        """Stop listening; answers under way get a second."""
+        """Stop listening, after a short grace period for responses in flight."""
         if self._runner is not None:
             await self._runner.cleanup()
             self._runner, self.port = None, 0
 
     @web.middleware
-    async def _until_they_leave(
-        self, request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
-    ) -> web.StreamResponse:
-        """A visitor who leaves before the answer has ended is nobody's error, and no line in the log."""
+    async def _finish_response(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        """Apply the write timeout, and keep client disconnects out of the error log."""
         if request.transport is not None:
-            # Answers end when the kernel has all of them: what is left in the process would keep even a closed
-            # connection open.
+            # Buffered data would keep a closed connection open, so make writes wait until the kernel has accepted
+            # everything.
             request.transport.set_write_buffer_limits(0)
         try:
-            answer = await handler(request)
-            async with taking(request, self._unread_max_s):
-                await answer.prepare(request)
-                await answer.write_eof()
+            response = await handler(request)
+            async with write_deadline(request, self._write_timeout_s):
+                await response.prepare(request)
+                await response.write_eof()
         except ConnectionError:
-            return web.Response(status=_LEFT)
-        return answer
+            return web.Response(status=_CLIENT_CLOSED_REQUEST)
+        return response
 
 
 @asynccontextmanager
-async def taking(request: web.Request, unread_max_s: float) -> AsyncIterator[None]:
-    """Cut the visitor off if what is written within is not taken for so long.
-
-    Raises:
-        ConnectionAbortedError: that was done.
-    """
+async def write_deadline(request: web.Request, write_timeout_s: float) -> AsyncIterator[None]:
+    """Abort the connection and raise ConnectionAbortedError if the enclosed writes take too long."""
     try:
-        async with asyncio.timeout(unread_max_s):
+        async with asyncio.timeout(write_timeout_s):
             yield
     except TimeoutError as error:
         if request.transport is not None:
             request.transport.abort()
-        raise ConnectionAbortedError("what was sent is not taken") from error
+        raise ConnectionAbortedError("the client stopped reading the response") from error
 
 
-def health_route(
-    checks: Mapping[str, Check], details: Callable[[], Iterable[str]] = tuple
-) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-    """A health page: 200 when all checks pass, else 500; `?verbose` lists them, as the Kubernetes components do.
+def health_route(checks: Mapping[str, Check], details: Callable[[], Iterable[str]] = tuple) -> Handler:
+    """Build a Kubernetes-style health handler: 200 if all checks pass, otherwise 500.
 
-    `details` are further lines for people, which decide nothing.
+    On failure or with `?verbose`, the body lists the checks and the informational lines from `details`.
     """
 
     async def health(request: web.Request) -> web.StreamResponse:

@@ -1,180 +1,134 @@
-"""What of the cluster keeps HPAs from being scaled as their owners expect: told at the start and when it changes."""
+"""Periodic checks for cluster configuration that prevents autoscaling. Results go to the log and `/readyz?verbose`."""
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import Final
 
 import msgspec
 import structlog
 
-from controller.api import conditions
+from controller.api.conditions import SCALED_TO_ZERO
 from controller.api.metrics_apis import METRICS_APIS
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import Gates
+from controller.api.spec import Gates, Settings
 from controller.kube.discovery import ServerInfo
 from controller.kube.errors import ApiError
 
-DECIDES_AS: Final = "1.36.3"
-"""The version of Kubernetes whose decisions these are."""
-
-LOOKED_AT_EVERY_S: Final = 60.0
-_AUTOSCALING: Final = "autoscaling/v2"
-_AUTOSCALING_SINCE: Final = (1, 23)
-_NAMED: Final = 3
+CHECK_INTERVAL_S: Final = 60.0
+_EXAMPLES_MAX: Final = 3
 
 _log = structlog.get_logger(__name__)
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """Something worth knowing; `problem` if HPAs suffer from it. The text says what to do then."""
+    """The result of a check. The message of a problem includes the fix."""
 
     name: str
-    text: str
-    problem: bool = False
-
-
-def findings(
-    cluster: ServerInfo, autoscalers: Collection[HorizontalPodAutoscaler], gates: Gates, from_apis: Collection[str]
-) -> tuple[Finding, ...]:
-    """What there is to say about the cluster and its HPAs, problems or not; `from_apis` as in PreflightChecks."""
-    return (
-        _version(cluster),
-        *_apis(cluster, autoscalers, from_apis),
-        *_gates(autoscalers, gates),
-        *_paused(autoscalers),
-    )
+    message: str
+    is_problem: bool = True
 
 
 class PreflightChecks:
-    """The findings of the last look; `run` looks again now and then."""
+    """Runs the checks and logs each finding when it appears, changes or is resolved."""
 
     def __init__(
         self,
-        read: Callable[[], Awaitable[ServerInfo]],
+        get_server_info: Callable[[], Awaitable[ServerInfo]],
         autoscalers: Iterable[HorizontalPodAutoscaler],
-        gates: Gates,
+        get_settings: Callable[[], Settings],
         from_apis: Collection[str],
     ) -> None:
-        """`read` may raise ApiError: what was found before then stays. `autoscalers` are looked through each time.
-
-        `from_apis`: the families of metrics that are read from their APIs, be it among other sources.
-        """
-        self._read = read
+        """Take the live HPA cache as `autoscalers`. `from_apis` lists the metric families read from Kubernetes APIs."""
+        self._get_server_info = get_server_info
         self._autoscalers = autoscalers
-        self._gates = gates
+        self._get_settings = get_settings
         self._from_apis = from_apis
-        self.found: tuple[Finding, ...] = ()
+        self._findings: list[Finding] = []
 
-    async def run(self, filled: Callable[[], Awaitable[None]]) -> None:
-        """Look at once, when the caches are filled, and every minute from then on."""
-        await self.look()
-        await filled()
+    async def run(self, wait_for_cache_sync: Callable[[], Awaitable[None]]) -> None:
+        """Check at startup, after the caches have synced, and then every minute until cancelled."""
+        await self.check()
+        await wait_for_cache_sync()
         while True:
-            await self.look()
-            await asyncio.sleep(LOOKED_AT_EVERY_S)
+            await self.check()
+            await asyncio.sleep(CHECK_INTERVAL_S)
 
-    async def look(self) -> None:
-        """Look once and log what is new, and what is over."""
+    async def check(self) -> None:
+        """Run the checks once. If that fails, keep the previous findings."""
         try:
-            found = findings(await self._read(), list(self._autoscalers), self._gates, self._from_apis)
+            server = await self._get_server_info()
+            findings = list(check_cluster(server, list(self._autoscalers), self._get_settings().gates, self._from_apis))
         except ApiError as error:
-            _log.debug("the cluster could not be looked at", error=str(error))
+            _log.debug("failed to run preflight checks", error=str(error))
             return
-        except Exception:  # noqa: BLE001 - what only informs must not end what scales
-            _log.exception("the cluster could not be looked at")
+        except Exception:  # noqa: BLE001 - diagnostics must not stop autoscaling
+            _log.exception("failed to run preflight checks")
             return
-        before, self.found = self.found, found
-        known = {finding.text for finding in before}
-        for finding in self.found:
-            if finding.text not in known:
-                (_log.warning if finding.problem else _log.info)(finding.text, finding=finding.name)
-        left = {finding.name for finding in self.found}
-        for finding in before:
-            if finding.problem and finding.name not in left:
-                _log.info("no longer a problem", finding=finding.name)
+        for finding in findings:
+            if finding not in self._findings:
+                (_log.warning if finding.is_problem else _log.info)(finding.message, finding=finding.name)
+        for name in {old.name for old in self._findings} - {new.name for new in findings}:
+            _log.info("preflight problem resolved", finding=name)
+        self._findings = findings
 
     def lines(self) -> list[str]:
-        """The findings for a page that people read."""
-        return [f"[{'!' if finding.problem else 'i'}]{finding.name}: {finding.text}" for finding in self.found]
+        """Format the current findings for `/readyz?verbose`."""
+        return [f"[{'!' if item.is_problem else 'i'}]{item.name}: {item.message}" for item in self._findings]
 
 
-def _version(cluster: ServerInfo) -> Finding:
-    number = re.match(r"v?(\d+)\.(\d+)", cluster.version)
-    known = (int(number[1]), int(number[2])) if number else None
-    if _AUTOSCALING not in cluster.served:
-        too_old = known is not None and known < _AUTOSCALING_SINCE
-        why = f"is too old: {_AUTOSCALING} came with Kubernetes 1.23" if too_old else f"does not serve {_AUTOSCALING}"
-        what = "upgrade it" if too_old else f"take {_AUTOSCALING}=false out of its --runtime-config"
-        return Finding("server", f"the API server {cluster.version} {why}; no HPA is scaled; {what}", problem=True)
+def check_cluster(
+    server: ServerInfo, hpas: Collection[HorizontalPodAutoscaler], gates: Gates, from_apis: Collection[str]
+) -> Iterable[Finding]:
+    """Yield findings about the server version, missing metrics APIs, feature gates and targets paused at zero."""
+    if "autoscaling/v2" in server.served:
+        yield Finding("server", f"API server {server.version}, emulating Kubernetes {gates.version}", is_problem=False)
+    else:
+        yield Finding(
+            "server",
+            f"API server {server.version} does not serve autoscaling/v2, so no HPA can be scaled; "
+            "upgrade to Kubernetes 1.23 or newer, or enable the API in its --runtime-config",
+        )
+    for api in METRICS_APIS:
+        if api.family in from_apis and not any(version in server.served for version in api.versions):
+            keys = [hpa.key for hpa in hpas if api.is_used_by(hpa.spec.metrics) and not api.is_reported_in(hpa.status)]
+            if keys:
+                yield Finding(
+                    api.group, f"{api.group} is not served but is needed by {_summarize(keys)}; {api.provider}"
+                )
+    if not gates.scale_to_zero and (keys := [hpa.key for hpa in hpas if hpa.spec.replicas_min == 0]):
+        yield _report_disabled_gate("HPAScaleToZero", "minReplicas: 0", keys)
+    if not gates.configurable_tolerance and (keys := [hpa.key for hpa in hpas if _has_tolerance(hpa)]):
+        yield _report_disabled_gate("HPAConfigurableTolerance", "a tolerance", keys)
+    if keys := [hpa.key for hpa in hpas if _is_paused_at_zero(hpa)]:
+        yield Finding(
+            "paused-at-zero",
+            f"autoscaling is paused for {_summarize(keys)}: since Kubernetes 1.36, scaling up from zero requires the "
+            "ScaledToZero condition; run `kubectl scale --replicas=1` on the target to resume",
+        )
+
+
+def _report_disabled_gate(gate: str, field: str, keys: list[str]) -> Finding:
     return Finding(
-        "server", f"the API server is {cluster.version}; decisions are made as Kubernetes {DECIDES_AS} makes them"
+        gate,
+        f"{field} is set on {_summarize(keys)}, but the {gate} feature gate is disabled in this controller; "
+        f"pass --feature-gates={gate}=true",
     )
 
 
-def _apis(
-    cluster: ServerInfo, autoscalers: Collection[HorizontalPodAutoscaler], from_apis: Collection[str]
-) -> Iterable[Finding]:
-    for api in METRICS_APIS:
-        if api.family not in from_apis or any(version in cluster.served for version in api.versions):
-            continue
-        asking = [
-            one.key for one in autoscalers if api.is_used_by(one.spec.metrics) and not api.is_reported_in(one.status)
-        ]
-        if asking:
-            text = f"{api.group} is not served, but {_counted(asking)} scale on {api.description}; {api.provider}"
-            yield Finding(api.group, text, problem=True)
+def _has_tolerance(hpa: HorizontalPodAutoscaler) -> bool:
+    behavior = hpa.spec.behavior
+    return behavior is not None and (behavior.scale_up.tolerance, behavior.scale_down.tolerance) != (None, None)
 
 
-def _gates(autoscalers: Collection[HorizontalPodAutoscaler], gates: Gates) -> Iterable[Finding]:
-    """A field that the API server takes only behind its gate shows that the gate is on there."""
-    if not gates.scale_to_zero:
-        to_zero = [one.key for one in autoscalers if one.spec.replicas_min == 0]
-        if to_zero:
-            text = (
-                f"the gate is or was on in the API server ({_counted(to_zero)} with minReplicas 0) and is off here; "
-                "pass --feature-gates=HPAScaleToZero=true to scale them to zero and back"
-            )
-            yield Finding("HPAScaleToZero", text, problem=True)
-    if not gates.configurable_tolerance:
-        tolerant = [one.key for one in autoscalers if _sets_tolerance(one)]
-        if tolerant:
-            text = (
-                f"the gate is or was on in the API server ({_counted(tolerant)} with a tolerance of their own) and is "
-                "off here; pass --feature-gates=HPAConfigurableTolerance=true for these to count"
-            )
-            yield Finding("HPAConfigurableTolerance", text, problem=True)
-
-
-def _sets_tolerance(autoscaler: HorizontalPodAutoscaler) -> bool:
-    behavior = autoscaler.spec.behavior
-    rules = () if behavior is None else (behavior.scale_up, behavior.scale_down)
-    return any(direction.tolerance is not None for direction in rules)
-
-
-def _paused(autoscalers: Collection[HorizontalPodAutoscaler]) -> Iterable[Finding]:
-    """§26: up to 1.35 these were scaled up from zero, without a mark in their status."""
-    paused = [one.key for one in autoscalers if _parked_at_zero(one)]
-    if paused:
-        text = (
-            f"{_counted(paused)} with minReplicas 0 whose targets are at zero without the condition ScaledToZero: such "
-            "ones are paused since Kubernetes 1.36, although earlier versions scaled them up; "
-            "`kubectl scale --replicas=1` on a target wakes it"
-        )
-        yield Finding("paused-at-zero", text, problem=True)
-
-
-def _parked_at_zero(autoscaler: HorizontalPodAutoscaler) -> bool:
-    if autoscaler.spec.replicas_min != 0:
+def _is_paused_at_zero(hpa: HorizontalPodAutoscaler) -> bool:
+    status = hpa.status
+    if not status.conditions or not hpa.spec.replicas_min == status.replicas_current == status.replicas_desired == 0:
         return False
-    status = autoscaler.status
-    mark = status.condition(conditions.SCALED_TO_ZERO)
-    marked = mark is not None and mark.status == "True"
-    at_zero = status.replicas_current == status.replicas_desired == 0 and bool(status.conditions)
-    return at_zero and not marked
+    condition = status.condition(SCALED_TO_ZERO)
+    return condition is None or condition.status != "True"
 
 
-def _counted(keys: list[str]) -> str:
-    shown = ", ".join(sorted(keys)[:_NAMED])
-    more = f" and {len(keys) - _NAMED} more" if len(keys) > _NAMED else ""
-    return f"{len(keys)} HPA{'s' if len(keys) > 1 else ''} ({shown}{more})"
+def _summarize(keys: list[str]) -> str:
+    examples = ", ".join(sorted(keys)[:_EXAMPLES_MAX])
+    more = f" and {len(keys) - _EXAMPLES_MAX} more" if len(keys) > _EXAMPLES_MAX else ""
+    return f"{len(keys)} HPA{'s' if len(keys) > 1 else ''} ({examples}{more})"

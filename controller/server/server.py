@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry
 
 from controller.kube.rest.client import RestClient
 from controller.kube.reviews import DelegatingAuthorizer
-from controller.server.auth import ServingCertificate, guarded
+from controller.server.auth import ServingCertificate, require_authorization
 from controller.server.listener import Check, Listener, health_route
 from controller.server.routes.metrics import metrics_route
 
@@ -57,7 +57,7 @@ class Server:
         metrics, tls = metrics_route(registry), None
         if self._certificate is not None:
             reviews = DelegatingAuthorizer(client, asyncio.get_running_loop().time)
-            metrics, tls = guarded(metrics, reviews.authorize), self._certificate.context
+            metrics, tls = require_authorization(metrics, reviews.authorize), self._certificate.context
         livez = health_route({"ping": lambda: None})
         readyz = health_route({"caches": ready}, lambda: [line for reporter in reporters for line in reporter.lines()])
         probes = {"/healthz": livez, "/livez": livez, "/readyz": readyz}

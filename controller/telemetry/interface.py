@@ -1,4 +1,4 @@
-"""Time, leadership and instruments."""
+"""The metrics interface of informers and the reconciler."""
 
 from typing import Protocol
 
@@ -6,22 +6,22 @@ from controller.api.outcome import Action, Cause
 
 
 class Monitor(Protocol):
-    """The numbers we publish, as observations; none of these raises or blocks."""
+    """Receiver of measurements, like upstream's `monitor.Monitor`. Its methods never raise or block."""
 
     def reconciled(self, action: Action, cause: Cause, duration_s: float) -> None:
-        """One sync that reached §4 has ended (§17.3)."""
+        """Record the result and duration of a sync."""
         ...
 
     def metric_computed(self, action: Action, cause: Cause, metric_type: str, duration_s: float) -> None:
-        """One metric was evaluated (§17.4)."""
+        """Record the result and duration of evaluating one metric."""
         ...
 
     def replicas_desired(self, namespace: str, name: str, replicas: int) -> None:
-        """§17.5."""
+        """Record the desired replica count of an HPA."""
         ...
 
     def autoscalers_counted(self, change: int) -> None:
-        """An HPA was added (1) or deleted (-1) (§3.6, §3.8)."""
+        """Add `change` to the number of HPAs: 1 for a new HPA, -1 for a deleted one."""
         ...
 
     def sync_started(self, lag_s: float) -> None:
@@ -33,9 +33,9 @@ class Monitor(Protocol):
         ...
 
     def sync_postponed(self, reason: str) -> None:
-        """A due sync was not decided; the reason is one of a few words."""
+        """Count a sync that was requeued without a decision. `reason` becomes a label value."""
         ...
 
     def watch_restarted(self, resource: str, reason: str) -> None:
-        """A watch ended abnormally or its resource was listed anew."""
+        """Count a watch that ended abnormally or needed a relist."""
         ...

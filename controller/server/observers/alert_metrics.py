@@ -1,7 +1,6 @@
-"""What alerts need to know of single HPAs: which of them cannot scale, or want more than they may have, or waver.
+"""Per-HPA metrics for the chart's alerts.
 
-Only HPAs with a trouble have series, so that thousands of healthy ones cost a scrape nothing. All of it is known to the
-instance that syncs the HPA and to nobody else, so kube-state-metrics is not needed.
+To limit cardinality, the gauges have series only for HPAs with a problem.
 """
 
 from collections.abc import Iterable
@@ -20,28 +19,28 @@ from controller.telemetry.monitor import OURS
 from controller.util.timestamps import NANOSECONDS
 
 STALE_S: Final = 120.0
-"""Metrics younger than this are as they should be: metrics-server itself looks every 15 to 60 s."""
+"""Sample age above which a metric is reported as stale. metrics-server scrapes every 15 to 60 s."""
 
 _TOO_MANY: Final = "TooManyReplicas"
-_ASKED: Final = (Path.METRICS, Path.UNDECIDED)
-"""Where metrics ask for replicas, or did until one of them failed."""
+_METRIC_PATHS: Final = (Path.METRICS, Path.UNDECIDED)
+"""The decision paths that evaluate metrics, successfully or not."""
 
 _LABELS: Final = ("namespace", "hpa_name")
 
 
-class _Trouble(msgspec.Struct, gc=False):
-    """What the last sync of an HPA has shown."""
+class _Problems(msgspec.Struct, gc=False):
+    """The problems seen in an HPA's last sync. `inactive` is the type and reason of a False condition."""
 
     inactive: tuple[str, str] | None
     held_at_max: bool
     age_s: float | None
 
 
-_NOT_UNDERSTOOD: Final = _Trouble((ABLE_TO_SCALE, "NotUnderstood"), held_at_max=False, age_s=None)
+_UNDECODABLE: Final = _Problems((ABLE_TO_SCALE, "NotUnderstood"), held_at_max=False, age_s=None)
 
 
 class _Rescales(msgspec.Struct, gc=False):
-    """How often an HPA was scaled; `reversals` counts those in the other direction than the one before."""
+    """Scale operations of one HPA. `reversals` counts changes of direction."""
 
     up: int = 0
     down: int = 0
@@ -50,33 +49,33 @@ class _Rescales(msgspec.Struct, gc=False):
 
 
 class AlertMetrics:
-    """Observes syncs, and the cache of HPAs for those that are gone."""
+    """Sync observer and HPA event handler that tracks inactive, limited, stale and flapping HPAs."""
 
     def __init__(self) -> None:
-        self._last: dict[str, _Trouble] = {}
+        self._last: dict[str, _Problems] = {}
         self._rescales: dict[str, _Rescales] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
-        """See ports.SyncObserver."""
+        """Update the state of the synced HPA."""
         key = sync.autoscaler.key
-        trouble = _Trouble(_inactive(sync), _held_at_max(sync), _age_s(sync))
-        if trouble.inactive is None and not trouble.held_at_max and trouble.age_s is None:
+        problems = _Problems(_find_false_condition(sync), _is_limited_by_max(sync), _stale_age_s(sync))
+        if problems.inactive is None and not problems.held_at_max and problems.age_s is None:
             self._last.pop(key, None)
         else:
-            self._last[key] = trouble
+            self._last[key] = problems
         replicas, scaled_to = sync.decision.replicas, sync.result.scaled_to
         if scaled_to is not None and replicas is not None:
-            self._rescaled(key, up=scaled_to > replicas)
+            self._count_rescale(key, up=scaled_to > replicas)
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """See cache.Observer: what is known of an HPA goes with it, and one that is not understood is not synced."""
+        """Drop the state of a deleted HPA, and mark an undecodable HPA as inactive."""
         if old is not None and not old.same_uid(new):
             self._last.pop(old.key, None)
             self._rescales.pop(old.key, None)
         if new is not None and new.problem is not None:
-            self._last[new.key] = _NOT_UNDERSTOOD
+            self._last[new.key] = _UNDECODABLE
 
-    def _rescaled(self, key: str, *, up: bool) -> None:
+    def _count_rescale(self, key: str, *, up: bool) -> None:
         rescales = self._rescales.setdefault(key, _Rescales())
         if up:
             rescales.up += 1
@@ -86,50 +85,52 @@ class AlertMetrics:
             rescales.reversals += 1
         rescales.last_up = up
 
-    def families(self, *, syncing: bool) -> Iterable[Metric]:
-        """All of it as metrics; states only while `syncing`, since another instance knows better otherwise."""
+    def collect(self, *, syncing: bool) -> Iterable[Metric]:
+        """Yield the metrics. On a standby (`syncing` is False), the gauges would be stale and have no series."""
         last = list(self._last.items()) if syncing else []
-        inactive: Samples = [((*_named(key), *one.inactive), 1.0) for key, one in last if one.inactive is not None]
+        inactive: Samples = [
+            ((*_split_key(key), *state.inactive), 1.0) for key, state in last if state.inactive is not None
+        ]
         yield gauge(
             f"{OURS}_inactive",
-            "1 for each HPA that cannot scale; the condition that is false, and its reason, are labels.",
+            "1 for each HPA whose AbleToScale or ScalingActive condition is False.",
             inactive,
             (*_LABELS, "condition", "reason"),
         )
-        held: Samples = [(_named(key), 1.0) for key, one in last if one.held_at_max]
+        held: Samples = [(_split_key(key), 1.0) for key, state in last if state.held_at_max]
         yield gauge(
             f"{OURS}_held_at_max",
-            "1 for each HPA whose metrics ask for more than its maximum, which is above its minimum.",
+            "1 for each HPA whose recommendation exceeds maxReplicas, unless minReplicas equals maxReplicas.",
             held,
             _LABELS,
         )
-        ages: Samples = [(_named(key), one.age_s) for key, one in last if one.age_s is not None]
+        ages: Samples = [(_split_key(key), state.age_s) for key, state in last if state.age_s is not None]
         yield gauge(
             f"{OURS}_stale_metric_age_seconds",
-            f"Age of the oldest metric of each HPA that was last decided on one older than {STALE_S:g} s.",
+            f"Age of an HPA's stalest metric, if above {STALE_S:g} seconds.",
             ages,
             _LABELS,
         )
         rescales = list(self._rescales.items())
-        directed = [((*_named(key), "up"), float(one.up)) for key, one in rescales]
-        directed += [((*_named(key), "down"), float(one.down)) for key, one in rescales]
-        yield counter(f"{OURS}_rescales", "Times that an HPA was scaled.", directed, (*_LABELS, "direction"))
-        reversals: Samples = [(_named(key), float(one.reversals)) for key, one in rescales]
+        by_direction = [((*_split_key(key), "up"), float(state.up)) for key, state in rescales]
+        by_direction += [((*_split_key(key), "down"), float(state.down)) for key, state in rescales]
+        yield counter(f"{OURS}_rescales", "Scale operations per HPA.", by_direction, (*_LABELS, "direction"))
+        reversals: Samples = [(_split_key(key), float(state.reversals)) for key, state in rescales]
         yield counter(
             f"{OURS}_reversals",
-            "Times that an HPA was scaled in the other direction than the time before.",
+            "Changes of scaling direction per HPA.",
             reversals,
             _LABELS,
         )
 
 
-def _named(key: str) -> tuple[str, str]:
+def _split_key(key: str) -> tuple[str, str]:
     namespace, _, name = key.partition("/")
     return namespace, name
 
 
-def _inactive(sync: SyncRecord) -> tuple[str, str] | None:
-    """The condition that keeps the HPA from scaling, and its reason."""
+def _find_false_condition(sync: SyncRecord) -> tuple[str, str] | None:
+    """Return the type and reason of the condition that prevents scaling, if any."""
     for kind in (ABLE_TO_SCALE, SCALING_ACTIVE):
         condition = sync.result.status.condition(kind)
         if condition is not None and condition.status == "False":
@@ -137,9 +138,9 @@ def _inactive(sync: SyncRecord) -> tuple[str, str] | None:
     return None
 
 
-def _held_at_max(sync: SyncRecord) -> bool:
-    if sync.decision.path not in _ASKED:
-        return False  # the condition is that of an earlier sync, and nothing asks for more now
+def _is_limited_by_max(sync: SyncRecord) -> bool:
+    if sync.decision.path not in _METRIC_PATHS:
+        return False  # ScalingLimited is left over from an earlier sync.
     spec = sync.autoscaler.spec
     limited = sync.result.status.condition(SCALING_LIMITED)
     if limited is None or limited.status != "True" or limited.reason != _TOO_MANY:
@@ -147,8 +148,8 @@ def _held_at_max(sync: SyncRecord) -> bool:
     return spec.replicas_max > (1 if spec.replicas_min is None else spec.replicas_min)
 
 
-def _age_s(sync: SyncRecord) -> float | None:
-    """The age of the oldest of the metrics, each as old as its newest sample; None if that is nothing to tell of."""
+def _stale_age_s(sync: SyncRecord) -> float | None:
+    """Return the age of the stalest metric, measured by its newest sample, or None if no metric is stale."""
     newest = [max(times) for times, _ in map(known_sample_times, sync.observation.readings) if times]
     if not newest:
         return None

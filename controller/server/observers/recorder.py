@@ -1,79 +1,64 @@
-"""Syncs on their way into recordings: handed over by the loop, encoded and written by a thread (`--record`)."""
+"""Recording of all syncs to disk (`--record`). A thread does the encoding and writing."""
 
 import secrets
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
+from itertools import groupby
 from typing import Final
 
+import msgspec
 import structlog
+from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncRecord
 from controller.analysis.recording import format_v2
 from controller.analysis.recording.flags import RecordSettings
 from controller.analysis.recording.segments import SegmentWriter
 from controller.api.spec import Settings
+from controller.telemetry.families import counter
 from controller.util.files import describe_error
 from controller.util.timestamps import NANOSECONDS, Now
 from controller.util.version import PROGRAM, __version__
 
 PENDING_MAX: Final = 5_000
-"""How many syncs may wait for the disk, at most: what they hold is memory."""
+"""Limit on syncs waiting to be written. Further syncs are dropped."""
 
 BATCH_MAX: Final = 250
-BATCH_S: Final = 1.0
-COMPLAIN_S: Final = 60.0
-STOP_S: Final = 5.0
-WRITER: Final = f"{PROGRAM} {__version__}"
+FLUSH_INTERVAL_S: Final = 1.0
+WARNING_INTERVAL_S: Final = 60.0
+STOP_TIMEOUT_S: Final = 5.0
 
 _log = structlog.get_logger(__name__)
 
 
 class NotRecordableError(Exception):
-    """The folder cannot take recordings; the message names it and says why."""
+    """The recording directory is not writable."""
 
 
-class Source:
-    """What the lines of one recording have in common: the controller's settings, and when it began."""
+class RecordingEncoder(msgspec.Struct, frozen=True):
+    """Encoder for the JSON lines of a recording. Sync times are relative to `start`; `run` identifies the process."""
 
-    def __init__(self, settings: Settings, period_s: float, began: Now) -> None:
-        self._settings = settings
-        self._period_s = period_s
-        self._began = began
-        self.run = secrets.token_hex(4)
+    sync_period_s: float
+    start: Now
+    run: str = msgspec.field(default_factory=lambda: secrets.token_hex(4))
 
-    def since(self, began: Now) -> "Source":
-        """The same controller, of which is told from that moment on."""
-        later = Source(self._settings, self._period_s, began)
-        later.run = self.run
-        return later
-
-    @property
-    def stem(self) -> str:
-        """The beginning of a file's name: when the run began, in UTC, and which one it was."""
-        at = datetime.fromtimestamp(self._began.wall_ns / NANOSECONDS, UTC)
-        return f"hpa-{at:%Y%m%dT%H%M%SZ}-{self.run}"
-
-    def header(self, part: int = 1, hpa: str = "") -> bytes:
-        """The first line of a file."""
+    def encode_header(self, settings: Settings, part: int = 1, hpa: str = "") -> bytes:
+        """Return the first line of a file. `hpa` is the key of the only recorded HPA, or empty for all HPAs."""
         return format_v2.encode_header(
-            program=WRITER,
-            began=self._began,
-            settings=self._settings,
-            sync_period_ns=round(self._period_s * NANOSECONDS),
+            program=f"{PROGRAM} {__version__}",
+            began=self.start,
+            settings=settings,
+            sync_period_ns=round(self.sync_period_s * NANOSECONDS),
             run=self.run,
             part=part,
             hpa=hpa,
         )
 
-    def line(self, sync: SyncRecord) -> bytes:
-        """A sync's line.
-
-        Raises:
-            ValueError: a text in it is not Unicode.
-        """
+    def encode_sync(self, sync: SyncRecord) -> bytes:
+        """Return the line for a sync. Raises ValueError if a string is not valid Unicode."""
         return format_v2.encode_tick(
             key=sync.autoscaler.key,
             spec=sync.autoscaler.spec,
@@ -84,104 +69,121 @@ class Source:
             write=sync.write,
             result=sync.result,
             concluded=sync.concluded,
-            began=self._began,
+            began=self.start,
             blocked="" if sync.blocked is None else sync.blocked.reason,
             restored=sync.restored,
         )
 
 
 class Recorder:
-    """An observer of the reconciler that writes every sync down; it takes none of the loop's time but for a handover.
+    """Sync observer that writes rotating files. It drops syncs rather than block the event loop.
 
     Attributes:
-        dropped: syncs that were not written, by reason: `disk`, `behind` (the disk is slow), `encoding` (no Unicode).
-        written: syncs that were.
+        dropped: Number of dropped syncs by reason: `disk` (write error), `behind` (queue full) or `encoding`.
+        written: Number of recorded syncs.
     """
 
     def __init__(
-        self, settings: RecordSettings, source: Source, *, time_s: Callable[[], float] = time.monotonic
+        self, options: RecordSettings, encoder: RecordingEncoder, *, time_s: Callable[[], float] = time.monotonic
     ) -> None:
-        """`time_s`: of the machine, whatever the loop's time is: it spaces out complaints."""
-        self._folder = settings.directory
-        self._source = source
+        self._directory = options.directory
+        self._encoder = encoder
+        self._settings = Settings()
+        start = datetime.fromtimestamp(encoder.start.wall_ns / NANOSECONDS, UTC)
         self._segments = SegmentWriter(
-            settings.directory, source.stem, header=source.header, bytes_max=settings.bytes_max
+            options.directory,
+            f"hpa-{start:%Y%m%dT%H%M%SZ}-{encoder.run}",
+            header=lambda part: encoder.encode_header(self._settings, part),
+            bytes_max=options.bytes_max,
         )
         self._time_s = time_s
         self._pending: deque[SyncRecord] = deque()
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._work, name="recorder", daemon=True)
-        self._complained_s: dict[str, float] = {}
+        self._thread = threading.Thread(target=self._run, name="recorder", daemon=True)
+        self._last_warning_s: dict[str, float] = {}
         self.dropped: Counter[str] = Counter(disk=0, behind=0, encoding=0)
         self.written = 0
 
-    @property
-    def bytes_written(self) -> int:
-        """Compressed, since the start."""
-        return self._segments.bytes_written
-
-    def start(self) -> None:
-        """Begin the first file, and write from now on.
+    def start(self, settings: Settings) -> None:
+        """Open the first file, with `settings` in its header, and start the writer thread.
 
         Raises:
-            NotRecordableError: the folder cannot be written to.
+            NotRecordableError: The directory is not writable.
         """
+        self._settings = settings
         try:
             self._segments.open()
         except OSError as error:
-            reason = "not a folder" if isinstance(error, FileExistsError) else describe_error(error)
-            raise NotRecordableError(f"--record: cannot write to {self._folder}: {reason}") from error
+            reason = "not a directory" if isinstance(error, FileExistsError) else describe_error(error)
+            raise NotRecordableError(f"--record: cannot write to {self._directory}: {reason}") from error
         _log.info("recording", file=str(self._segments.path))
         self._thread.start()
 
     def __call__(self, sync: SyncRecord) -> None:
-        """See ports.SyncObserver."""
-        if len(self._pending) >= PENDING_MAX:
+        """Queue a sync for the writer thread."""
+        if len(self._pending) < PENDING_MAX:
+            self._pending.append(sync)
+        else:
             self._drop("behind", 1, "the disk is too slow")
-            return
-        self._pending.append(sync)
 
     def stop(self) -> None:
-        """Write what is waiting and end the file; returns after five seconds at most, with a disk that hangs."""
-        if not self._thread.is_alive():
-            return
+        """Write the queued syncs and close the file, blocking for at most `STOP_TIMEOUT_S`."""
         self._stopping.set()
-        self._thread.join(STOP_S)
+        self._thread.join(STOP_TIMEOUT_S)
         if self._thread.is_alive():
-            _log.warning("the end of the recording may be missing: the disk does not answer", folder=str(self._folder))
+            _log.warning("timed out flushing the recording; it may be incomplete", directory=str(self._directory))
 
-    def _work(self) -> None:
-        while not self._stopping.wait(BATCH_S):
-            self._write_pending()
-        self._write_pending()
+    def collect(self) -> Iterable[Metric]:
+        """Yield the recording metrics."""
+        dropped = [((reason,), count) for reason, count in self.dropped.items()]
+        yield counter("hpa_controller_recording_dropped", "Syncs that were not recorded.", dropped, ("reason",))
+        yield counter("hpa_controller_recording_written", "Syncs that were recorded.", [((), self.written)])
+        yield counter(
+            "hpa_controller_recording_bytes", "Compressed bytes recorded.", [((), self._segments.bytes_written)]
+        )
+
+    def _run(self) -> None:
+        while not self._stopping.wait(FLUSH_INTERVAL_S):
+            self._flush()
+        self._flush()
+        self._close_file()
+
+    def _flush(self) -> None:
+        while self._pending:
+            batch = [self._pending.popleft() for _ in range(min(len(self._pending), BATCH_MAX))]
+            for settings, syncs in groupby(batch, lambda sync: sync.settings):
+                if settings != self._settings:
+                    # A cluster upgrade changed the feature gates. Replay reads them from the file's header.
+                    self._close_file()
+                    self._settings = settings
+                self._write(syncs)
+
+    def _write(self, syncs: Iterable[SyncRecord]) -> None:
+        lines = []
+        for sync in syncs:
+            try:
+                lines.append(self._encoder.encode_sync(sync))
+            except Exception as error:  # noqa: BLE001 - one bad sync must not stop the recording
+                self._drop("encoding", 1, f"{sync.autoscaler.key}: {error}")
+            time.sleep(0)  # Release the GIL for the event loop.
+        try:
+            self._segments.append(lines)
+            self.written += len(lines)
+        except OSError as error:
+            self._drop("disk", len(lines), describe_error(error))
+
+    def _close_file(self) -> None:
         try:
             self._segments.close()
         except OSError as error:
             self._drop("disk", 0, describe_error(error))
 
-    def _write_pending(self) -> None:
-        while self._pending:
-            batch: list[bytes] = []
-            while self._pending and len(batch) < BATCH_MAX:
-                sync = self._pending.popleft()
-                try:
-                    batch.append(self._source.line(sync))
-                except Exception as error:  # noqa: BLE001 - one sync must not end the recording of all others
-                    self._drop("encoding", 1, f"{sync.autoscaler.key}: {error}")
-                # The loop waits for the interpreter's lock: let it have it after every line.
-                time.sleep(0)
-            try:
-                self._segments.append(batch)
-                self.written += len(batch)
-            except OSError as error:
-                self._drop("disk", len(batch), describe_error(error))
-
     def _drop(self, reason: str, count: int, error: str) -> None:
-        """Count what is lost, and say so once in a while."""
+        """Count dropped syncs, and log at most one warning per reason and minute."""
         self.dropped[reason] += count
         now_s = self._time_s()
-        if now_s - self._complained_s.get(reason, -COMPLAIN_S) >= COMPLAIN_S:
-            self._complained_s[reason] = now_s
+        if now_s - self._last_warning_s.get(reason, -WARNING_INTERVAL_S) >= WARNING_INTERVAL_S:
+            self._last_warning_s[reason] = now_s
             _log.warning(
-                "syncs are not recorded", folder=str(self._folder), error=error.lower(), dropped=self.dropped[reason]
+                "failed to record syncs", directory=str(self._directory), error=error, dropped=self.dropped[reason]
             )

@@ -1,4 +1,4 @@
-"""What ours would have decided, held against every decision of another controller that an HPA's status tells of."""
+"""Comparison of another controller's status writes with this controller's decisions."""
 
 from collections import Counter, deque
 from typing import Final
@@ -19,40 +19,41 @@ from controller.analysis.compare import (
 )
 from controller.analysis.recording.timeline import format_reasons
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import Autoscaler, Settings
+from controller.api.spec import Autoscaler
 from controller.api.status import Status
 from controller.util.timestamps import NANOSECONDS
 
-REMEMBERED: Final = 200
-"""How many differences are kept for those who ask."""
+DISAGREEMENTS_MAX: Final = 200
+"""Number of disagreements kept for `/shadow`."""
 
 SYNCS_AFTER: Final = 2
-"""How many syncs after a foreign write may show what its writer saw: one at once, one at most a period later."""
+"""Number of syncs after a foreign write that may reproduce its inputs: one immediately, one a period later."""
 
-STILL_SYNCS: Final = 3
-"""For how many syncs nothing may have changed until a status that ours would write otherwise is a difference."""
+STABLE_SYNCS: Final = 3
+"""Number of syncs with unchanged inputs after which a missing status update counts as a disagreement."""
 
 _log = structlog.get_logger(__name__)
 
 
-class Difference(msgspec.Struct, frozen=True):
-    """A decision of another controller that ours would not have made; `at_ns` is wall time.
+class Disagreement(msgspec.Struct, frozen=True):
+    """A decision on which the two controllers differ.
 
-    `theirs` are its own words, from the conditions it wrote; `ours` is our decision in one sentence.
+    `at_ns` is wall-clock time. `theirs` joins the other controller's condition messages, and `ours` summarizes this
+    controller's reasons.
     """
 
     key: str
     manager: str
     at_ns: int
-    judgement: StatusComparison
+    comparison: StatusComparison
     theirs: str = ""
     ours: str = ""
 
 
 class _Pending(msgspec.Struct):
-    """A foreign write that has not been judged; `syncs` of ours have followed it.
+    """A foreign write awaiting comparison, and the number of `syncs` since it was seen.
 
-    `history` is what ours remembered before it adopted a rescale of this write, None if there was no sync before.
+    `history` is the history before the write's own scale event was added, or None if the HPA had not been synced.
     """
 
     write: ForeignWrite
@@ -61,166 +62,173 @@ class _Pending(msgspec.Struct):
     syncs: int = 0
 
 
-class _Known(msgspec.Struct):
-    """What is known of an HPA that is compared.
+class _State(msgspec.Struct):
+    """The comparison state of one HPA.
 
     Attributes:
-        uid: whose.
-        since_ns: since when all that happened to it is known; None: from its beginning.
-        last: the last sync.
-        still_ns: since when nothing has changed; `still_syncs` counts them.
-        told: whether a difference has been told since.
+        uid: The HPA's UID.
+        since_ns: Monotonic start of continuous observation, or None if the HPA was observed since its creation.
+        last: The latest sync.
+        stable_since_ns: Monotonic time at which the inputs or the stored status last changed.
+        stable_syncs: Number of syncs since then.
+        is_reported: Whether a missing status update was reported since then.
     """
 
     uid: str
     since_ns: int | None
     last: SyncRecord
-    still_ns: int
-    still_syncs: int = 0
-    told: bool = False
+    stable_since_ns: int
+    stable_syncs: int = 0
+    is_reported: bool = False
 
 
-class Shadow:
-    """Observes syncs, foreign writes and the cache of HPAs.
+class ShadowComparator:
+    """Compares each foreign status write with the read-only syncs just before and after it.
 
     Attributes:
-        counts: judgements so far, of all HPAs.
-        by_key: the same for each HPA.
-        latest: the last differences, oldest first.
+        counts: Number of comparisons by outcome.
+        by_key: The same counts per HPA.
+        latest: The most recent disagreements, oldest first.
     """
 
-    def __init__(self, settings: Settings, *, period_s: float) -> None:
-        self._settings = settings
+    def __init__(self, *, period_s: float) -> None:
         self._period_ns = round(period_s * NANOSECONDS)
-        self._known: dict[str, _Known] = {}
+        self._states: dict[str, _State] = {}
         self._pending: dict[str, _Pending] = {}
-        self._gone_ns: dict[str, int] = {}
-        self._heard = ("", 0)
+        self._deleted_ns: dict[str, int] = {}
+        self._last_write = ("", 0)
         self.counts: Counter[Kind] = Counter()
         self.by_key: dict[str, Counter[Kind]] = {}
-        self.latest: deque[Difference] = deque(maxlen=REMEMBERED)
+        self.latest: deque[Disagreement] = deque(maxlen=DISAGREEMENTS_MAX)
 
-    def wrote(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
-        """Hear of a foreign write; a company.WriteListener."""
+    def on_foreign_write(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
+        """Start comparing a foreign write, after finishing any pending comparison for the HPA."""
         key = autoscaler.key
-        self._heard = (write.manager, write.seen_ns)
-        earlier, known = self._pending.pop(key, None), self._known.get(key)
+        self._last_write = (write.manager, write.seen_ns)
+        earlier, state = self._pending.pop(key, None), self._states.get(key)
         if earlier is not None and earlier.candidates:
-            self._judge(key, earlier, final=True)
-        if known is None:
+            self._compare(key, earlier, final=True)
+        if state is None:
             self._pending[key] = _Pending(write, None, [])
         else:
-            before = self._candidate(known.last, known.last.history)
-            self._pending[key] = _Pending(write, known.last.result.history, [before])
+            before = self._build_candidate(state.last, state.last.history)
+            self._pending[key] = _Pending(write, state.last.result.history, [before])
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """See cache.Observer: what is known of an HPA goes with it."""
+        """Drop the state of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
-            known = self._known.get(old.key)
+            state = self._states.get(old.key)
             self._forget(old.key)
             self.by_key.pop(old.key, None)
-            if new is None and known is not None:
-                self._gone_ns[old.key] = known.last.now.monotonic_ns
+            if new is None and state is not None:
+                self._deleted_ns[old.key] = state.last.now.monotonic_ns
 
     def __call__(self, sync: SyncRecord) -> None:
-        """Hear of a sync; an observer of the reconciler."""
+        """Compare a sync with the pending foreign write. Syncs that were allowed to write are not compared."""
         key = sync.autoscaler.key
         if sync.blocked is None:
             self._forget(key)
             return
-        known = self._known.get(key)
-        if known is None or known.uid != sync.autoscaler.uid:
-            self._known[key] = _Known(sync.autoscaler.uid, self._beginning(sync), sync, sync.now.monotonic_ns)
+        state = self._states.get(key)
+        if state is None or state.uid != sync.autoscaler.uid:
+            self._states[key] = _State(
+                sync.autoscaler.uid, self._observation_start_ns(sync), sync, sync.now.monotonic_ns
+            )
         else:
-            self._stand(known, sync)
-            known.last = sync
+            self._check_missing_update(state, sync)
+            state.last = sync
         pending = self._pending.get(key)
         if pending is None:
             return
-        pending.candidates.append(self._candidate(sync, pending.history or sync.history))
+        pending.candidates.append(self._build_candidate(sync, pending.history or sync.history))
         pending.syncs += 1
-        if self._judge(key, pending, final=pending.syncs >= SYNCS_AFTER):
+        if self._compare(key, pending, final=pending.syncs >= SYNCS_AFTER):
             del self._pending[key]
 
-    def _beginning(self, sync: SyncRecord) -> int | None:
-        """Since when everything about a new HPA is known: None if nobody can have decided about it before."""
+    def _observation_start_ns(self, sync: SyncRecord) -> int | None:
+        """Return the time from which an HPA's history is known, or None if it has no earlier history."""
         now_ns, horizon_ns = sync.now.monotonic_ns, 2 * self._period_ns
-        self._gone_ns = {key: at_ns for key, at_ns in self._gone_ns.items() if now_ns - at_ns < horizon_ns}
-        # One that is made anew at once inherits what the other controller remembers of its name.
-        fresh = not sync.autoscaler.status.conditions and sync.autoscaler.key not in self._gone_ns
-        return None if fresh else now_ns
+        self._deleted_ns = {key: at_ns for key, at_ns in self._deleted_ns.items() if now_ns - at_ns < horizon_ns}
+        # Upstream keys its history by name, so a quickly recreated HPA inherits the old history.
+        is_new = not sync.autoscaler.status.conditions and sync.autoscaler.key not in self._deleted_ns
+        return None if is_new else now_ns
 
-    def _stand(self, known: _Known, sync: SyncRecord) -> None:
-        """Notice a status that stays although ours would have written another one, on inputs that stay, too."""
-        before = self._candidate(known.last, known.last.history)
-        now = self._candidate(sync, sync.history)
+    def _check_missing_update(self, state: _State, sync: SyncRecord) -> None:
+        """Report a status that the other controller leaves outdated although it is active and the inputs are stable."""
+        before = self._build_candidate(state.last, state.last.history)
+        now = self._build_candidate(sync, sync.history)
         fields = diff_statuses(sync.autoscaler.status, sync.result.status)
-        if not fields or sync.autoscaler.status != known.last.autoscaler.status or not have_same_inputs(before, now):
-            known.still_ns, known.still_syncs, known.told = sync.now.monotonic_ns, 0, False
+        if not fields or sync.autoscaler.status != state.last.autoscaler.status or not have_same_inputs(before, now):
+            state.stable_since_ns, state.stable_syncs, state.is_reported = sync.now.monotonic_ns, 0, False
             return
-        known.still_syncs += 1
-        manager, heard_ns = self._heard
-        at_work = heard_ns - known.still_ns > 2 * self._period_ns
-        if known.still_syncs >= STILL_SYNCS and at_work and not known.told and self._remembers(known, now):
-            known.told = True
-            judgement = StatusComparison(
-                "logic", "it leaves the status at that although nothing has changed for syncs", fields
+        state.stable_syncs += 1
+        manager, last_write_ns = self._last_write
+        is_active = last_write_ns - state.stable_since_ns > 2 * self._period_ns
+        if (
+            state.stable_syncs >= STABLE_SYNCS
+            and is_active
+            and not state.is_reported
+            and self._has_full_history(state, now)
+        ):
+            state.is_reported = True
+            comparison = StatusComparison(
+                "logic", "the other controller did not update the status although the inputs were stable", fields
             )
-            theirs, ours = _words(sync.autoscaler.status), format_reasons(sync.decision)
-            self._count(Difference(sync.autoscaler.key, manager, sync.now.wall_ns, judgement, theirs, ours))
+            theirs, ours = _join_messages(sync.autoscaler.status), format_reasons(sync.decision)
+            self._record(Disagreement(sync.autoscaler.key, manager, sync.now.wall_ns, comparison, theirs, ours))
 
-    def _remembers(self, known: _Known | None, candidate: Candidate) -> bool:
-        if known is None:
+    def _has_full_history(self, state: _State | None, candidate: Candidate) -> bool:
+        if state is None:
             return False
-        if known.since_ns is None:
+        if state.since_ns is None:
             return True
-        return candidate.now.monotonic_ns - known.since_ns >= lookback_ns(candidate.autoscaler)
+        return candidate.now.monotonic_ns - state.since_ns >= lookback_ns(candidate.autoscaler)
 
     def _forget(self, key: str) -> None:
-        self._known.pop(key, None)
+        self._states.pop(key, None)
         self._pending.pop(key, None)
 
-    def _candidate(self, sync: SyncRecord, history: History) -> Candidate:
-        watched = sync.autoscaler
-        autoscaler = Autoscaler(watched.namespace, watched.name, watched.spec, self._settings)
+    def _build_candidate(self, sync: SyncRecord, history: History) -> Candidate:
+        hpa = sync.autoscaler
+        autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, sync.settings, hpa.generation)
         return Candidate(autoscaler, sync.observation, history, sync.now)
 
-    def _judge(self, key: str, pending: _Pending, *, final: bool) -> bool:
-        """Judge a write; False if the next sync may still show what its writer saw."""
-        write, known = pending.write, self._known.get(key)
-        judgement = compare_status(
+    def _compare(self, key: str, pending: _Pending, *, final: bool) -> bool:
+        """Compare a write and record the outcome. Return False instead if it disagrees and `final` is False." """
+        write, state = pending.write, self._states.get(key)
+        comparison = compare_status(
             write.before,
             write.after,
             pending.candidates,
             slack_ns=self._period_ns,
-            has_full_history=self._remembers(known, pending.candidates[-1]),
+            has_full_history=self._has_full_history(state, pending.candidates[-1]),
             bracketed=pending.history is not None and len(pending.candidates) > 1,
         )
-        if judgement.kind != "agree" and not final:
+        if comparison.kind != "agree" and not final:
             return False
-        ours = "" if known is None else format_reasons(known.last.decision)
+        ours = "" if state is None else format_reasons(state.last.decision)
         at_ns = pending.candidates[-1].now.wall_ns
-        self._count(Difference(key, write.manager, at_ns, judgement, _words(write.after), ours))
+        self._record(Disagreement(key, write.manager, at_ns, comparison, _join_messages(write.after), ours))
         return True
 
-    def _count(self, found: Difference) -> None:
-        judgement = found.judgement
-        self.counts[judgement.kind] += 1
-        self.by_key.setdefault(found.key, Counter())[judgement.kind] += 1
-        if judgement.kind == "agree":
+    def _record(self, outcome: Disagreement) -> None:
+        comparison = outcome.comparison
+        self.counts[comparison.kind] += 1
+        self.by_key.setdefault(outcome.key, Counter())[comparison.kind] += 1
+        if comparison.kind == "agree":
             return
-        self.latest.append(found)
-        write = _log.warning if judgement.kind == "logic" else _log.info
+        self.latest.append(outcome)
+        write = _log.warning if comparison.kind == "logic" else _log.info
         write(
-            "another controller decided otherwise",
-            hpa=found.key,
-            writer=found.manager,
-            difference=judgement.kind,
-            because=judgement.reason,
-            theirs_and_ours={field.name: f"{field.theirs} / {field.ours}" for field in judgement.fields},
+            "decision differs from another controller",
+            hpa=outcome.key,
+            writer=outcome.manager,
+            difference=comparison.kind,
+            because=comparison.reason,
+            theirs_and_ours={field.name: f"{field.theirs} / {field.ours}" for field in comparison.fields},
         )
 
 
-def _words(status: Status) -> str:
-    """What a status says of itself."""
+def _join_messages(status: Status) -> str:
+    """Join the condition messages of a status."""
     return "; ".join(condition.message for condition in status.conditions if condition.message)

@@ -1,1 +1,1 @@
-"""TODO."""
+"""HTTP handlers, one module per endpoint."""

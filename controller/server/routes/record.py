@@ -1,135 +1,100 @@
-"""`/record/{namespace}/{name}`: new syncs of an HPA as they happen, as a recording; and the recorder's numbers."""
+"""`/record/{namespace}/{name}`: a live stream of an HPA's syncs in the recording format."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Final, NamedTuple
+from collections.abc import AsyncIterator, Callable
+from typing import Final
 
 import msgspec
 import structlog
 from aiohttp import web
-from prometheus_client.core import Metric
+from aiohttp.typedefs import Handler
 
 from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.response import ErrorResponse
-from controller.server.listener import UNREAD_MAX_S, taking
-from controller.server.observers.recorder import Recorder, Source
-from controller.telemetry.families import counter
-from controller.telemetry.monitor import OURS
+from controller.api.spec import Settings
+from controller.server.listener import WRITE_TIMEOUT_S, write_deadline
+from controller.server.observers.recorder import RecordingEncoder
+from controller.server.routes.common import error_response
 from controller.util.timestamps import Now
 
 PATH: Final = "/record/{namespace}/{name}"
-LISTENERS_MAX: Final = 100
+STREAMS_MAX: Final = 100
 PENDING_MAX: Final = 100
-"""How many syncs may wait for a listener; one that is slower is sent away rather than told half of the story."""
+"""Limit on syncs queued for one client. A slower client gets an error instead of a recording with gaps."""
 
-SILENCE_S: Final = 10.0
-"""A blank line is sent this often at least, so that a listener that is gone is noticed."""
-
-BLANK: Final = b"\n"
+HEARTBEAT_S: Final = 10.0
+"""Idle time after which a blank line is sent, to detect disconnected clients."""
 
 _log = structlog.get_logger(__name__)
 
 
-def families(recorder: Recorder | None) -> Iterable[Metric]:
-    """What has been recorded and what has not; nothing without `--record`."""
-    if recorder is None:
-        return
-    dropped = [((reason,), count) for reason, count in recorder.dropped.items()]
-    yield counter(f"{OURS}_recording_dropped", "Syncs that were not recorded.", dropped, ("reason",))
-    yield counter(f"{OURS}_recording_written", "Syncs that were recorded.", [((), recorder.written)])
-    yield counter(f"{OURS}_recording_bytes", "Bytes of recordings, compressed.", [((), recorder.bytes_written)])
-
-
-class _Listener(NamedTuple):
-    source: Source
-    queue: asyncio.Queue[bytes | None]
-
-
-class Broadcast:
-    """An observer of the reconciler that passes the syncs of single HPAs on to whoever listens to them."""
+class SyncBroadcaster:
+    """Sync observer that forwards each sync to the clients recording that HPA."""
 
     def __init__(
         self,
-        source: Source,
+        encoder: RecordingEncoder,
         now: Callable[[], Now],
+        get_settings: Callable[[], Settings],
         *,
-        silence_s: float = SILENCE_S,
-        unread_max_s: float = UNREAD_MAX_S,
+        heartbeat_s: float = HEARTBEAT_S,
+        write_timeout_s: float = WRITE_TIMEOUT_S,
     ) -> None:
-        """What each listener gets begins `now`, and is of this source.
-
-        `silence_s`: after so long without a sync a listener gets a blank line.
-
-        `unread_max_s`: one that takes nothing for so long is cut off.
-        """
-        self._source = source
+        self._encoder = encoder
         self._now = now
-        self._silence_s = silence_s
-        self._unread_max_s = unread_max_s
-        self._listeners: dict[str, list[_Listener]] = {}
+        self._get_settings = get_settings
+        self._heartbeat_s = heartbeat_s
+        self._write_timeout_s = write_timeout_s
+        self._subscriptions: dict[asyncio.Queue[SyncRecord | None], str] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
-        """See ports.SyncObserver; only an HPA that is listened to costs anything."""
-        for source, queue in self._listeners.get(sync.autoscaler.key, ()):
-            try:
-                line = source.line(sync)
-            except ValueError as error:
-                _log.warning("a sync could not be sent", hpa=sync.autoscaler.key, error=str(error))
-                return
-            if queue.qsize() < PENDING_MAX:
-                queue.put_nowait(line)
-            elif queue.qsize() == PENDING_MAX:
-                queue.put_nowait(None)
+        """Queue a sync for its subscribers. A None in the queue marks an overflow."""
+        for queue, key in self._subscriptions.items():
+            if key == sync.autoscaler.key and queue.qsize() <= PENDING_MAX:
+                queue.put_nowait(sync if queue.qsize() < PENDING_MAX else None)
 
-    def route(self, silence: Callable[[str], str]) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-        """The page: a header line, then a line per sync until the listener goes; blank lines in between.
+    def route(self, check_hpa: Callable[[str], str]) -> Handler:
+        """Build the handler. `check_hpa` returns why a key will not be synced, or an empty string."""
 
-        Where the page ends by itself its last line is a Refusal that says why. `silence` says why there will be no sync
-        of an HPA, empty if there will: then the page ends so, or is refused.
-        """
-
-        async def record(request: web.Request) -> web.StreamResponse:
+        async def handle(request: web.Request) -> web.StreamResponse:
             key = f"{request.match_info['namespace']}/{request.match_info['name']}"
-            if problem := silence(key):
-                return _refused(404, problem)
-            if sum(map(len, self._listeners.values())) >= LISTENERS_MAX:
-                return _refused(429, f"{LISTENERS_MAX} recordings are under way already")
-            listener = _Listener(self._source.since(self._now()), asyncio.Queue())
-            self._listeners.setdefault(key, []).append(listener)
+            if problem := check_hpa(key):
+                return error_response(404, problem)
+            if len(self._subscriptions) >= STREAMS_MAX:
+                return error_response(429, f"too many concurrent recordings (limit {STREAMS_MAX}); stop one and retry")
+            queue: asyncio.Queue[SyncRecord | None] = asyncio.Queue()
+            self._subscriptions[queue] = key
             try:
-                answer = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
-                await answer.prepare(request)
-                await answer.write(listener.source.header(hpa=key))
-                async for line in self._lines(listener.queue, lambda: silence(key)):
-                    async with taking(request, self._unread_max_s):
-                        await answer.write(line)
+                response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
+                await response.prepare(request)
+                async for line in self._stream(key, queue, check_hpa):
+                    async with write_deadline(request, self._write_timeout_s):
+                        await response.write(line)
             finally:
-                # Its place and its lines are for others.
-                self._listeners[key].remove(listener)
-                if not self._listeners[key]:
-                    del self._listeners[key]
-            return answer
+                del self._subscriptions[queue]
+            return response
 
-        return record
+        return handle
 
-    async def _lines(self, queue: asyncio.Queue[bytes | None], silence: Callable[[], str]) -> AsyncIterator[bytes]:
-        """Lines as they come; at last, where there will be no more, why."""
-        ending = ""
-        while not ending:
-            line = await self._next(queue)
-            if line is None:
-                ending = f"{PENDING_MAX} syncs were waiting to be read"
-            elif line != BLANK or not (ending := silence()):
-                yield line
-        yield msgspec.json.encode(ErrorResponse(ending)) + b"\n"
-
-    async def _next(self, queue: asyncio.Queue[bytes | None]) -> bytes | None:
-        """The next line, None at the end; a blank one where there is none for long."""
-        try:
-            return await asyncio.wait_for(queue.get(), self._silence_s)
-        except TimeoutError:
-            return BLANK
-
-
-def _refused(status: int, problem: str) -> web.Response:
-    return web.json_response({"error": problem}, status=status)
+    async def _stream(
+        self, key: str, queue: asyncio.Queue[SyncRecord | None], check_hpa: Callable[[str], str]
+    ) -> AsyncIterator[bytes]:
+        """Yield the header, then syncs and heartbeats. If the stream cannot continue, end with an `ErrorResponse`."""
+        encoder, settings = msgspec.structs.replace(self._encoder, start=self._now()), self._get_settings()
+        yield encoder.encode_header(settings, hpa=key)
+        problem = ""
+        while not problem:
+            try:
+                sync = await asyncio.wait_for(queue.get(), self._heartbeat_s)
+                if sync is None:
+                    problem = f"the client fell {PENDING_MAX} syncs behind"
+                elif sync.settings.gates != settings.gates:
+                    problem = "the emulated Kubernetes version changed; start a new recording"
+                else:
+                    yield encoder.encode_sync(sync)
+            except TimeoutError:
+                if not (problem := check_hpa(key)):
+                    yield b"\n"
+            except ValueError as error:
+                _log.warning("failed to encode sync for a recording client", hpa=key, error=str(error))
+        yield msgspec.json.encode(ErrorResponse(problem)) + b"\n"

@@ -1,22 +1,20 @@
-"""What is known of other controllers at work: numbers, and `/shadow` as JSON."""
+"""`/shadow` and its Prometheus metrics: comparisons with other HPA controllers."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sized
-from typing import Final, Protocol, TypedDict
+from collections.abc import Iterable, Mapping, Sized
+from typing import Protocol
 
 import msgspec
 from aiohttp import web
+from aiohttp.typedefs import Handler
 from prometheus_client.core import Metric
 
 from controller.analysis.compare import Kind
 from controller.analysis.explain.shadow import ComparisonCounts, Difference, Differences, ShadowResponse
-from controller.server.observers.shadow import Difference as Found
-from controller.server.observers.shadow import Shadow
+from controller.server.observers.shadow import Disagreement, ShadowComparator
+from controller.server.routes.common import json_response
 from controller.telemetry.families import counter, gauge
-from controller.telemetry.monitor import OURS
 from controller.util.timestamps import format_rfc3339_ms
-
-_DIFFERENCES: Final[tuple[Kind, ...]] = ("input", "logic")
 
 
 class ForeignWriters(Protocol):
@@ -31,61 +29,60 @@ class ForeignWriters(Protocol):
         """The HPAs that a second hpa-controller installation also scales."""
 
 
-class _Counts(TypedDict):
-    comparisons: int
-    differences: Differences
+def shadow_route(comparator: ShadowComparator, writers: ForeignWriters) -> Handler:
+    """Build the handler, which returns total and per-HPA counts and the latest differences, oldest first."""
+
+    async def handle(_: web.Request) -> web.StreamResponse:
+        response = ShadowResponse(
+            comparisons=comparator.counts.total(),
+            differences=_count_differences(comparator.counts),
+            hpas=tuple(
+                ComparisonCounts(hpa=key, comparisons=counts.total(), differences=_count_differences(counts))
+                for key, counts in sorted(comparator.by_key.items())
+            ),
+            left_to_others=dict(writers.yielded),
+            latest=tuple(map(_serialize, comparator.latest)),
+        )
+        return json_response(msgspec.json.encode(response))
+
+    return handle
 
 
-def families(shadow: Shadow, company: ForeignWriters) -> Iterable[Metric]:
-    """How often other controllers decided as we would have, and how many HPAs are left to them."""
-    counts = shadow.counts
+def collect(comparator: ShadowComparator, writers: ForeignWriters) -> Iterable[Metric]:
+    """Yield the shadow comparison and foreign writer metrics."""
+    counts = comparator.counts
     yield counter(
-        f"{OURS}_shadow_comparisons",
-        "Decisions of other controllers that were compared with ours.",
-        [((), counts.total())],
+        "hpa_controller_shadow_comparisons", "Decisions compared with another controller.", [((), counts.total())]
     )
     yield counter(
-        f"{OURS}_shadow_differences",
-        "Decisions of other controllers that ours would not have made; input: it saw other data, logic: it did not.",
-        [((kind,), counts[kind]) for kind in _DIFFERENCES],
+        "hpa_controller_shadow_differences",
+        "Compared decisions that differed, on different data (class input) or on the same data (class logic).",
+        [(("input",), counts["input"]), (("logic",), counts["logic"])],
         ("class",),
     )
-    yield gauge(f"{OURS}_foreign_writers", "HPAs that are left to another controller.", [((), len(company.yielded))])
     yield gauge(
-        f"{OURS}_twin_writers",
-        "HPAs that another hpa-controller scales beside this one.",
-        [((), len(company.duplicates))],
+        "hpa_controller_foreign_writers",
+        "HPAs skipped because another controller updates them.",
+        [((), len(writers.yielded))],
+    )
+    yield gauge(
+        "hpa_controller_twin_writers", "HPAs also scaled by a second installation.", [((), len(writers.duplicates))]
     )
 
 
-def shadow_route(shadow: Shadow, company: ForeignWriters) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-    """The page: counts in all and per HPA, HPAs left to others, and the last differences, oldest first."""
-
-    async def page(_: web.Request) -> web.StreamResponse:
-        answer = ShadowResponse(
-            **_counts(shadow.counts),
-            hpas=tuple(ComparisonCounts(hpa=key, **_counts(counts)) for key, counts in sorted(shadow.by_key.items())),
-            left_to_others=dict(company.yielded),
-            latest=tuple(map(_told, shadow.latest)),
-        )
-        return web.Response(body=msgspec.json.encode(answer), content_type="application/json")
-
-    return page
+def _count_differences(counts: Counter[Kind]) -> Differences:
+    return Differences(counts["input"], counts["logic"])
 
 
-def _counts(counts: Counter[Kind]) -> _Counts:
-    return {"comparisons": counts.total(), "differences": Differences(counts["input"], counts["logic"])}
-
-
-def _told(difference: Found) -> Difference:
-    judgement = difference.judgement
+def _serialize(difference: Disagreement) -> Difference:
+    comparison = difference.comparison
     return Difference(
         hpa=difference.key,
         writer=difference.manager,
         time=format_rfc3339_ms(difference.at_ns),
-        because=judgement.reason,
-        kind=judgement.kind,
-        fields=judgement.fields,
+        because=comparison.reason,
+        kind=comparison.kind,
+        fields=comparison.fields,
         theirs=difference.theirs,
         ours=difference.ours,
     )

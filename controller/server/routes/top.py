@@ -1,47 +1,44 @@
-"""`/top`: a row for every HPA, from a summary that is kept of its last sync."""
+"""`/top`: one row per HPA, summarizing its last sync."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import Final
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 import msgspec
 from aiohttp import web
+from aiohttp.typedefs import Handler
+from msgspec.structs import replace
 
 from controller.algorithm.record import SyncRecord
-from controller.analysis.explain.response import ErrorResponse
-from controller.analysis.explain.top import PATH, Row, Summary, TopResponse, build_row, summarize
+from controller.analysis.explain.top import PATH, Summary, TopResponse, build_row, summarize
 from controller.api import selectors
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.selectors import Selector
-from controller.api.spec import DEFAULT_METRICS, Gates
-from controller.server.routes.explain import Standing
+from controller.api.spec import DEFAULT_METRICS, Settings
+from controller.server.routes.common import Availability, error_response, json_response
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.util.version import __version__
 
-__all__ = ["PATH", "Top", "top_route"]
-
-_JSON: Final = "application/json"
+__all__ = ["PATH", "SummaryStore", "top_route"]
 
 
-class _Labelled(msgspec.Struct):
+class _Metadata(msgspec.Struct):
     labels: dict[str, str] | None = None
 
 
-class Top:
-    """Keeps a summary of the last sync of every HPA: a few hundred bytes each. Observes syncs and the cache of HPAs."""
+class SummaryStore:
+    """Sync observer and HPA event handler that keeps a summary of each HPA's last sync."""
 
     def __init__(self) -> None:
         self._summaries: dict[str, Summary] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
-        """Remember a sync; an observer of the reconciler."""
-        key, watched = sync.autoscaler.key, sync.autoscaler
+        """Replace the summary of the synced HPA."""
+        key, hpa = sync.autoscaler.key, sync.autoscaler
         before = self._summaries.get(key)
         gap_s = 0.0 if before is None else (sync.now.wall_ns - before.at_ns) / NANOSECONDS
         self._summaries[key] = summarize(
             sync.observation,
-            watched.spec.metrics or DEFAULT_METRICS,
+            hpa.spec.metrics or DEFAULT_METRICS,
             sync.decision,
             sync.now,
             gap_s=gap_s,
@@ -50,73 +47,58 @@ class Top:
         )
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """See cache.Observer: what is known of an HPA goes with it."""
+        """Drop the summary of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
             self._summaries.pop(old.key, None)
 
-    def of(self, key: str) -> Summary | None:
-        """The summary of an HPA's last sync by namespace/name, None before there was one."""
+    def get(self, key: str) -> Summary | None:
+        """Return the summary for `namespace/name`, or None before the first sync."""
         return self._summaries.get(key)
 
 
 def top_route(
-    top: Top,
+    top: SummaryStore,
     autoscalers: Iterable[HorizontalPodAutoscaler],
-    standing: Standing,
+    availability: Availability,
     clock: Clock,
-    gates: Gates,
+    get_settings: Callable[[], Settings],
     from_apis: tuple[str, ...],
     period_s: float,
-    twins: Callable[[], Collection[str]],
-) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-    """The page; `?namespace=` and `?labelSelector=` choose, rows come in the order of the keys.
+    get_duplicates: Callable[[], Collection[str]],
+) -> Handler:
+    """Build the handler. `?namespace=` and `?labelSelector=` filter the rows, which are sorted by namespace and name.
 
-    `gates` and `from_apis` as in Rows; `twins` gives the keys of those that another hpa-controller scales, too.
-
-    Rows are made beside the loop: ten thousand take a tenth of a second.
+    `from_apis` lists the metric families read from Kubernetes APIs. `get_duplicates` returns the keys of HPAs that a
+    second installation also scales. Rows are built in a thread, one request at a time.
     """
-    busy = asyncio.Lock()
+    lock = asyncio.Lock()
 
-    def rows(
-        chosen: list[tuple[HorizontalPodAutoscaler, Summary | None]],
-        selector: Selector | None,
-        wall_ns: int,
-        shared: frozenset[str],
-    ) -> bytes:
-        found = [
-            _row(watched, summary, wall_ns, period_s, twin=watched.key in shared)
-            for watched, summary in chosen
-            if selector is None or selector.matches(_labels(watched))
-        ]
-        found.sort(key=lambda one: (one.namespace, one.name))
-        return msgspec.json.encode(TopResponse(tuple(found), __version__, standing.partial(), gates, from_apis))
-
-    async def page(request: web.Request) -> web.StreamResponse:
-        namespace, text = request.query.get("namespace", ""), request.query.get("labelSelector", "")
+    async def handle(request: web.Request) -> web.StreamResponse:
+        namespace, expression = request.query.get("namespace", ""), request.query.get("labelSelector", "")
         try:
-            selector = selectors.parse(text) if text else None
+            selector = selectors.parse(expression) if expression else None
         except selectors.SelectorError as error:
-            return web.Response(
-                status=400, body=msgspec.json.encode(ErrorResponse(f"labelSelector: {error}")), content_type=_JSON
-            )
-        chosen = [(one, top.of(one.key)) for one in autoscalers if not namespace or one.namespace == namespace]
-        async with busy:
-            body = await asyncio.to_thread(rows, chosen, selector, clock.now().wall_ns, frozenset(twins()))
-        return web.Response(body=body, content_type=_JSON)
+            return error_response(400, f"invalid labelSelector: {error}")
+        # Caches are not thread-safe, so take a snapshot on the event loop.
+        snapshot = [(hpa, top.get(hpa.key)) for hpa in autoscalers if namespace in ("", hpa.namespace)]
+        now_ns, duplicates, problem = clock.now().wall_ns, frozenset(get_duplicates()), availability.check_leader()
 
-    return page
+        def render() -> bytes:
+            rows = []
+            for hpa, summary in snapshot:
+                if selector is None or selector.matches(_decode_labels(hpa)):
+                    row = replace(
+                        build_row(hpa.namespace, hpa.name, summary, now_ns, period_s), twin=hpa.key in duplicates
+                    )
+                    rows.append(row if hpa.problem is None else replace(row, limited_by="error", error=hpa.problem))
+            rows.sort(key=lambda row: (row.namespace, row.name))
+            return msgspec.json.encode(TopResponse(tuple(rows), __version__, problem, get_settings().gates, from_apis))
+
+        async with lock:
+            return json_response(await asyncio.to_thread(render))
+
+    return handle
 
 
-def _row(
-    watched: HorizontalPodAutoscaler, summary: Summary | None, wall_ns: int, period_s: float, *, twin: bool
-) -> Row:
-    shown = build_row(watched.namespace, watched.name, summary, wall_ns, period_s)
-    if twin:
-        shown = msgspec.structs.replace(shown, twin=True)
-    if watched.problem is not None:
-        shown = msgspec.structs.replace(shown, limited_by="error", error=watched.problem)
-    return shown
-
-
-def _labels(watched: HorizontalPodAutoscaler) -> Mapping[str, str]:
-    return msgspec.json.decode(watched.metadata, type=_Labelled).labels or {}
+def _decode_labels(hpa: HorizontalPodAutoscaler) -> Mapping[str, str]:
+    return msgspec.json.decode(hpa.metadata, type=_Metadata).labels or {}

@@ -1,0 +1,64 @@
+"""Responses and availability messages shared by the introspection endpoints."""
+
+from collections.abc import Callable
+from typing import Protocol
+
+import msgspec
+from aiohttp import web
+
+from controller.analysis.explain.response import ErrorResponse
+from controller.api.objects import HorizontalPodAutoscaler
+
+
+class Election(Protocol):
+    """Read-only view of the leader election."""
+
+    @property
+    def leading(self) -> bool:
+        """Whether this instance is the leader."""
+
+    @property
+    def holder(self) -> str:
+        """The Lease's holder identity, or an empty string."""
+
+
+class Availability:
+    """Explains why this instance is not syncing HPAs. Each method returns an empty string if there is no problem."""
+
+    def __init__(
+        self, get_hpa: Callable[[str], HorizontalPodAutoscaler | None], election: Election | None, identity: str = ""
+    ) -> None:
+        """Take a cache lookup by key, the election (None if disabled), and this instance's holder identity."""
+        self._get_hpa = get_hpa
+        self._election = election
+        self._identity = identity
+
+    def check_leader(self) -> str:
+        """Return why this instance is not the leader."""
+        election = self._election
+        if election is None or election.leading:
+            return ""
+        if not election.holder:
+            return "no instance holds the Lease, so no HPAs are being synced"
+        if election.holder == self._identity:
+            return "this instance failed to renew its Lease and stopped syncing; check its connection to the API server"
+        return f"this instance is a standby; the leader is {election.holder}"
+
+    def check_hpa(self, key: str) -> str:
+        """Return why this instance will not sync the HPA `namespace/name`."""
+        hpa = self._get_hpa(key)
+        if hpa is None:
+            return f"HPA {key} not found"
+        if hpa.problem is not None:
+            return f"HPA {key} cannot be decoded: {hpa.problem}"
+        return self.check_leader()
+
+
+def json_response(body: bytes, status: int = 200) -> web.Response:
+    """Wrap encoded JSON in a response."""
+    return web.Response(status=status, body=body, content_type="application/json")
+
+
+def error_response(status: int, message: str) -> web.Response:
+    """Return a response with the body `{"error": message}`."""
+    return json_response(msgspec.json.encode(ErrorResponse(message)), status)
