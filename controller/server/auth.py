@@ -99,4 +99,4 @@ def require_authorization(handler: Handler, authorize: Authorize) -> Handler:
 
 def _reject(status: int, message: str) -> web.Response:
     headers = {"WWW-Authenticate": "Bearer"} if status == 401 else {}  # noqa: PLR2004 - unauthorized
-    return web.Response(status=status, message=f"{message}\n", headers=headers)
+    return web.Response(status=status, text=f"{message}\n", headers=headers)

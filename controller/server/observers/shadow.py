@@ -194,7 +194,7 @@ class ShadowComparator:
         return Candidate(autoscaler, sync.observation, history, sync.now)
 
     def _compare(self, key: str, pending: _Pending, *, final: bool) -> bool:
-        """Compare a write and record the outcome. Return False instead if it disagrees and `final` is False." """
+        """Compare a write and record the outcome. Return False instead if it disagrees and `final` is False."""
         write, state = pending.write, self._states.get(key)
         comparison = compare_status(
             write.before,
