@@ -1,4 +1,4 @@
-"""A visitor who asks for a page and reads nothing of it."""
+"""An HTTP client that sends a request and never reads the response."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -9,17 +9,17 @@ from controller.server.listener import UNREAD_MAX_S, Listener
 
 
 async def is_cut_off_unread(
-    page: Callable[[web.Request], Awaitable[web.StreamResponse]], unread_max_s: float = UNREAD_MAX_S
+    handler: Callable[[web.Request], Awaitable[web.StreamResponse]], unread_max_s: float = UNREAD_MAX_S
 ) -> bool:
-    """Whether the server ends the connection within half a minute."""
+    """Return whether the server closes the stalled connection within 30 seconds."""
     transports: list[asyncio.Transport] = []
 
-    async def visited(request: web.Request) -> web.StreamResponse:
+    async def capture_transport(request: web.Request) -> web.StreamResponse:
         assert request.transport is not None
         transports.append(request.transport)
-        return await page(request)
+        return await handler(request)
 
-    listener = Listener("127.0.0.1:0", {"/page": visited}, unread_max_s=unread_max_s)
+    listener = Listener("127.0.0.1:0", {"/page": capture_transport}, unread_max_s=unread_max_s)
     await listener.start()
     _, writer = await asyncio.open_connection("127.0.0.1", listener.port, limit=1024)
     try:

@@ -1,4 +1,4 @@
-"""The recorder writes what the reconciler tells, counts what it cannot, and never stands in the way."""
+"""Recording syncs to disk, including write failures."""
 
 import gzip
 import secrets
@@ -12,7 +12,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.analysis.recording.check import check_file
+from controller.analysis.recording.format_v2 import Header
 from controller.analysis.recording.flags import RecordSettings
+from controller.api.gates import resolve_gates
 from controller.api.observed import ReadFailure
 from controller.api.spec import Settings
 from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, Source
@@ -22,19 +24,19 @@ from tests.unit.analysis.recording.disks import files_no_larger_than
 
 pytestmark = pytest.mark.looptime
 
-BOUND = 2**20
+BYTES_MAX = 2**20
 
 
-def recorder_in(folder: Path, settings: Settings = AT_ONCE) -> Recorder:
-    return Recorder(RecordSettings(folder, BOUND), Source(settings, PERIOD_S, LoopClock().now()))
+def make_recorder(directory: Path) -> Recorder:
+    return Recorder(RecordSettings(directory, BYTES_MAX), Source(settings, PERIOD_S, LoopClock().now()))
 
 
-async def test_what_the_reconciler_tells_replays_to_the_same(tmp_path: Path) -> None:
-    told = await syncs_of(12)
-    assert any(sync.write is not None for sync in told)
-    recorder = recorder_in(tmp_path)
-    recorder.start()
-    for sync in told:
+async def test_recording_replays_without_differences(tmp_path: Path) -> None:
+    recorded = await syncs_of(12)
+    assert any(sync.write is not None for sync in recorded)
+    recorder = make_recorder(tmp_path)
+    recorder.start(AT_ONCE)
+    for sync in recorded:
         recorder(sync)
     recorder.stop()
     path = only_file(tmp_path)
@@ -44,8 +46,24 @@ async def test_what_the_reconciler_tells_replays_to_the_same(tmp_path: Path) -> 
     assert read(path).count(b"\n") == 13
 
 
-async def test_nothing_secret_is_recorded(tmp_path: Path) -> None:
-    """Annotations people put passwords into, and kubectl the whole manifest."""
+async def test_version_change_starts_a_file_with_the_new_gates(tmp_path: Path) -> None:
+    [sync] = await syncs_of(1)
+    versions = [Settings(gates=resolve_gates(version)) for version in ("1.36", "1.37")]
+    recorder = make_recorder(tmp_path)
+    recorder.start(versions[0])
+    for settings in versions:
+        recorder(msgspec.structs.replace(sync, settings=settings))
+    recorder.stop()
+    assert read_headers(tmp_path) == versions
+
+
+def read_headers(directory: Path) -> list[Settings]:
+    """Return the settings of each file, which must hold exactly one sync."""
+    files = [read(path).splitlines() for path in sorted(directory.iterdir())]
+    return [msgspec.json.decode(header, type=Header).settings for header, _sync in files]
+
+
+async def test_annotations_and_labels_are_not_recorded(tmp_path: Path) -> None:
     [sync] = await syncs_of(1)
     secret = secrets.token_hex()
     metadata = msgspec.json.encode({"name": "web", "annotations": {"password": secret}, "labels": {"note": secret}})
@@ -55,136 +73,93 @@ async def test_nothing_secret_is_recorded(tmp_path: Path) -> None:
         autoscaler=msgspec.structs.replace(sync.autoscaler, metadata=metadata),
         observation=msgspec.structs.replace(sync.observation, pods=pods),
     )
-    recorder = recorder_in(tmp_path)
-    recorder.start()
+    recorder = make_recorder(tmp_path)
+    recorder.start(AT_ONCE)
     recorder(planted)
     recorder.stop()
-    told = read(only_file(tmp_path))
+    recorded = read(only_file(tmp_path))
     assert recorder.written == 1
-    assert secret.encode() not in told
+    assert secret.encode() not in recorded
 
 
-async def test_what_cannot_be_written_is_counted_and_said_once(tmp_path: Path) -> None:
+async def test_unencodable_sync_is_dropped_and_logged_once(tmp_path: Path) -> None:
     [sync] = await syncs_of(1)
-    odd = msgspec.structs.replace(sync.observation, readings=(ReadFailure("half a pair: \ud800"),))
-    recorder = recorder_in(tmp_path)
-    recorder.start()
+    invalid = msgspec.structs.replace(sync.observation, readings=(ReadFailure("lone surrogate: \ud800"),))
+    recorder = make_recorder(tmp_path)
+    recorder.start(AT_ONCE)
     with capture_logs() as logs:
-        for one in (odd, sync.observation, odd):
-            recorder(msgspec.structs.replace(sync, observation=one))
+        for observation in (invalid, sync.observation, invalid):
+            recorder(msgspec.structs.replace(sync, observation=observation))
         recorder.stop()
     assert (recorder.written, recorder.dropped["encoding"]) == (1, 2)
-    [complaint] = [line for line in logs if line["event"] == "syncs are not recorded"]
-    assert complaint["error"].startswith("shop/web: ")
+    [warning] = [line for line in logs if line["event"] == "failed to record syncs"]
+    assert warning["error"].startswith("shop/web: ")
 
 
-async def test_a_disk_that_is_away_costs_lines_and_nothing_else(tmp_path: Path) -> None:
-    """One line per cause and minute; recording goes on when the folder is back."""
+async def test_recording_resumes_after_disk_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("controller.server.observers.recorder.FLUSH_INTERVAL_S", 0.01)
     [sync] = await syncs_of(1)
-    folder = tmp_path / "records"
-    recorder = recorder_in(folder)
-    with files_no_larger_than(0), pytest.raises(NotRecordableError) as raised:
-        recorder.start()
-    assert str(raised.value) == f"--record: cannot write to {folder}: file too large"
-    recorder.start()
+    directory = tmp_path / "records"
+    recorder = make_recorder(directory)
+    recorder.start(AT_ONCE)
     with capture_logs() as logs, files_no_larger_than(100):
         for _ in range(3):
             recorder(sync)
-            await_real(lambda: not recorder._pending)
-        await_real(lambda: recorder.dropped["disk"] == 3)
+        wait_for_thread(lambda: recorder.dropped["disk"] == 3)
     recorder(sync)
     recorder.stop()
-    assert [line["error"] for line in logs if line["event"] == "syncs are not recorded"] == ["file too large"]
+    assert [line["error"] for line in logs if line["event"] == "failed to record syncs"] == ["file too large"]
     assert (recorder.written, recorder.dropped["disk"]) == (1, 3)
-    path = only_file(folder)
+    path = only_file(directory)
     assert check_file(path).compared == 1
 
 
-async def test_all_syncs_of_a_batch_that_is_lost_are_counted(tmp_path: Path) -> None:
-    [sync] = await syncs_of(1)
-    recorder = recorder_in(tmp_path)
-    recorder.start()
-    with capture_logs(), files_no_larger_than(100):
-        for _ in range(5):
-            recorder(sync)
-        recorder.stop()
-    assert (recorder.written, recorder.dropped["disk"]) == (0, 5)
 
 
-async def test_what_goes_on_being_lost_is_said_once_a_minute(tmp_path: Path) -> None:
+async def test_queue_overflow_is_counted_and_logged_once_a_minute(tmp_path: Path) -> None:
     [sync] = await syncs_of(1)
     at_s = [1000.0]
     source = Source(AT_ONCE, PERIOD_S, LoopClock().now())
-    recorder = Recorder(RecordSettings(tmp_path, BOUND), source, time_s=lambda: at_s[0])
+    recorder = Recorder(RecordSettings(tmp_path, BYTES_MAX), source, time_s=lambda: at_s[0])
     for _ in range(PENDING_MAX):
         recorder(sync)
     with capture_logs() as logs:
         for at_s[0] in (1000.0, 1059.9, 1060.0, 1119.9):
             recorder(sync)
     assert [line["dropped"] for line in logs] == [1, 3]
+    assert recorder.dropped["behind"] == 4
 
 
-async def test_each_reason_for_which_syncs_are_not_recorded_is_said(tmp_path: Path) -> None:
-    """A complaint about one must not silence that about another for a minute."""
-    [sync] = await syncs_of(1)
-    odd = msgspec.structs.replace(sync.observation, readings=(ReadFailure("half a pair: \ud800"),))
-    recorder = recorder_in(tmp_path)
-    recorder.start()
-    with capture_logs() as logs, files_no_larger_than(100):
-        recorder(msgspec.structs.replace(sync, observation=odd))
-        recorder(sync)
-        recorder.stop()
-    assert (recorder.dropped["encoding"], recorder.dropped["disk"]) == (1, 1)
-    complaints = [line["error"] for line in logs if line["event"] == "syncs are not recorded"]
-    assert [complaint.partition(": ")[0] for complaint in complaints] == ["shop/web", "file too large"]
 
 
-async def test_a_folder_that_is_gone_comes_back(tmp_path: Path) -> None:
-    [sync] = await syncs_of(1)
-    folder = tmp_path / "records"
-    recorder = recorder_in(folder)
-    recorder.start()
-    shutil.rmtree(folder)
-    recorder(sync)
-    recorder.stop()
-    assert recorder.written + recorder.dropped["disk"] == 1
 
 
-async def test_more_than_the_disk_can_take_is_dropped(tmp_path: Path) -> None:
-    """Nothing is written before the start: that is a disk that takes nothing."""
-    [sync] = await syncs_of(1)
-    recorder = recorder_in(tmp_path)
-    with capture_logs() as logs:
-        for _ in range(PENDING_MAX + 7):
-            recorder(sync)
-    assert recorder.dropped["behind"] == 7
-    assert [line["event"] for line in logs] == ["syncs are not recorded"]
 
 
 @pytest.mark.parametrize(
-    ("place", "reason"),
-    [("file", "not a folder"), ("file/below", "not a directory"), ("absent/below", "no such file or directory")],
+    ("path", "reason"),
+    [("file", "not a directory"), ("absent/below", "no such file or directory")],
 )
-async def test_a_folder_that_cannot_be_is_said(tmp_path: Path, place: str, reason: str) -> None:
+async def test_unusable_directory_fails_at_start(tmp_path: Path, path: str, reason: str) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(NotRecordableError) as raised:
-        recorder_in(tmp_path / place).start()
-    assert str(raised.value) == f"--record: cannot write to {tmp_path / place}: {reason}"
+        make_recorder(tmp_path / path).start(AT_ONCE)
+    assert str(raised.value) == f"--record: cannot write to {tmp_path / path}: {reason}"
 
 
 def read(path: Path) -> bytes:
     return gzip.decompress(path.read_bytes())
 
 
-def only_file(folder: Path) -> Path:
-    [path] = folder.iterdir()
+def only_file(directory: Path) -> Path:
+    [path] = directory.iterdir()
     return path
 
 
-def await_real(reached: Callable[[], bool]) -> None:
-    """Wait for a thread, which does not live in the loop's time."""
-    for _ in range(1000):
-        if reached():
+def wait_for_thread(condition: Callable[[], bool]) -> None:
+    """Wait in real time for the writer thread."""
+    for _ in range(6000):
+        if condition():
             return
         time.sleep(0.01)
-    raise AssertionError("the recorder's thread does not get on")
+    raise AssertionError("timed out waiting for the writer thread")

@@ -1,4 +1,4 @@
-"""Log lines are written whatever is in them, tell nothing that is secret, and disturb nobody when they cannot be."""
+"""Log formats, levels and error handling."""
 
 import errno
 import io
@@ -15,7 +15,7 @@ from controller.telemetry import log
 
 
 @pytest.fixture(autouse=True)
-def logging_as_before() -> Iterator[None]:
+def restore_logging() -> Iterator[None]:
     before, root = structlog.get_config(), logging.getLogger()
     handlers, level = root.handlers[:], root.level
     yield
@@ -30,7 +30,7 @@ def fail(token: str) -> None:
 
 
 @pytest.mark.parametrize("log_format", log.FORMATS)
-def test_a_traceback_shows_no_values(log_format: str) -> None:
+def test_traceback_omits_local_variables(log_format: str) -> None:
     stream = io.StringIO()
     log.configure("info", log_format, stream)
     secret = secrets.token_hex()
@@ -47,7 +47,7 @@ def test_a_traceback_shows_no_values(log_format: str) -> None:
 
 
 @pytest.mark.parametrize("log_format", log.FORMATS)
-def test_half_a_surrogate_pair_is_no_reason_not_to_write_a_line(log_format: str) -> None:
+def test_lone_surrogate_is_escaped(log_format: str) -> None:
     stream = io.StringIO()
     log.configure("info", log_format, stream)
     structlog.get_logger().warning("metric cannot be read", error="no file caf\udce9.txt", count=3)
@@ -71,38 +71,29 @@ class FullDisk(io.StringIO):
 
 
 @pytest.mark.parametrize("log_format", log.FORMATS)
-def test_a_stream_that_takes_no_lines_fails_nothing_else(log_format: str) -> None:
+def test_stream_errors_are_ignored(log_format: str) -> None:
     stream = FullDisk()
     log.configure("info", log_format, stream)
     structlog.get_logger().warning("lost")
-    logging.getLogger("of a library").warning("lost, too")
+    logging.getLogger("library").warning("lost, too")
     stream.full = False
     structlog.get_logger().warning("there is room again")
     assert "there is room again" in stream.getvalue()
     assert "lost" not in stream.getvalue()
 
 
-def test_what_libraries_do_all_day_is_not_told_of_even_where_everything_is() -> None:
-    """A line for each request of theirs would hide ours, and may show what is secret."""
+@pytest.mark.parametrize(("level", "expected"), [("debug", ["debug", "warning", "error"]), ("error", ["error"])])
+def test_libraries_log_nothing_below_warning(level: str, expected: list[str]) -> None:
     stream = io.StringIO()
-    log.configure("debug", "console", stream)
-    library = logging.getLogger("of a library")
-    for tell in (library.debug, library.info, structlog.get_logger().debug, library.warning):
-        tell("told")
-    assert [line.split()[1] for line in stream.getvalue().splitlines()] == ["[debug", "[warning"]
-
-
-def test_where_only_errors_are_told_libraries_tell_no_more() -> None:
-    stream = io.StringIO()
-    log.configure("error", "console", stream)
-    library = logging.getLogger("of a library")
-    for tell in (library.warning, structlog.get_logger().warning, library.error, structlog.get_logger().error):
-        tell("told")
-    assert [line.split()[1] for line in stream.getvalue().splitlines()] == ["[error", "[error"]
+    log.configure(level, "json", stream)
+    library = logging.getLogger("library")
+    for emit in (library.debug, library.info, structlog.get_logger().debug, library.warning, library.error):
+        emit("message")
+    assert [json.loads(line)["level"] for line in stream.getvalue().splitlines()] == expected
 
 
 @pytest.mark.parametrize("log_format", log.FORMATS)
-def test_a_line_does_not_wait_for_the_next_ones(log_format: str) -> None:
+def test_each_line_is_flushed(log_format: str) -> None:
     written = io.BytesIO()
     stream = io.TextIOWrapper(written)
     log.configure("info", log_format, stream)
@@ -110,17 +101,17 @@ def test_a_line_does_not_wait_for_the_next_ones(log_format: str) -> None:
     assert b"leading" in written.getvalue()
 
 
-def test_lines_for_machines_begin_with_time_level_and_message() -> None:
+def test_json_starts_with_time_level_and_message() -> None:
     stream = io.StringIO()
     log.configure("info", "json", stream)
     structlog.get_logger().info("leading", identity="a", term=1)
-    logging.getLogger("of a library").warning("slow")
+    logging.getLogger("library").warning("slow")
     ours, theirs = (list(json.loads(line)) for line in stream.getvalue().splitlines())
     assert ours == ["time", "level", "message", "identity", "term"]
     assert theirs[:3] == ["time", "level", "message"]
 
 
-def test_lines_for_people_begin_with_the_time() -> None:
+def test_console_format_starts_with_time() -> None:
     stream = io.StringIO()
     log.configure("info", "console", stream)
     structlog.get_logger().info("leading", identity="a", term=1)
