@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
-from controller.server.listener import UNREAD_MAX_S, Listener
+from controller.server.listener import WRITE_TIMEOUT_S, Listener
 
 
 async def is_cut_off_unread(
-    handler: Callable[[web.Request], Awaitable[web.StreamResponse]], unread_max_s: float = UNREAD_MAX_S
+    handler: Callable[[web.Request], Awaitable[web.StreamResponse]], write_timeout_s: float = WRITE_TIMEOUT_S
 ) -> bool:
     """Return whether the server closes the stalled connection within 30 seconds."""
     transports: list[asyncio.Transport] = []
@@ -19,7 +19,7 @@ async def is_cut_off_unread(
         transports.append(request.transport)
         return await handler(request)
 
-    listener = Listener("127.0.0.1:0", {"/page": capture_transport}, unread_max_s=unread_max_s)
+    listener = Listener("127.0.0.1:0", {"/page": capture_transport}, write_timeout_s=write_timeout_s)
     await listener.start()
     _, writer = await asyncio.open_connection("127.0.0.1", listener.port, limit=1024)
     try:

@@ -65,7 +65,7 @@ async def running(
     with tempfile.TemporaryDirectory() as folder:
         recordings = Path(folder) / "recordings"
         settings = build_options(scenario, (f"--record={recordings}", *flags))
-        board, traces = Activity(settings.sync_period_s), SyncLog(settings.decide)
+        board, traces = Activity(settings.sync_period_s), SyncLog()
         lab = Lab(scenario, Path(folder), speed=speed, faults=faults, seed=seed, listener=board.on_event)
         async with lab:
             access = load(str(lab.kubeconfig), environment={})

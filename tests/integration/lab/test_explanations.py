@@ -9,7 +9,8 @@ import pytest
 from controller.lab.lab import BUILT_IN
 from controller.lab.scenario.loader import load_scenario
 from controller.server.listener import Listener
-from controller.server.routes.explain import PATH, Standing, explain_route
+from controller.server.routes.common import Availability
+from controller.server.routes.explain import PATH, explain_route
 from tests.integration.lab.harness import in_fast_time, running
 
 PATHS = (
@@ -30,7 +31,7 @@ def answers() -> dict[str, tuple[int, dict[str, Any]]]:
     async def story() -> dict[str, tuple[int, dict[str, Any]]]:
         async with running(load_scenario(BUILT_IN)) as run:
             await run.until(lambda: run.board.syncs["shop/web"] > 8, "some syncs")
-            listener = Listener("127.0.0.1:0", {PATH: explain_route(run.traces, Standing(lambda _: None, None))})
+            listener = Listener("127.0.0.1:0", {PATH: explain_route(run.traces, Availability(lambda _: None, None))})
             await listener.start()
             found = {}
             async with aiohttp.ClientSession(f"http://127.0.0.1:{listener.port}", trust_env=False) as session:

@@ -19,7 +19,7 @@ from controller.kube.errors import ApiError, AuthError, TransportError
 from controller.kube.reviews import CACHE_SIZE, CACHE_TTL_S, DelegatingAuthorizer
 from controller.manager.flags import add_flags
 from controller.manager.options import OptionsError, from_arguments
-from controller.server.auth import CHECKED_S, ServingCertificate, guarded
+from controller.server.auth import RELOAD_INTERVAL_S, ServingCertificate, require_authorization
 from controller.server.listener import BindError, Listener
 from tests.support.certificates import make_certificate
 from tests.support.kube_clients import SetLeadership, connected_to
@@ -138,7 +138,7 @@ async def authorize(token: str, _: str) -> Any:
 @asynccontextmanager
 async def serve_metrics(directory: Path) -> AsyncIterator[tuple[Listener, ServingCertificate]]:
     certificate = ServingCertificate(str(directory))
-    listener = Listener("127.0.0.1:0", {"/metrics": guarded(handler, authorize)}, certificate.context)
+    listener = Listener("127.0.0.1:0", {"/metrics": require_authorization(handler, authorize)}, certificate.context)
     await listener.start()
     try:
         yield listener, certificate
@@ -169,7 +169,9 @@ async def get(listener: Listener, authority: Path, authorization: str | None) ->
         ("Bearer lost", 503),
     ],
 )
-async def test_metrics_are_served_only_to_authorized_clients(tmp_path: Path, authorization: str | None, expected: int) -> None:
+async def test_metrics_are_served_only_to_authorized_clients(
+    tmp_path: Path, authorization: str | None, expected: int
+) -> None:
     files = make_certificate(tmp_path)
     async with serve_metrics(tmp_path) as (listener, _):
         status, body = await get(listener, files.authority, authorization)
@@ -211,17 +213,17 @@ async def test_each_certificate_change_is_logged_once(tmp_path: Path) -> None:
     certificate = ServingCertificate(str(tmp_path))
     watcher = asyncio.create_task(certificate.follow())
     with structlog.testing.capture_logs() as lines:
-        await asyncio.sleep(2.5 * CHECKED_S)
+        await asyncio.sleep(2.5 * RELOAD_INTERVAL_S)
         assert lines == []
         make_certificate(tmp_path)
         set_mtime(1, tmp_path)
-        await asyncio.sleep(2 * CHECKED_S)
+        await asyncio.sleep(2 * RELOAD_INTERVAL_S)
         (tmp_path / "tls.key").write_text("half a k")
         set_mtime(2, tmp_path)
-        await asyncio.sleep(2 * CHECKED_S)
+        await asyncio.sleep(2 * RELOAD_INTERVAL_S)
         make_certificate(tmp_path)
         set_mtime(3, tmp_path)
-        await asyncio.sleep(2 * CHECKED_S)
+        await asyncio.sleep(2 * RELOAD_INTERVAL_S)
     watcher.cancel()
     await asyncio.wait([watcher])
     assert [line["log_level"] for line in lines] == ["info", "warning", "info"]

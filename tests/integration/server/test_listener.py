@@ -70,7 +70,7 @@ async def test_bind_error_names_address_and_flag() -> None:
 
 @pytest.mark.parametrize("request_bytes", [b"", b"GET /rea", b"GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n"])
 async def test_idle_connection_is_closed(request_bytes: bytes) -> None:
-    listener = Listener("127.0.0.1:0", {"/readyz": handler}, idle_max_s=0.1)
+    listener = Listener("127.0.0.1:0", {"/readyz": handler}, idle_timeout_s=0.1)
     await listener.start()
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)

@@ -28,7 +28,7 @@ from controller.reconciler.modes import Modes, ModeStore
 from controller.reconciler.reporter import Reporter
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
-from controller.server.observers.shadow import Shadow
+from controller.server.observers.shadow import ShadowComparator
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import RateLimitingQueue
@@ -78,8 +78,8 @@ class Stage:
         self.company = ForeignWriterDetector(
             LoopClock(), self.sink, self.orders, self.election, shadow=shadow, silence_ns=silence_ns
         )
-        self.shadow = Shadow(settings, period_s=PERIOD_S)
-        self.company.add_listener(self.shadow.wrote)
+        self.shadow = ShadowComparator(period_s=PERIOD_S)
+        self.company.add_listener(self.shadow.on_foreign_write)
         self.autoscalers.add_event_handler(self.shadow)
         self.autoscalers.add_event_handler(self.company)
         self.seen: list[SyncRecord] = []

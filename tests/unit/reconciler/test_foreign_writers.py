@@ -11,7 +11,7 @@ from controller.api.objects import StatusWrite
 from controller.api.status import Status
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.modes import Modes, ModeStore
-from controller.server.routes.shadow import families
+from controller.server.routes.shadow import collect
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.foreign import SILENCE_S, another_writes, overloaded
 from tests.support.control_loop.objects import KEY, autoscaler, scale
@@ -240,7 +240,7 @@ async def test_duplicate_is_reported_once_and_does_not_block() -> None:
         assert part in f"{event.type} {event.message}"
     assert (stage.company.duplicates, stage.company.yielded) == ([KEY], {})
     samples = {
-        sample.name: sample.value for family in families(stage.shadow, stage.company) for sample in family.samples
+        sample.name: sample.value for family in collect(stage.shadow, stage.company) for sample in family.samples
     }
     assert (samples["hpa_controller_twin_writers"], samples["hpa_controller_foreign_writers"]) == (1, 0)
     stage.uses(400, 400, 400, 400)

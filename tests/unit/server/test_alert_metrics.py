@@ -2,8 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from prometheus_client import CollectorRegistry, generate_latest
-from prometheus_client.registry import Collector
+from prometheus_client import generate_latest
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.record import SyncRecord
@@ -43,15 +42,11 @@ def observe_usage(replicas: int, each_milli: int) -> Observation:
     return observe(replicas, builders.usage(*[each_milli] * replicas))
 
 
-
-
 def scrape(metrics: AlertMetrics, *, syncing: bool = True) -> dict[str, float]:
     """Return the value of each exported series."""
     lines = generate_latest(CallbackCollector(lambda: metrics.collect(syncing=syncing))).decode().splitlines()
     pairs = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
     return {series: float(value) for series, value in pairs}
-
-
 
 
 @pytest.mark.parametrize(
@@ -62,7 +57,9 @@ def scrape(metrics: AlertMetrics, *, syncing: bool = True) -> dict[str, float]:
         (builders.observation(builders.scale(0)), "ScalingActive", "ScalingDisabled"),
     ],
 )
-def test_inactive_series_has_reason_and_disappears_on_recovery(observation: Observation, condition: str, reason: str) -> None:
+def test_inactive_series_has_reason_and_disappears_on_recovery(
+    observation: Observation, condition: str, reason: str
+) -> None:
     metrics = AlertMetrics()
     metrics(sync(observation))
     labels = f'condition="{condition}",hpa_name="web",namespace="shop",reason="{reason}"'

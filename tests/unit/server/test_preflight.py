@@ -1,7 +1,7 @@
 """Preflight findings and their logging."""
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 
 import msgspec
 import pytest
@@ -125,7 +125,6 @@ def test_target_at_zero_without_condition_is_reported() -> None:
         assert problems(HEALTHY, [harmless], gates) == {}
 
 
-
 class Server:
     """A fake source of server information that can be made to fail."""
 
@@ -165,10 +164,6 @@ async def test_findings_are_logged_when_they_appear_and_resolve() -> None:
         task.cancel()
         await asyncio.wait([task])
     assert [line[:10] for line in checks.lines()] == ["[i]server:"]
-
-
-
-
 
 
 @pytest.mark.parametrize("error", [TransportError("connection refused"), RuntimeError("bug")])

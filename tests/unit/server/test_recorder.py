@@ -2,7 +2,6 @@
 
 import gzip
 import secrets
-import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -12,12 +11,12 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.analysis.recording.check import check_file
-from controller.analysis.recording.format_v2 import Header
 from controller.analysis.recording.flags import RecordSettings
+from controller.analysis.recording.format_v2 import Header
 from controller.api.gates import resolve_gates
 from controller.api.observed import ReadFailure
 from controller.api.spec import Settings
-from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, Source
+from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, RecordingEncoder
 from tests.support.control_loop.stage import AT_ONCE, PERIOD_S, syncs_of
 from tests.support.control_loop.world import LoopClock
 from tests.unit.analysis.recording.disks import files_no_larger_than
@@ -28,7 +27,7 @@ BYTES_MAX = 2**20
 
 
 def make_recorder(directory: Path) -> Recorder:
-    return Recorder(RecordSettings(directory, BYTES_MAX), Source(settings, PERIOD_S, LoopClock().now()))
+    return Recorder(RecordSettings(directory, BYTES_MAX), RecordingEncoder(PERIOD_S, LoopClock().now()))
 
 
 async def test_recording_replays_without_differences(tmp_path: Path) -> None:
@@ -114,12 +113,10 @@ async def test_recording_resumes_after_disk_errors(tmp_path: Path, monkeypatch: 
     assert check_file(path).compared == 1
 
 
-
-
 async def test_queue_overflow_is_counted_and_logged_once_a_minute(tmp_path: Path) -> None:
     [sync] = await syncs_of(1)
     at_s = [1000.0]
-    source = Source(AT_ONCE, PERIOD_S, LoopClock().now())
+    source = RecordingEncoder(PERIOD_S, LoopClock().now())
     recorder = Recorder(RecordSettings(tmp_path, BYTES_MAX), source, time_s=lambda: at_s[0])
     for _ in range(PENDING_MAX):
         recorder(sync)
@@ -128,12 +125,6 @@ async def test_queue_overflow_is_counted_and_logged_once_a_minute(tmp_path: Path
             recorder(sync)
     assert [line["dropped"] for line in logs] == [1, 3]
     assert recorder.dropped["behind"] == 4
-
-
-
-
-
-
 
 
 @pytest.mark.parametrize(

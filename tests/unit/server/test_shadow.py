@@ -64,7 +64,9 @@ async def test_comparison_ignores_condition_messages() -> None:
 async def test_same_inputs_give_logic_difference() -> None:
     stage = await start_steady_shadow()
     ours = shadow_status(stage)
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    await write_foreign_status(
+        stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+    )
     [difference] = stage.shadow.latest
     assert (difference.key, difference.manager) == (KEY, "kube-controller-manager")
     assert difference.comparison.kind == "logic"
@@ -76,7 +78,9 @@ async def test_same_inputs_give_logic_difference() -> None:
 async def test_different_metrics_give_input_difference() -> None:
     stage = await start_steady_shadow()
     stage.uses(150, 150)
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=3, conditions=shadow_status(stage).conditions)
+    await write_foreign_status(
+        stage, replicas_current=2, replicas_desired=3, conditions=shadow_status(stage).conditions
+    )
     [difference] = stage.shadow.latest
     assert difference.comparison.kind == "input"
 
@@ -87,11 +91,11 @@ async def test_unknown_earlier_history_gives_input_difference() -> None:
     stage.uses(60, 60, 60, 60, 60)
     await stage.sync()
     ours = shadow_status(stage)
-    await write_foreign_status(stage, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions)
+    await write_foreign_status(
+        stage, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions
+    )
     [difference] = stage.shadow.latest
     assert difference.comparison.kind == "input"
-
-
 
 
 async def test_missing_update_is_ignored_while_other_controller_is_silent() -> None:
@@ -169,10 +173,10 @@ async def test_consecutive_writes_are_both_compared() -> None:
     ours = shadow_status(stage)
     another_writes(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
     await stage.sync()
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=ours.conditions)
+    await write_foreign_status(
+        stage, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=ours.conditions
+    )
     assert dict(stage.shadow.counts) == {"logic": 1, "agree": 1}
-
-
 
 
 async def test_only_last_write_before_first_sync_is_compared() -> None:
@@ -219,7 +223,9 @@ async def test_uid_change_resets_observation() -> None:
     stage.autoscalers.put(autoscaler(uid="second", version="7"))
     await stage.syncs(1)
     ours = shadow_status(stage)
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    await write_foreign_status(
+        stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+    )
     assert stage.shadow.latest[-1].comparison.kind == "logic"
 
 
@@ -235,8 +241,6 @@ async def test_uid_change_discards_pending_write() -> None:
     assert stage.shadow.counts.total() == 0
 
 
-
-
 async def test_write_mode_interrupts_observation() -> None:
     stage = Stage(Settings())
     stage.orders.put(Modes("shadow"))
@@ -248,7 +252,9 @@ async def test_write_mode_interrupts_observation() -> None:
     stage.orders.put(Modes("shadow"))
     await stage.syncs(1)
     ours = shadow_status(stage)
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    await write_foreign_status(
+        stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+    )
     [difference] = stage.shadow.latest
     assert difference.comparison.kind == "input"
 

@@ -19,14 +19,20 @@ async def test_replay_reproduces_latest_syncs_oldest_first() -> None:
     for sync in syncs:
         log(sync)
     for count in (2, 100):
-        assert [entry.decode().replay() for entry in log.get_recent(KEY, count)] == [(sync.decision, sync.result) for sync in syncs[-count:]]
+        assert [entry.decode().replay() for entry in log.get_recent(KEY, count)] == [
+            (sync.decision, sync.result) for sync in syncs[-count:]
+        ]
     assert log.get_recent("shop/other", 5) == []
 
 
 async def test_each_sync_keeps_its_own_settings_and_generation() -> None:
     [sync], log = await syncs_of(1), SyncLog()
     for version in ("1.36", "1.37"):
-        log(replace(sync, settings=Settings(gates=resolve_gates(version)), autoscaler=replace(sync.autoscaler, generation=7)))
+        log(
+            replace(
+                sync, settings=Settings(gates=resolve_gates(version)), autoscaler=replace(sync.autoscaler, generation=7)
+            )
+        )
     assert [entry.decode().replay()[1].status.observed_generation for entry in log.get_recent(KEY, 2)] == [None, 7]
 
 

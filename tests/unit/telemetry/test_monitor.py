@@ -28,7 +28,9 @@ def test_upstream_metrics_keep_their_names_labels_and_buckets() -> None:
     assert value(f"{PREFIX}_metric_computation_total", labels) == 1
     assert value(f"{PREFIX}_metric_computation_duration_seconds_sum", labels) == 0.5
     assert value(f"{PREFIX}_num_horizontal_pod_autoscalers") == 2
-    assert value(f"{PREFIX}_stale_sync_skips_total", {"group": "autoscaling", "resource": "horizontalpodautoscalers"}) == 1
+    assert (
+        value(f"{PREFIX}_stale_sync_skips_total", {"group": "autoscaling", "resource": "horizontalpodautoscalers"}) == 1
+    )
 
 
 def test_desired_replicas_are_exported_only_when_published() -> None:

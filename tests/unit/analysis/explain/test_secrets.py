@@ -13,8 +13,8 @@ from controller.api.codec.watched import decode_watched_autoscaler, decode_watch
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
 from controller.server.observers.sync_log import SyncLog
-from controller.server.routes.explain import told
-from controller.server.routes.top import Top
+from controller.server.routes.explain import build_report
+from controller.server.routes.top import SummaryStore
 from tests.support.builders import DEFAULTS, now, scale, usage
 
 SECRET = "s3cr3t-in-plain-sight"  # noqa: S105  # A marker to search for.
@@ -74,12 +74,14 @@ def test_explain_and_top_do_not_leak_secrets() -> None:
     decision = decide(autoscaler, observed, History(), now())
     result = conclude(autoscaler, watched.status, decision, None, now())
     sync = SyncRecord(watched, observed, History(), now(), decision, None, result, now())
-    traces, top = SyncLog(DEFAULTS), Top()
+    traces, top = SyncLog(), SummaryStore()
     traces(sync)
     top(sync)
-    [packed] = traces.of("shop/web", 1)
-    answer = msgspec.json.encode(ExplainResponse("shop/web", (told(packed.unpacked(), detailed=True, search=True),)))
-    shown = msgspec.json.encode(build_row("shop", "web", top.of("shop/web"), now().wall_ns, 15.0))
+    [packed] = traces.get_recent("shop/web", 1)
+    answer = msgspec.json.encode(
+        ExplainResponse("shop/web", (build_report(packed.decode(), detailed=True, search=True),))
+    )
+    shown = msgspec.json.encode(build_row("shop", "web", top.get("shop/web"), now().wall_ns, 15.0))
     assert b"web-0" in answer
     assert b"90%" in shown
     assert SECRET.encode() not in answer + shown
