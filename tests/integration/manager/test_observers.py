@@ -10,7 +10,7 @@ from controller.manager.observers import SyncObservers
 from controller.manager.options import from_arguments
 from tests.support.control_loop.stage import Stage
 from tests.support.kube_clients import LoopClock
-from tests.unit.server.test_alert_metrics import sync, using
+from tests.unit.server.test_alert_metrics import observe_usage, sync
 
 
 def series_of(families: list[Metric], name: str) -> list[str]:
@@ -21,7 +21,7 @@ def series_of(families: list[Metric], name: str) -> list[str]:
 async def test_sync_that_outlives_its_hpa_leaves_no_series(*, made_anew: bool) -> None:
     parser = Parser(allow_abbrev=False)
     add_flags(parser)
-    stage, last = Stage(), sync(using(3, 200), bounds=(1, 3))
+    stage, last = Stage(), sync(observe_usage(3, 200), bounds=(1, 3))
     witnesses = SyncObservers(from_arguments(parser.parse_args([])), stage.autoscalers, stage.company, LoopClock())
 
     def tell() -> None:

@@ -107,10 +107,12 @@ async def test_review_is_cached_per_token_and_path_until_ttl() -> None:
 
 
 async def test_review_cache_is_bounded() -> None:
-    async with serve_reviews() as (_, reviews, _):
+    async with serve_reviews() as (reviewer, reviews, _):
         for number in range(CACHE_SIZE + 5):
             assert await reviews.authorize(f"guess-{number}", "/metrics") == "unknown"
-        assert len(reviews._known) <= CACHE_SIZE
+        reviewer.specs.clear()
+        await reviews.admission("guess-0", "/metrics")
+        assert reviewer.specs == [{"token": "guess-0"}]
 
 
 async def test_failed_review_is_not_cached() -> None:

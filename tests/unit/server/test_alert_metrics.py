@@ -151,7 +151,7 @@ def test_rescales_and_reversals_are_counted() -> None:
     assert {name: value for name, value in scrape(metrics).items() if "_re" in name} == {
         f'hpa_controller_rescales_total{{direction="up",{labels}}}': 3,
         f'hpa_controller_rescales_total{{direction="down",{labels}}}': 2,
-        f"hpa_controller_reversals_total{{{place}}}": 2,
+        f"hpa_controller_reversals_total{{{labels}}}": 2,
     }
 
 
