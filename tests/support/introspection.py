@@ -14,13 +14,14 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.metrics.options import FAMILIES
 from controller.server.listener import Listener
-from controller.server.observers.recorder import Source
-from controller.server.observers.shadow import Shadow
+from controller.server.observers.recorder import RecordingEncoder
+from controller.server.observers.shadow import ShadowComparator
 from controller.server.observers.sync_log import SyncLog
-from controller.server.routes.explain import Standing, explain_route
-from controller.server.routes.record import Broadcast
+from controller.server.routes.common import Availability
+from controller.server.routes.explain import explain_route
+from controller.server.routes.record import SyncBroadcaster
 from controller.server.routes.shadow import shadow_route
-from controller.server.routes.top import Top, top_route
+from controller.server.routes.top import SummaryStore, top_route
 from controller.util.clock import SystemClock
 from tests.support.builders import DEFAULTS, cpu, history, hpa, now, observation, scale, usage
 
@@ -47,9 +48,11 @@ def make_sync(
     return SyncRecord(cached, observed, past, at, decision, write, result, at, blocked)
 
 
-def make_broadcaster(heartbeat_s: float = 0.001, write_timeout_s: float = 60.0) -> Broadcast:
+def make_broadcaster(heartbeat_s: float = 0.001, write_timeout_s: float = 60.0) -> SyncBroadcaster:
     """Build the `/record` broadcaster of a controller that started a day ago."""
-    return Broadcast(Source(DEFAULTS, 15.0, now(-86_400)), now, silence_s=heartbeat_s, unread_max_s=write_timeout_s)
+    return SyncBroadcaster(
+        RecordingEncoder(15.0, now(-86_400)), now, Settings, heartbeat_s=heartbeat_s, write_timeout_s=write_timeout_s
+    )
 
 
 class FakeController:
@@ -65,10 +68,10 @@ class FakeController:
         self.yielded: dict[str, str] = {}
         self.duplicates: set[str] = set()
         self.hpas = {"shop/web": make_hpa()}
-        self.sync_log = SyncLog(DEFAULTS)
-        self.top = Top()
-        self.shadow = Shadow(DEFAULTS, period_s=15.0)
-        self.state = Standing(self.hpas.get, self, "self_1")
+        self.sync_log = SyncLog()
+        self.top = SummaryStore()
+        self.shadow = ShadowComparator(period_s=15.0)
+        self.state = Availability(self.hpas.get, self, "self_1")
         self.observe(make_sync())
 
     def observe(self, sync: SyncRecord) -> None:
@@ -85,7 +88,7 @@ class FakeController:
                 self.hpas.values(),
                 self.state,
                 SystemClock(),
-                DEFAULTS.gates,
+                lambda: DEFAULTS,
                 FAMILIES,
                 15.0,
                 lambda: self.duplicates,

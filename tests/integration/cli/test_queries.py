@@ -8,7 +8,7 @@ import yaml
 
 from controller.algorithm.record import BlockReason
 from controller.analysis.compare import Field, Kind, StatusComparison
-from controller.server.observers.shadow import Difference
+from controller.server.observers.shadow import Disagreement
 from tests.integration.cli.fakes import FakeCluster
 from tests.support.cli import run_cli, run_with_broken_pipe
 from tests.support.introspection import FakeController, make_hpa, make_sync
@@ -76,7 +76,7 @@ def test_top_reports_empty_namespace(cluster: FakeCluster) -> None:
 
 def test_shadow_filters_comparisons(cluster: FakeCluster, controller: FakeController) -> None:
     comparison = StatusComparison("logic", "same input", (Field("desiredReplicas", "3", "2"),))
-    controller.shadow.latest.append(Difference("shop/web", "kcm", 0, comparison, "their reason", "our reason"))
+    controller.shadow.latest.append(Disagreement("shop/web", "kcm", 0, comparison, "their reason", "our reason"))
     for key in ("shop/web", "mail/web"):
         controller.shadow.by_key[key] = Counter[Kind](["logic"])
     assert "theirs  their reason" in run_cli("shadow", cluster.flag()).output

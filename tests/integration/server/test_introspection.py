@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from controller.analysis.explain.response import PATH as EXPLAIN
 from controller.server.routes.explain import explain_route
-from controller.server.routes.record import LISTENERS_MAX, PENDING_MAX
 from controller.server.routes.record import PATH as RECORD
+from controller.server.routes.record import PENDING_MAX, STREAMS_MAX
 from tests.support.introspection import FakeController, Handler, listen, make_broadcaster, make_hpa, make_sync
 
 DEADLINE_S = 120
@@ -77,7 +77,7 @@ def test_top_forgets_deleted_and_recreated_hpas(uid: str | None, gap_s: float) -
     top = FakeController().top
     top.changed(make_hpa(), replace(make_hpa(), uid=uid) if uid else None)
     top(make_sync(at_s=18.5))
-    summary = top.of("shop/web")
+    summary = top.get("shop/web")
     assert summary is not None
     assert summary.gap_s == gap_s
 
@@ -126,8 +126,8 @@ async def test_record_limits_concurrent_clients() -> None:
         asyncio.timeout(DEADLINE_S),
     ):
         url = f"http://127.0.0.1:{port}/record/shop/web"
-        responses = [await stack.enter_async_context(http.get(url)) for _ in range(LISTENERS_MAX + 1)]
-        assert [response.status for response in responses] == [200] * LISTENERS_MAX + [429]
+        responses = [await stack.enter_async_context(http.get(url)) for _ in range(STREAMS_MAX + 1)]
+        assert [response.status for response in responses] == [200] * STREAMS_MAX + [429]
         responses[0].close()
         status = 429
         while status == 429:
