@@ -18,7 +18,6 @@ from controller.kube.rest.client import RestClient
 from controller.kube.retry import WATCH_MAX_S, Random
 from controller.telemetry.families import gauge
 from controller.telemetry.interface import Monitor
-from controller.telemetry.monitor import OURS
 
 SOCKET_SILENCE_S: Final = ReflectorTimeouts().silence_max_s * 2
 """The socket read timeout. It is only a backstop: the reflector detects a silent watch first."""
@@ -147,7 +146,7 @@ class InformerFactory:
     def families(self) -> Iterable[Metric]:
         """Yield the `watch_alive` gauge."""
         samples = [((informer.name,), float(informer.is_fresh)) for informer in self.informers]
-        yield gauge(f"{OURS}_watch_alive", "1 if the resource's informer is up to date.", samples, ("resource",))
+        yield gauge("hpa_controller_watch_alive", "1 if the resource's informer is up to date.", samples, ("resource",))
 
     def _add_required(self, namespace: str) -> tuple[Informer[Any], ...]:
         return (

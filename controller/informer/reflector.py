@@ -124,7 +124,7 @@ class Reflector(Generic[T]):
                 if expired_before and asyncio.get_running_loop().time() - self._listed_s < self._timeouts.short_watch_s:
                     # Back off rather than relist in a tight loop.
                     raise
-                self._monitor.watch_restarted(self.resource, "expired")
+                self._monitor.count_watch_restart(self.resource, "expired")
                 _log.info("resource version expired, relisting", resource=self.resource, error=str(error))
             except Exception as error:
                 # The server may never accept this resourceVersion again, for example after an etcd restore.
@@ -291,7 +291,7 @@ class Reflector(Generic[T]):
             self._logged_forbidden = True
             return
         reason = "expired" if isinstance(error, Expired) else "lost" if isinstance(error, TransportError) else "error"
-        self._monitor.watch_restarted(self.resource, reason)
+        self._monitor.count_watch_restart(self.resource, reason)
         _log.warning(
             "watch failed, will retry",
             resource=self.resource,

@@ -20,7 +20,6 @@ from controller.server.observers.sync_log import SyncLog
 from controller.server.routes import explain, record, shadow, top
 from controller.server.routes.common import Availability
 from controller.telemetry.families import gauge
-from controller.telemetry.monitor import OURS
 from controller.util.aio import notify
 from controller.util.clock import Clock
 
@@ -83,7 +82,7 @@ class SyncObservers:
     def families(self, *, syncing: bool) -> Iterable[Metric]:
         """Yield the observers' Prometheus metrics. `syncing` is False on a standby replica."""
         yield gauge(
-            f"{OURS}_traces_bytes", "Memory used by the log of recent syncs.", [((), self._sync_log.size_bytes)]
+            "hpa_controller_traces_bytes", "Memory used by the log of recent syncs.", [((), self._sync_log.size_bytes)]
         )
         yield from shadow.collect(self._comparator, self._foreign_writers)
         if self.recorder is not None:

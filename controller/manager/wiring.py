@@ -42,7 +42,7 @@ from controller.reconciler.writer import Writer
 from controller.server.preflight import PreflightChecks
 from controller.server.server import Server, ServerOptions
 from controller.telemetry.families import counter, gauge
-from controller.telemetry.monitor import OURS, PrometheusMonitor
+from controller.telemetry.monitor import PrometheusMonitor
 from controller.util.clock import Clock, SystemClock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import RateLimitingQueue
@@ -106,7 +106,7 @@ class Components:
             self.connection,
             leadership=ReadOnly() if options.shadow else self._leadership,
             random=self._random,
-            observer=self.monitor.answered,
+            observer=self.monitor.observe_request,
             qps=options.kube_api_qps,
             burst=options.kube_api_burst,
             auth_hint=rbac_hint,
@@ -242,17 +242,19 @@ class Components:
         """Yield the Prometheus metrics that are computed at scrape time."""
         is_syncing = self.elector is None or self.elector.leading
         is_leading = is_syncing and not self.options.shadow
-        yield gauge(f"{OURS}_leading", "1 if this instance is allowed to write.", [((), float(is_leading))])
+        yield gauge("hpa_controller_leading", "1 if this instance is allowed to write.", [((), float(is_leading))])
         objects = [(("horizontalpodautoscalers",), len(self.autoscalers)), (("pods",), len(self.pods))]
-        yield gauge(f"{OURS}_cached_objects", "Objects in the informer caches.", objects, ("resource",))
-        yield gauge(f"{OURS}_tasks", "Number of asyncio tasks.", [((), len(asyncio.all_tasks(self._loop)))])
+        yield gauge("hpa_controller_cached_objects", "Objects in the informer caches.", objects, ("resource",))
+        yield gauge("hpa_controller_tasks", "Number of asyncio tasks.", [((), len(asyncio.all_tasks(self._loop)))])
         dropped = [((reason,), float(count)) for reason, count in self.event_recorder.dropped.items()]
-        yield counter(f"{OURS}_events_dropped", "Kubernetes events that were dropped.", dropped, ("reason",))
+        yield counter("hpa_controller_events_dropped", "Kubernetes events that were dropped.", dropped, ("reason",))
         modes = Counter(map(self._get_mode, self.autoscalers))
-        yield gauge(f"{OURS}_hpas", "Number of HPAs by mode.", [((mode,), modes[mode]) for mode in MODES], ("mode",))
+        yield gauge(
+            "hpa_controller_hpas", "Number of HPAs by mode.", [((mode,), modes[mode]) for mode in MODES], ("mode",)
+        )
         yield from self.informers.families()
         if self.checkpointer is not None:
             yield from self.checkpointer.collect()
         yield from self.observers.families(syncing=is_syncing)
         if is_syncing:
-            yield from self.monitor.desired_families()
+            yield from self.monitor.collect_desired_replicas()

@@ -15,13 +15,13 @@ FLAG: Final = "--max-sample-age"
 class AgeMonitor(Protocol):
     """Receives sample age measurements."""
 
-    def sample_aged(self, family: str, source: str, age_s: float) -> None:
+    def observe_sample_age(self, family: str, source: str, age_s: float) -> None:
         """Record the age of the oldest sample in a reading."""
 
-    def samples_undated(self, family: str, source: str, count: int) -> None:
+    def count_undated_samples(self, family: str, source: str, count: int) -> None:
         """Count samples without a timestamp."""
 
-    def samples_left_out(self, family: str, source: str, count: int) -> None:
+    def count_dropped_samples(self, family: str, source: str, count: int) -> None:
         """Count samples dropped because of their age."""
 
 
@@ -39,9 +39,9 @@ class SampleAgeFilter:
         times, undated = known_sample_times(reading)
         now_ns = self._wall_ns()
         if times:
-            self._monitor.sample_aged(family, source, max(0, now_ns - min(times)) / NANOSECONDS)
+            self._monitor.observe_sample_age(family, source, max(0, now_ns - min(times)) / NANOSECONDS)
         if undated:
-            self._monitor.samples_undated(family, source, undated)
+            self._monitor.count_undated_samples(family, source, undated)
         if not self._age_max_ns:
             return reading
         left_out = {
@@ -51,7 +51,7 @@ class SampleAgeFilter:
         }
         if not left_out:
             return reading
-        self._monitor.samples_left_out(family, source, len(left_out))
+        self._monitor.count_dropped_samples(family, source, len(left_out))
         return _drop_samples(reading, left_out)
 
     def _get_drop_reason(self, now_ns: int, at_ns: int | None) -> str | None:

@@ -69,7 +69,7 @@ class EnqueueHandler:
 
     def _on_add(self, hpa: HorizontalPodAutoscaler) -> None:
         self._selector_index.register(hpa.namespace, hpa.name)
-        self._monitor.autoscalers_counted(1)
+        self._monitor.add_hpa_count(1)
         if self._has_started:
             self._enqueue_new(hpa)
 
@@ -79,7 +79,7 @@ class EnqueueHandler:
 
     def _on_delete(self, hpa: HorizontalPodAutoscaler) -> None:
         self._selector_index.unregister(hpa.namespace, hpa.name)
-        self._monitor.autoscalers_counted(-1)
+        self._monitor.add_hpa_count(-1)
         self._controller.cancel_sync(hpa.key)
 
     def _enqueue_new(self, hpa: HorizontalPodAutoscaler) -> None:

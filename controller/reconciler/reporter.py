@@ -25,21 +25,21 @@ class Reporter:
 
     def report_start(self, lag_s: float) -> None:
         """Record that a sync started `lag_s` seconds late."""
-        self._monitor.sync_started(lag_s)
+        self._monitor.observe_sync_lag(lag_s)
 
     def report_postponed(self, reason: Literal["not-leading", "cache-not-alive", "spec-changed"]) -> None:
         """Count a sync that the write gate stopped."""
-        self._monitor.sync_postponed(reason)
+        self._monitor.count_postponed_sync(reason)
 
     def report_invalid(self, sync: Sync) -> None:
         """Report a sync that was skipped because the HPA could not be decoded."""
         _log.error("failed to decode HPA", hpa=sync.key, error=sync.hpa.problem)
-        self._monitor.reconciled("none", "internal", 0.0)
+        self._monitor.observe_reconciliation_result("none", "internal", 0.0)
 
     def report_stale(self, sync: Sync) -> None:
         """Report a sync that was skipped because the cache is behind this controller's own write."""
         _log.error("skipping sync: the HPA cache does not have the last status write yet", hpa=sync.key)
-        self._monitor.stale_sync_skipped()
+        self._monitor.count_stale_sync_skip()
 
     def report_decision(self, sync: Sync, inputs: Inputs, record: SyncRecord) -> None:
         """Notify the observers and count each metric, like upstream's `ObserveMetricComputationResult`."""
@@ -50,11 +50,11 @@ class Reporter:
             sync.autoscaler.metrics, evaluation.results, inputs.durations_s, strict=True
         ):
             if isinstance(result, MetricFailure):
-                self._monitor.metric_computed("none", result.cause, metric_type(metric), duration_s)
+                self._monitor.observe_metric_computation_result("none", result.cause, metric_type(metric), duration_s)
             else:
                 # Upstream compares the proposal with status.currentReplicas, not with the scale.
                 action = direction(result.replicas, sync.hpa.status.replicas_current)
-                self._monitor.metric_computed(action, "none", metric_type(metric), duration_s)
+                self._monitor.observe_metric_computation_result(action, "none", metric_type(metric), duration_s)
 
     def report_result(self, sync: Sync, record: SyncRecord, status_error: str | None) -> None:
         """Count and log a completed sync, like upstream's `ObserveReconciliationResult`."""
@@ -64,9 +64,11 @@ class Reporter:
             error, cause = status_error, "internal"
         elif status_error is not None:
             _log.warning("status could not be written", hpa=sync.key, error=status_error)
-        self._monitor.reconciled(result.action, cause, asyncio.get_running_loop().time() - sync.started_s)
+        self._monitor.observe_reconciliation_result(
+            result.action, cause, asyncio.get_running_loop().time() - sync.started_s
+        )
         if result.replicas_desired is not None:
-            self._monitor.replicas_desired(sync.hpa.namespace, sync.hpa.name, result.replicas_desired)
+            self._monitor.observe_desired_replicas(sync.hpa.namespace, sync.hpa.name, result.replicas_desired)
         if result.scaled_to is not None:
             _log.info(
                 "successfully rescaled",

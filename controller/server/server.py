@@ -65,7 +65,7 @@ class Server:
         self.health = Listener(options.health_address, probes, flag="--health-probe-bind-address")
         self.introspection = Listener(options.introspection_address, introspection, flag="--introspection-bind-address")
 
-    def explains_at(self) -> str:
+    def get_introspection_address(self) -> str:
         """Return the `host:port` of the introspection listener, or an empty string if it is not listening."""
         return self.introspection.address
 

@@ -7,8 +7,6 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Histogram
 
-from controller.telemetry.monitor import OURS
-
 PROBE_INTERVAL_S: Final = 0.05
 """Time between probes. Shorter stalls can go unnoticed."""
 BUCKETS: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
@@ -23,13 +21,13 @@ class LoopLag:
     def __init__(self, registry: CollectorRegistry, cpu_time_s: Callable[[], float] = time.thread_time) -> None:
         self._cpu_time_s = cpu_time_s
         self._lag = Histogram(
-            f"{OURS}_event_loop_lag_seconds",
+            "hpa_controller_event_loop_lag_seconds",
             "Delay with which the event loop runs a timer.",
             buckets=BUCKETS,
             registry=registry,
         )
         self._held = Histogram(
-            f"{OURS}_event_loop_held_seconds",
+            "hpa_controller_event_loop_held_seconds",
             "Upper bound on the event loop lag caused by the loop's own CPU use.",
             buckets=BUCKETS,
             registry=registry,

@@ -25,7 +25,6 @@ from controller.telemetry.families import gauge
 from controller.util.version import __version__
 
 UPSTREAM: Final = "horizontal_pod_autoscaler_controller"
-OURS: Final = "hpa_controller"
 DURATION_BUCKETS: Final = tuple(0.001 * 2**k for k in range(15))
 AGE_BUCKETS: Final = (1.0, 5.0, 10.0, 15.0, 30.0, 45.0, 60.0, 90.0, 120.0, 300.0, 600.0, 1800.0, 3600.0)
 LAG_BUCKETS: Final = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 30.0, 60.0, 300.0)
@@ -43,7 +42,9 @@ class PrometheusMonitor:
         self._register_reconcile_metrics()
         self._register_client_metrics()
         self._register_sample_metrics()
-        build_info = Gauge(f"{OURS}_build_info", "Always 1, labeled with the version.", ["version"], registry=registry)
+        build_info = Gauge(
+            "hpa_controller_build_info", "Always 1, labeled with the version.", ["version"], registry=registry
+        )
         build_info.labels(__version__).set(1)
 
     def _counter(self, name: str, documentation: str, *labels: str) -> Counter:
@@ -78,77 +79,85 @@ class PrometheusMonitor:
         )
         self._desired: dict[tuple[str, ...], float] = {}
         self._sync_lag = self._histogram(
-            f"{OURS}_sync_lag_seconds", "Delay between the scheduled and actual start of a sync.", LAG_BUCKETS
+            "hpa_controller_sync_lag_seconds", "Delay between the scheduled and actual start of a sync.", LAG_BUCKETS
         )
         self._postponed = self._counter(
-            f"{OURS}_syncs_postponed_total", "Syncs that were requeued without a decision.", "reason"
+            "hpa_controller_syncs_postponed_total", "Syncs that were requeued without a decision.", "reason"
         )
 
     def _register_client_metrics(self) -> None:
         self._watch_restarts = self._counter(
-            f"{OURS}_watch_restarts_total", "Watches that ended abnormally.", "resource", "reason"
+            "hpa_controller_watch_restarts_total", "Watches that ended abnormally.", "resource", "reason"
         )
         self._requests = self._counter(
-            f"{OURS}_client_requests_total", "Requests to the API server.", "traffic", "verb", "code"
+            "hpa_controller_client_requests_total", "Requests to the API server.", "traffic", "verb", "code"
         )
         self._request_duration = self._histogram(
-            f"{OURS}_client_request_duration_seconds", "API request latency.", DURATION_BUCKETS, "traffic", "verb"
+            "hpa_controller_client_request_duration_seconds",
+            "API request latency.",
+            DURATION_BUCKETS,
+            "traffic",
+            "verb",
         )
 
     def _register_sample_metrics(self) -> None:
         labels = ("family", "source")
         self._sample_age = self._histogram(
-            f"{OURS}_sample_age_seconds", "Age of the oldest sample in each metric result.", AGE_BUCKETS, *labels
+            "hpa_controller_sample_age_seconds", "Age of the oldest sample in each metric result.", AGE_BUCKETS, *labels
         )
-        self._undated_samples = self._counter(f"{OURS}_samples_undated_total", "Samples without a timestamp.", *labels)
+        self._undated_samples = self._counter(
+            "hpa_controller_samples_undated_total", "Samples without a timestamp.", *labels
+        )
         self._dropped_samples = self._counter(
-            f"{OURS}_samples_left_out_total", "Samples dropped for exceeding --max-sample-age.", *labels
+            "hpa_controller_samples_left_out_total", "Samples dropped for exceeding --max-sample-age.", *labels
         )
 
     def publish(self, collect: Callable[[], Iterable[Metric]]) -> None:
         """Call `collect` on every scrape and export the metric families it returns."""
         self.registry.register(CallbackCollector(collect))
 
-    def reconciled(self, action: Action, cause: Cause, duration_s: float) -> None:
+    def observe_reconciliation_result(self, action: Action, cause: Cause, duration_s: float) -> None:
         """Record the result and duration of a sync."""
         self._reconciliations.labels(action, cause).inc()
         self._reconciliation_duration.labels(action, cause).observe(duration_s)
 
-    def metric_computed(self, action: Action, cause: Cause, metric_type: str, duration_s: float) -> None:
+    def observe_metric_computation_result(
+        self, action: Action, cause: Cause, metric_type: str, duration_s: float
+    ) -> None:
         """Record the result and duration of evaluating one metric."""
         self._computations.labels(action, cause, metric_type).inc()
         self._computation_duration.labels(action, cause, metric_type).observe(duration_s)
 
-    def replicas_desired(self, namespace: str, name: str, replicas: int) -> None:
+    def observe_desired_replicas(self, namespace: str, name: str, replicas: int) -> None:
         """Record the desired replica count of an HPA."""
         self._desired[namespace, name] = replicas
 
-    def autoscalers_counted(self, change: int) -> None:
+    def add_hpa_count(self, change: int) -> None:
         """Add `change` to the number of HPAs."""
         self._autoscalers.inc(change)
 
-    def sync_started(self, lag_s: float) -> None:
+    def observe_sync_lag(self, lag_s: float) -> None:
         """Record that a sync started `lag_s` seconds after its scheduled time."""
         self._sync_lag.observe(lag_s)
 
-    def sync_postponed(self, reason: str) -> None:
+    def count_postponed_sync(self, reason: str) -> None:
         """Count a sync that was requeued without a decision."""
         self._postponed.labels(reason).inc()
 
-    def stale_sync_skipped(self) -> None:
+    def count_stale_sync_skip(self) -> None:
         """Count a sync that was skipped because the HPA cache is behind the last status write."""
         self._stale_skips.labels("autoscaling", "horizontalpodautoscalers").inc()
 
-    def watch_restarted(self, resource: str, reason: str) -> None:
+    def count_watch_restart(self, resource: str, reason: str) -> None:
         """Count a watch that ended abnormally or needed a relist."""
         self._watch_restarts.labels(resource, reason).inc()
 
-    def answered(self, traffic: str, verb: str, code: str, duration_s: float) -> None:
+    def observe_request(self, traffic: str, verb: str, code: str, duration_s: float) -> None:
         """Record an API request. `code` is the HTTP status, or `<error>` if there was no response."""
         self._requests.labels(traffic, verb, code).inc()
         self._request_duration.labels(traffic, verb).observe(duration_s)
 
-    def desired_families(self) -> Iterable[Metric]:
+    def collect_desired_replicas(self) -> Iterable[Metric]:
         """Yield the desired replicas of each HPA. A standby must not export these, because they would be stale."""
         yield gauge(
             f"{UPSTREAM}_desired_replicas",
@@ -157,15 +166,15 @@ class PrometheusMonitor:
             ("namespace", "hpa_name"),
         )
 
-    def sample_aged(self, family: str, source: str, age_s: float) -> None:
+    def observe_sample_age(self, family: str, source: str, age_s: float) -> None:
         """Record the age of the oldest sample in a metric result. `family` is resource, custom or external."""
         self._sample_age.labels(family, source).observe(age_s)
 
-    def samples_undated(self, family: str, source: str, count: int) -> None:
+    def count_undated_samples(self, family: str, source: str, count: int) -> None:
         """Count samples that have no timestamp."""
         self._undated_samples.labels(family, source).inc(count)
 
-    def samples_left_out(self, family: str, source: str, count: int) -> None:
+    def count_dropped_samples(self, family: str, source: str, count: int) -> None:
         """Count samples that were dropped for exceeding `--max-sample-age`."""
         self._dropped_samples.labels(family, source).inc(count)
 

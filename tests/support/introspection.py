@@ -11,6 +11,7 @@ from controller.algorithm.record import BlockReason, SyncRecord
 from controller.algorithm.result import Written
 from controller.analysis.explain import response, shadow, top
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.spec import Settings
 from controller.api.status import Status
 from controller.metrics.options import FAMILIES
 from controller.server.listener import Listener

@@ -128,13 +128,13 @@ class FakeAgeMonitor:
         self.undated: list[tuple[str, str, int]] = []
         self.left_out: list[tuple[str, str, int]] = []
 
-    def sample_aged(self, family: str, source: str, age_s: float) -> None:
+    def observe_sample_age(self, family: str, source: str, age_s: float) -> None:
         self.aged.append((family, source, age_s))
 
-    def samples_undated(self, family: str, source: str, count: int) -> None:
+    def count_undated_samples(self, family: str, source: str, count: int) -> None:
         self.undated.append((family, source, count))
 
-    def samples_left_out(self, family: str, source: str, count: int) -> None:
+    def count_dropped_samples(self, family: str, source: str, count: int) -> None:
         self.left_out.append((family, source, count))
 
 

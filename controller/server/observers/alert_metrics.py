@@ -15,7 +15,6 @@ from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIM
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import known_sample_times
 from controller.telemetry.families import Samples, counter, gauge
-from controller.telemetry.monitor import OURS
 from controller.util.timestamps import NANOSECONDS
 
 STALE_S: Final = 120.0
@@ -92,21 +91,21 @@ class AlertMetrics:
             ((*_split_key(key), *state.inactive), 1.0) for key, state in last if state.inactive is not None
         ]
         yield gauge(
-            f"{OURS}_inactive",
+            "hpa_controller_inactive",
             "1 for each HPA whose AbleToScale or ScalingActive condition is False.",
             inactive,
             (*_LABELS, "condition", "reason"),
         )
         held: Samples = [(_split_key(key), 1.0) for key, state in last if state.held_at_max]
         yield gauge(
-            f"{OURS}_held_at_max",
+            "hpa_controller_held_at_max",
             "1 for each HPA whose recommendation exceeds maxReplicas, unless minReplicas equals maxReplicas.",
             held,
             _LABELS,
         )
         ages: Samples = [(_split_key(key), state.age_s) for key, state in last if state.age_s is not None]
         yield gauge(
-            f"{OURS}_stale_metric_age_seconds",
+            "hpa_controller_stale_metric_age_seconds",
             f"Age of an HPA's stalest metric, if above {STALE_S:g} seconds.",
             ages,
             _LABELS,
@@ -114,10 +113,10 @@ class AlertMetrics:
         rescales = list(self._rescales.items())
         by_direction = [((*_split_key(key), "up"), float(state.up)) for key, state in rescales]
         by_direction += [((*_split_key(key), "down"), float(state.down)) for key, state in rescales]
-        yield counter(f"{OURS}_rescales", "Scale operations per HPA.", by_direction, (*_LABELS, "direction"))
+        yield counter("hpa_controller_rescales", "Scale operations per HPA.", by_direction, (*_LABELS, "direction"))
         reversals: Samples = [(_split_key(key), float(state.reversals)) for key, state in rescales]
         yield counter(
-            f"{OURS}_reversals",
+            "hpa_controller_reversals",
             "Changes of scaling direction per HPA.",
             reversals,
             _LABELS,

@@ -73,7 +73,7 @@ async def running(
             board.sources = describe_sources(settings)
             parts = Components(settings, access, clock=LabClockAdapter(lab), observers=(board.on_sync, traces))
             app, stop = Manager(parts), asyncio.Event()
-            board.introspection_address = parts.server.explains_at
+            board.introspection_address = parts.server.get_introspection_address
             tasks = [asyncio.create_task(app.run(stop)), asyncio.create_task(lab.run())]
             try:
                 yield Run(lab, board, traces)

@@ -9,7 +9,7 @@ import structlog
 from aiohttp import web
 
 from controller.server.listener import BindError, Listener, health_route
-from tests.support.unread import is_cut_off_unread
+from tests.support.stalled_client import disconnects_stalled_client
 
 FINE, BROKEN = {"ping": None, "caches": None}, {"ping": None, "caches": "caches not synced: pods"}
 
@@ -86,7 +86,7 @@ async def test_client_that_stops_reading_is_disconnected() -> None:
     async def large(_: web.Request) -> web.StreamResponse:
         return web.Response(body=bytes(LARGE_BODY_BYTES))
 
-    assert await is_cut_off_unread(large, 0.1)
+    assert await disconnects_stalled_client(large, 0.1)
 
 
 @pytest.mark.parametrize(

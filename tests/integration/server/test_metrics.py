@@ -10,7 +10,7 @@ from prometheus_client.core import Metric
 from controller.server.listener import Listener
 from controller.server.routes.metrics import SAMPLES_PER_ITERATION, metrics_route, render_batches
 from controller.telemetry.monitor import CallbackCollector
-from tests.support.unread import is_cut_off_unread
+from tests.support.stalled_client import disconnects_stalled_client
 
 
 async def test_batched_output_equals_library_output() -> None:
@@ -38,5 +38,5 @@ async def test_stalled_client_is_disconnected_without_logging_an_error(caplog: p
 
     registry = CollectorRegistry()
     registry.register(CallbackCollector(collect))
-    assert await is_cut_off_unread(metrics_route(registry, write_timeout_s=0.1))
+    assert await disconnects_stalled_client(metrics_route(registry, write_timeout_s=0.1))
     assert caplog.records == []

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-PUBLISHED = re.compile(r'f"\{OURS\}_([a-z_]+)"')
+PUBLISHED = re.compile(r'"hpa_controller_([a-z_]+)"')
 TOLD = re.compile(r"^\| `hpa_controller_([a-z_]+)` \|", re.MULTILINE)
 
 

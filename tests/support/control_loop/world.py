@@ -262,30 +262,32 @@ class Numbers:
         self.lags_s: list[float] = []
         self.stale_skips = 0
 
-    def reconciled(self, action: Action, cause: Cause, duration_s: float) -> None:
+    def observe_reconciliation_result(self, action: Action, cause: Cause, duration_s: float) -> None:
         assert duration_s >= 0
         self.reconciliations.append((action, cause))
 
-    def metric_computed(self, action: Action, cause: Cause, metric_type: str, duration_s: float) -> None:
+    def observe_metric_computation_result(
+        self, action: Action, cause: Cause, metric_type: str, duration_s: float
+    ) -> None:
         assert duration_s >= 0
         self.computations.append((action, cause, metric_type))
 
-    def replicas_desired(self, namespace: str, name: str, replicas: int) -> None:
+    def observe_desired_replicas(self, namespace: str, name: str, replicas: int) -> None:
         self.desired[namespace, name] = replicas
 
-    def autoscalers_counted(self, change: int) -> None:
+    def add_hpa_count(self, change: int) -> None:
         self.autoscalers += change
 
-    def sync_started(self, lag_s: float) -> None:
+    def observe_sync_lag(self, lag_s: float) -> None:
         self.lags_s.append(lag_s)
 
-    def stale_sync_skipped(self) -> None:
+    def count_stale_sync_skip(self) -> None:
         self.stale_skips += 1
 
-    def sync_postponed(self, reason: str) -> None:
+    def count_postponed_sync(self, reason: str) -> None:
         self.postponed[reason] += 1
 
-    def watch_restarted(self, resource: str, reason: str) -> None:
+    def count_watch_restart(self, resource: str, reason: str) -> None:
         self.restarts.append((resource, reason))
 
 

@@ -15,11 +15,11 @@ PREFIX = "horizontal_pod_autoscaler_controller"
 
 def test_upstream_metrics_keep_their_names_labels_and_buckets() -> None:
     monitor = PrometheusMonitor()
-    monitor.reconciled("scale_up", "none", 1.0)
-    monitor.metric_computed("scale_up", "none", "Resource", 0.5)
-    monitor.autoscalers_counted(3)
-    monitor.autoscalers_counted(-1)
-    monitor.stale_sync_skipped()
+    monitor.observe_reconciliation_result("scale_up", "none", 1.0)
+    monitor.observe_metric_computation_result("scale_up", "none", "Resource", 0.5)
+    monitor.add_hpa_count(3)
+    monitor.add_hpa_count(-1)
+    monitor.count_stale_sync_skip()
     value, labels = monitor.registry.get_sample_value, {"action": "scale_up", "error": "none"}
     assert value(f"{PREFIX}_reconciliations_total", labels) == 1
     for bound, count in {"0.001": 0, "0.512": 0, "1.024": 1, "16.384": 1, "32.768": None}.items():
@@ -35,18 +35,18 @@ def test_upstream_metrics_keep_their_names_labels_and_buckets() -> None:
 
 def test_desired_replicas_are_exported_only_when_published() -> None:
     monitor = PrometheusMonitor()
-    monitor.replicas_desired("shop", "web", 7)
+    monitor.observe_desired_replicas("shop", "web", 7)
     series = (f"{PREFIX}_desired_replicas", {"namespace": "shop", "hpa_name": "web"})
     assert monitor.registry.get_sample_value(*series) is None
-    monitor.publish(monitor.desired_families)
+    monitor.publish(monitor.collect_desired_replicas)
     assert monitor.registry.get_sample_value(*series) == 7
 
 
 def test_requests_watch_restarts_and_postponed_syncs_are_counted() -> None:
     monitor = PrometheusMonitor()
-    monitor.sync_postponed("stale")
-    monitor.watch_restarted("pods", "closed")
-    monitor.answered("status", "PUT", "200", 0.25)
+    monitor.count_postponed_sync("stale")
+    monitor.count_watch_restart("pods", "closed")
+    monitor.observe_request("status", "PUT", "200", 0.25)
     value, labels = monitor.registry.get_sample_value, {"traffic": "status", "verb": "PUT"}
     assert value("hpa_controller_syncs_postponed_total", {"reason": "stale"}) == 1
     assert value("hpa_controller_watch_restarts_total", {"resource": "pods", "reason": "closed"}) == 1

@@ -92,7 +92,7 @@ async def run_lab(options: LabOptions, stop: asyncio.Event, stream: TextIO) -> N
         run_options = with_prometheus_url(run_options, lab.prometheus.url)
         activity.sources = describe_sources(run_options)
         manager = Manager(Components(run_options, config, clock=LabClockAdapter(lab), observers=(activity.on_sync,)))
-        activity.introspection_address = manager.components.server.explains_at
+        activity.introspection_address = manager.components.server.get_introspection_address
         view.start()
         manager_stop = asyncio.Event()
         controller = asyncio.create_task(manager.run(manager_stop))

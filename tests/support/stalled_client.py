@@ -8,7 +8,7 @@ from aiohttp import web
 from controller.server.listener import WRITE_TIMEOUT_S, Listener
 
 
-async def is_cut_off_unread(
+async def disconnects_stalled_client(
     handler: Callable[[web.Request], Awaitable[web.StreamResponse]], write_timeout_s: float = WRITE_TIMEOUT_S
 ) -> bool:
     """Return whether the server closes the stalled connection within 30 seconds."""
