@@ -26,7 +26,9 @@ class Options(msgspec.Struct, frozen=True):
     """The parsed flags; `flags.py` describes each one. An empty string means that the flag is not set."""
 
     # Autoscaling
-    decide: Settings  # Without --emulated-version, VersionTracker replaces the gates once it knows the server version.
+    algorithm: (
+        Settings  # Without --emulated-version, VersionTracker replaces the gates once it knows the server version.
+    )
     emulated_version: str
     feature_gates: str
     sync_period_s: float
@@ -81,7 +83,7 @@ def from_arguments(arguments: argparse.Namespace) -> Options:
     except ValueError as error:
         raise OptionsError(str(error)) from error
     options = Options(
-        decide=Settings(
+        algorithm=Settings(
             tolerance=flags["horizontal_pod_autoscaler_tolerance"],
             downscale_stabilization_ns=flags["horizontal_pod_autoscaler_downscale_stabilization"],
             cpu_initialization_period_ns=flags["horizontal_pod_autoscaler_cpu_initialization_period"],

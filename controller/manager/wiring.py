@@ -211,7 +211,7 @@ class Components:
             self._leadership,
             self._clock,
             self._random,
-            options.decide,
+            options.algorithm,
             options.sync_period_s,
             options.keep_history_interval_s,
             all_listed=lambda: self.informers.has_synced,

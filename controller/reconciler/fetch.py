@@ -31,7 +31,7 @@ from controller.reconciler.sync import Inputs, Sync
 from controller.util.clock import Clock
 
 FETCH_WAIT_S: Final = 0.05
-"""How long a worker waits for reads before it parks the sync.
+"""The time that a worker waits for reads before it parks the sync.
 
 The wait provides backpressure. Without it, workers would start reads faster than they can write the results.
 """

@@ -6,15 +6,15 @@ import pytest
 
 from controller.informer.factory import InformerFactory
 from controller.kube.retry import WATCH_MAX_S
+from tests.support.control_loop.fakes import FakeMonitor
 from tests.support.control_loop.tasks import settle
-from tests.support.control_loop.world import Numbers
 from tests.support.kube_clients import connected_to, half
 from tests.support.raw_server import WAIT_S
 
 
 async def test_health_lines_name_stale_informers() -> None:
     async with connected_to("http://127.0.0.1:1") as client:
-        factory = InformerFactory(client, Numbers(), half, 15.0)
+        factory = InformerFactory(client, FakeMonitor(), half, 15.0)
         for informer in factory.informers:
             informer.reflector.freshness.mark_synced()
         assert (factory.not_ready_reason(), factory.lines()) == (None, [])
@@ -25,7 +25,7 @@ async def test_health_lines_name_stale_informers() -> None:
 
 async def test_forbidden_namespace_does_not_block_others() -> None:
     async with connected_to("http://127.0.0.1:1") as client, asyncio.timeout(WAIT_S):
-        factory = InformerFactory(client, Numbers(), half, 15.0, ("shop", "bank"))
+        factory = InformerFactory(client, FakeMonitor(), half, 15.0, ("shop", "bank"))
         waiting = asyncio.create_task(factory.wait_for_cache_sync())
         shop_hpas, shop_pods, bank_hpas, bank_pods = (informer.reflector.freshness for informer in factory.informers)
         bank_hpas.mark_synced()
@@ -44,7 +44,7 @@ async def test_forbidden_namespace_does_not_block_others() -> None:
 
 async def test_cache_sync_waits_while_everything_is_forbidden() -> None:
     async with connected_to("http://127.0.0.1:1") as client, asyncio.timeout(WAIT_S):
-        factory = InformerFactory(client, Numbers(), half, 15.0)
+        factory = InformerFactory(client, FakeMonitor(), half, 15.0)
         for informer in factory.informers:
             informer.reflector.freshness.mark_forbidden()
         waiting = asyncio.create_task(factory.wait_for_cache_sync())
@@ -59,5 +59,5 @@ async def test_cache_sync_waits_while_everything_is_forbidden() -> None:
 @pytest.mark.parametrize(("sync_period_s", "backoff_max_s"), [(15.0, 7.5), (600.0, WATCH_MAX_S)])
 async def test_backoff_is_capped_at_half_a_sync_period(sync_period_s: float, backoff_max_s: float) -> None:
     async with connected_to("http://127.0.0.1:1") as client:
-        factory = InformerFactory(client, Numbers(), half, sync_period_s)
+        factory = InformerFactory(client, FakeMonitor(), half, sync_period_s)
         assert {informer.reflector._timeouts.backoff_max_s for informer in factory.informers} == {backoff_max_s}

@@ -19,8 +19,8 @@ from controller.kube.errors import NotFound, ServerFailure, WriteBlocked
 from controller.kube.scale import ScaleClient
 from controller.lab.apiserver.faults import Reject, Target
 from controller.lab.apiserver.server import LabServer
+from tests.support.control_loop.fakes import FakeMonitor
 from tests.support.control_loop.tasks import now_s
-from tests.support.control_loop.world import Numbers
 from tests.support.kube_clients import always, connected_to, half
 from tests.support.raw_server import WAIT_S, RawServer, Received, answer, serving
 
@@ -33,7 +33,7 @@ class Harness:
     """A cached scale client with running informers."""
 
     def __init__(self, client: Any, *namespaces: str) -> None:
-        self.factory = InformerFactory(client, Numbers(), half, 15.0, namespaces)
+        self.factory = InformerFactory(client, FakeMonitor(), half, 15.0, namespaces)
         self.informers = self.factory.informers
         self.informers.clear()  # Leave out the HPA and pod informers.
         self.tasks: list[asyncio.Task[None]] = []

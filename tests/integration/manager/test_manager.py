@@ -10,6 +10,7 @@ from typing import Any
 
 import aiohttp
 import pytest
+from tests.support.control_loop.fakes import LoopClock
 
 from controller.algorithm.record import SyncRecord
 from controller.kube.config import RestConfig, load
@@ -23,7 +24,6 @@ from controller.manager.wiring import Components
 from controller.server.listener import BindError
 from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.control_loop.stub_cluster import parse_options
-from tests.support.control_loop.world import LoopClock
 from tests.support.kube_clients import build_config
 
 # The Lease is long enough to survive a busy machine. Failover is still fast, because shutdown releases it.

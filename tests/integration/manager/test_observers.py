@@ -3,36 +3,38 @@
 import msgspec
 import pytest
 from prometheus_client.core import Metric
+from tests.support.control_loop.fixture import ControllerFixture
 
 from controller.cli.main import Parser
 from controller.manager.flags import add_flags
 from controller.manager.observers import SyncObservers
 from controller.manager.options import from_arguments
-from tests.support.control_loop.stage import Stage
 from tests.support.kube_clients import LoopClock
 from tests.unit.server.test_alert_metrics import observe_usage, sync
 
 
-def series_of(families: list[Metric], name: str) -> list[str]:
+def find_series(families: list[Metric], name: str) -> list[str]:
     return [sample.name for family in families for sample in family.samples if sample.labels.get("hpa_name") == name]
 
 
-@pytest.mark.parametrize("made_anew", [False, True])
-async def test_sync_that_outlives_its_hpa_leaves_no_series(*, made_anew: bool) -> None:
+@pytest.mark.parametrize("is_recreated", [False, True])
+async def test_sync_that_outlives_its_hpa_leaves_no_series(*, is_recreated: bool) -> None:
     parser = Parser(allow_abbrev=False)
     add_flags(parser)
-    stage, last = Stage(), sync(observe_usage(3, 200), bounds=(1, 3))
-    witnesses = SyncObservers(from_arguments(parser.parse_args([])), stage.autoscalers, stage.company, LoopClock())
+    fixture, last = ControllerFixture(), sync(observe_usage(3, 200), bounds=(1, 3))
+    observers = SyncObservers(
+        from_arguments(parser.parse_args([])), fixture.autoscalers, fixture.foreign_writers, LoopClock()
+    )
 
-    def tell() -> None:
-        for observer in witnesses.observers:
+    def notify() -> None:
+        for observer in observers.observers:
             observer(last)
 
-    stage.autoscalers.put(last.autoscaler)
-    tell()
-    assert series_of(list(witnesses.families(syncing=True)), last.autoscaler.name)
-    stage.autoscalers.remove(last.autoscaler.key)
-    if made_anew:
-        stage.autoscalers.put(msgspec.structs.replace(last.autoscaler, uid="another"))
-    tell()
-    assert series_of(list(witnesses.families(syncing=True)), last.autoscaler.name) == []
+    fixture.autoscalers.put(last.autoscaler)
+    notify()
+    assert find_series(list(observers.families(syncing=True)), last.autoscaler.name)
+    fixture.autoscalers.remove(last.autoscaler.key)
+    if is_recreated:
+        fixture.autoscalers.put(msgspec.structs.replace(last.autoscaler, uid="another"))
+    notify()
+    assert find_series(list(observers.families(syncing=True)), last.autoscaler.name) == []

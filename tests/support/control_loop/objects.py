@@ -78,7 +78,7 @@ def watched_pod(
     return WatchedPod(namespace, pod(name, labels, phase=phase))
 
 
-def pods_of(name: str, count: int) -> list[WatchedPod]:
+def build_pods(name: str, count: int) -> list[WatchedPod]:
     """Build `count` ready pods of the Deployment `name`."""
     return [watched_pod(f"{name}-{number}", {"app": name}) for number in range(count)]
 
@@ -93,9 +93,9 @@ def usage(*milli: int, name: str = "web") -> ResourceReading:
     )
 
 
-def list_anew(store: ReflectorStore[T], items: Iterable[T]) -> None:
+def relist(store: ReflectorStore[T], items: Iterable[T]) -> None:
     """Replace the contents of a store, as a relist does."""
-    listing = store.begin_replace()
+    staged = store.begin_replace()
     for item in items:
-        listing.put(item)
-    listing.commit()
+        staged.put(item)
+    staged.commit()

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.control_loop.fakes import LoopClock
 
 from controller.algorithm.record import SyncRecord
 from controller.cli.main import Parser
@@ -17,7 +18,6 @@ from controller.manager.manager import Manager
 from controller.manager.options import Options, from_arguments
 from controller.manager.wiring import Components
 from tests.support.control_loop.tasks import now_s, running
-from tests.support.control_loop.world import LoopClock
 from tests.support.kube_clients import StubRequest, StubResponse, build_config, stub_http
 
 HPAS = "horizontalpodautoscalers"

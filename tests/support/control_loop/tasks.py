@@ -1,13 +1,11 @@
 """Helpers for background tasks and virtual time."""
 
 import asyncio
-import gc
-from collections import Counter
-from collections.abc import AsyncIterator, Coroutine, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import asynccontextmanager
 from typing import Any, Final
 
-MOMENT_S: Final = 1e-4
+SETTLE_S: Final = 1e-4
 """A virtual delay that is shorter than any timer in the code under test."""
 
 
@@ -20,33 +18,15 @@ async def running(*coroutines: Coroutine[Any, Any, None]) -> AsyncIterator[list[
     finally:
         for task in tasks:
             task.cancel()
-        endings = await asyncio.gather(*tasks, return_exceptions=True)
-    for ending in endings:
-        if isinstance(ending, Exception):
-            raise ending
-
-
-@contextmanager
-def leaving_none(*kinds: type) -> Iterator[None]:
-    """Assert that the block leaks no objects of these types while the garbage collector is disabled."""
-    gc.collect()
-    before = _there_are(kinds)
-    gc.disable()
-    try:
-        yield
-        after = _there_are(kinds)
-        assert after == before, (before, after)
-    finally:
-        gc.enable()
-
-
-def _there_are(kinds: tuple[type, ...]) -> Counter[str]:
-    return Counter(type(found).__name__ for found in gc.get_objects() if isinstance(found, kinds))
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+    for result in results:
+        if isinstance(result, Exception):
+            raise result
 
 
 async def settle() -> None:
     """Run all tasks until they block."""
-    await asyncio.sleep(MOMENT_S)
+    await asyncio.sleep(SETTLE_S)
 
 
 def now_s() -> float:
@@ -54,7 +34,7 @@ def now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def others() -> set[asyncio.Task[Any]]:
+def other_tasks() -> set[asyncio.Task[Any]]:
     """Return all tasks except the current one."""
     return asyncio.all_tasks() - {asyncio.current_task()}
 

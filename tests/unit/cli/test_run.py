@@ -20,16 +20,16 @@ def parse(*flags: str) -> Options:
 
 def test_defaults() -> None:
     options = parse()
-    assert (options.sync_period_s, options.workers, options.decide.tolerance) == (15.0, 64, 0.1)
+    assert (options.sync_period_s, options.workers, options.algorithm.tolerance) == (15.0, 64, 0.1)
     assert (options.lease_duration_s, options.renew_deadline_s, options.retry_period_s) == (15.0, 10.0, 2.0)
-    assert options.decide.downscale_stabilization_ns == options.decide.cpu_initialization_period_ns == 300 * 10**9
-    assert options.decide.initial_readiness_delay_ns == 30 * 10**9
+    assert options.algorithm.downscale_stabilization_ns == options.algorithm.cpu_initialization_period_ns == 300 * 10**9
+    assert options.algorithm.initial_readiness_delay_ns == 30 * 10**9
     assert options.leader_elect
 
 
 def test_repeated_list_flags_accumulate() -> None:
     options = parse("--feature-gates=PodLevelResources=false,HPAScaleToZero=true", "--feature-gates=HPAScaleToZero=f")
-    assert (options.decide.gates.pod_level_resources, options.decide.gates.scale_to_zero) == (False, False)
+    assert (options.algorithm.gates.pod_level_resources, options.algorithm.gates.scale_to_zero) == (False, False)
     assert parse("--namespaces=shop,bank", "--namespaces=mail,shop").namespaces == ("shop", "bank", "mail")
 
 

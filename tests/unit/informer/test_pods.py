@@ -13,7 +13,7 @@ from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
 from controller.informer.pods import SELECTORS_PER_GROUP, PodStore
 from controller.informer.store import NamespaceStore
-from tests.support.control_loop.objects import list_anew, watched_pod
+from tests.support.control_loop.objects import relist, watched_pod
 
 NAMESPACES = ("shop", "bank")
 KEYS = ("app", "tier", "canary")
@@ -77,7 +77,7 @@ def apply_changes(
                 store.remove(key(items[0]))
                 known.pop(identity(items[0]), None)
             case _:
-                list_anew(store, items)
+                relist(store, items)
                 known = {identity(item): item.pod for item in items}
     return store, known
 
@@ -225,7 +225,7 @@ def test_namespace_replace_leaves_other_namespaces_alone() -> None:
     part = NamespaceStore(store, "shop")
     for namespace in NAMESPACES:
         store.put(watched_pod("old", namespace=namespace))
-    list_anew(part, [watched_pod("new")])
+    relist(part, [watched_pod("new")])
     part.put(watched_pod("newer"))
     assert names_in(store) == {"shop": ["new", "newer"], "bank": ["old"]}
     part.remove("shop/newer")
@@ -258,7 +258,7 @@ def test_empty_list_removes_namespace() -> None:
     store = PodStore()
     for namespace in NAMESPACES:
         store.put(watched_pod("old", namespace=namespace))
-    list_anew(NamespaceStore(store, "shop"), [])
+    relist(NamespaceStore(store, "shop"), [])
     assert (names_in(store), set(store._namespaces)) == ({"shop": [], "bank": ["old"]}, {"bank"})
 
 

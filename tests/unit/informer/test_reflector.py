@@ -12,8 +12,8 @@ from controller.informer.reflector import Reflector, ReflectorTimeouts
 from controller.informer.store import Store
 from controller.kube.errors import ApiError, AuthError, ClientError, Expired, ServerFailure, Throttled, TransportError
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
+from tests.support.control_loop.fakes import FakeMonitor
 from tests.support.control_loop.tasks import running, settle
-from tests.support.control_loop.world import Numbers
 from tests.unit.informer.fake_server import MemoryServer, Thing, WatchRequest
 
 pytestmark = pytest.mark.looptime
@@ -54,7 +54,7 @@ class Harness:
         self.store: Store[Thing] = Store(lambda thing: thing.name)
         self.handler = RecordingHandler(self.store)
         self.store.add_event_handler(self.handler)
-        self.monitor = Numbers()
+        self.monitor = FakeMonitor()
         self.reflector = Reflector(
             "things",
             server,
@@ -624,7 +624,7 @@ async def count_streaming_lists(duration_s: float) -> int:
         server,
         store,
         random=lambda: 0.0,
-        monitor=Numbers(),
+        monitor=FakeMonitor(),
         timeouts=ReflectorTimeouts(server_timeout_s=100.0),
     )
     async with running(watch.run()):

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from controller.informer.store import NamespaceStore, Store
-from tests.support.control_loop.objects import list_anew
+from tests.support.control_loop.objects import relist
 
 
 @dataclass(frozen=True)
@@ -39,8 +39,8 @@ def build_store() -> tuple[Store[Thing], Mirror]:
 def test_namespace_replace_leaves_other_namespaces_alone() -> None:
     store, mirror = build_store()
     old, other, new = Thing("shop/old", 1), Thing("shop-2/old", 1), Thing("shop/new", 1)
-    list_anew(store, [old, other])
-    list_anew(NamespaceStore(store, "shop"), [new])
+    relist(store, [old, other])
+    relist(NamespaceStore(store, "shop"), [new])
     assert set(store) == {other, new}
     assert mirror.events[2:] == [(old, None), (None, new)]
 
@@ -55,5 +55,5 @@ def test_events_reproduce_store_contents(operations: list[tuple[str, str]]) -> N
         elif operation == "remove":
             store.remove(key)
         else:
-            list_anew(store, [Thing(key, version)])
+            relist(store, [Thing(key, version)])
         assert mirror.items == {thing.name: thing for thing in store}

@@ -13,6 +13,7 @@ from controller.api.spec import Autoscaler, MetricIdentifier, MetricSpec, Settin
 from controller.api.status import Status
 from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery, ResourceQuery
 from controller.reconciler.fetch import MetricsReader
+from tests.support.control_loop.fixture import ControllerFixture
 from tests.support.control_loop.objects import (
     BACKLOG,
     CPU,
@@ -24,7 +25,6 @@ from tests.support.control_loop.objects import (
     usage,
     watched_pod,
 )
-from tests.support.control_loop.stage import Stage
 from tests.support.control_loop.tasks import now_s
 
 pytestmark = pytest.mark.looptime
@@ -37,92 +37,92 @@ EXTERNAL = ExternalQuery(NAMESPACE, BACKLOG.metric)
 METADATA = b'{"annotations":{"hpa-controller.io/queries":"%s"}}'
 
 
-def with_metrics(*metrics: MetricSpec) -> Stage:
+def with_metrics(*metrics: MetricSpec) -> ControllerFixture:
     """Return a fixture with one HPA whose metrics each take one second to read."""
-    stage = Stage()
-    stage.add(autoscaler(*metrics), scale(2))
-    stage.metrics.answers = {
+    fixture = ControllerFixture()
+    fixture.add(autoscaler(*metrics), scale(2))
+    fixture.metrics.responses = {
         RESOURCE: usage(1, 2),
         PODS: PodsReading({}),
         OBJECT: ObjectReading(7),
         EXTERNAL: ExternalReading((1, 2)),
     }
-    stage.metrics.read_s = dict.fromkeys(stage.metrics.answers, 1.0)
-    return stage
+    fixture.metrics.read_s = dict.fromkeys(fixture.metrics.responses, 1.0)
+    return fixture
 
 
-def failures(stage: Stage) -> list[bool]:
-    return [isinstance(reading, ReadFailure) for reading in stage.seen[-1].observation.readings]
+def failures(fixture: ControllerFixture) -> list[bool]:
+    return [isinstance(reading, ReadFailure) for reading in fixture.records[-1].observation.readings]
 
 
 async def test_distinct_queries_run_concurrently_and_results_keep_spec_order() -> None:
-    stage = with_metrics(BACKLOG, CPU, HITS, REQUESTS_PER_POD, CPU)
-    await stage.sync()
-    assert (now_s(), len(stage.metrics.asked)) == (1, 4)
-    expected = tuple(stage.metrics.answers[query] for query in (EXTERNAL, RESOURCE, OBJECT, PODS, RESOURCE))
-    assert stage.seen[0].observation.readings == expected
+    fixture = with_metrics(BACKLOG, CPU, HITS, REQUESTS_PER_POD, CPU)
+    await fixture.sync()
+    assert (now_s(), len(fixture.metrics.queries)) == (1, 4)
+    expected = tuple(fixture.metrics.responses[query] for query in (EXTERNAL, RESOURCE, OBJECT, PODS, RESOURCE))
+    assert fixture.records[0].observation.readings == expected
 
 
 @pytest.mark.parametrize("error", [ZeroDivisionError(), asyncio.CancelledError()], ids=repr)
 async def test_client_exception_fails_only_its_metric(error: BaseException) -> None:
-    stage = with_metrics(CPU, HITS)
-    stage.metrics.raises[RESOURCE] = error
-    await stage.sync()
-    assert failures(stage) == [True, False]
+    fixture = with_metrics(CPU, HITS)
+    fixture.metrics.raises[RESOURCE] = error
+    await fixture.sync()
+    assert failures(fixture) == [True, False]
 
 
 async def test_invalid_metric_fails_without_request() -> None:
     selector = LabelSelector((), (LabelSelectorRequirement("a", "Near", ("b",)),))
-    stage = with_metrics(replace(BACKLOG, metric=MetricIdentifier("backlog", selector)), UnknownMetric("Moon"), CPU)
-    await stage.sync()
-    assert (failures(stage), stage.metrics.asked) == ([True, True, False], [RESOURCE])
+    fixture = with_metrics(replace(BACKLOG, metric=MetricIdentifier("backlog", selector)), UnknownMetric("Moon"), CPU)
+    await fixture.sync()
+    assert (failures(fixture), fixture.metrics.queries) == ([True, True, False], [RESOURCE])
 
 
 async def test_pods_are_listed_after_samples_are_read() -> None:
-    stage = with_metrics(CPU)
-    stage.metrics.while_reading.append(lambda: stage.pods.put(watched_pod("web-9")))
-    await stage.sync()
-    assert [pod.name for pod in stage.seen[0].observation.pods] == ["web-0", "web-1", "web-9"]
+    fixture = with_metrics(CPU)
+    fixture.metrics.while_reading.append(lambda: fixture.pods.put(watched_pod("web-9")))
+    await fixture.sync()
+    assert [pod.name for pod in fixture.records[0].observation.pods] == ["web-0", "web-1", "web-9"]
 
 
 async def test_resumed_sync_uses_latest_status_and_resource_version() -> None:
-    stage = with_metrics(CPU)
-    stage.metrics.while_reading.append(lambda: stage.update(status=Status(7, 7)))
-    await stage.sync()
-    assert (stage.seen[0].autoscaler.version, stage.seen[0].observation.status) == ("2", Status(7, 7))
+    fixture = with_metrics(CPU)
+    fixture.metrics.while_reading.append(lambda: fixture.update(status=Status(7, 7)))
+    await fixture.sync()
+    assert (fixture.records[0].autoscaler.version, fixture.records[0].observation.status) == ("2", Status(7, 7))
 
 
 async def test_metrics_are_fetched_if_scaled_to_zero_condition_arrives_during_sync() -> None:
-    stage = Stage(Settings(downscale_stabilization_ns=0, gates=resolve_gates()))
-    stage.add(autoscaler(BACKLOG, replicas_min=0), scale(1))
-    stage.metrics.otherwise = ExternalReading((0,))
-    await stage.syncs(2)
-    status_at_zero = stage.status()
-    stage.update(status=Status())
-    stage.scales.while_reading.append(lambda: stage.update(status=status_at_zero))
-    stage.metrics.otherwise = ExternalReading((3000,))
-    await stage.syncs(1)
-    assert [write.replicas for write in stage.scales.accepted] == [0, 3]
+    fixture = ControllerFixture(Settings(downscale_stabilization_ns=0, gates=resolve_gates()))
+    fixture.add(autoscaler(BACKLOG, replicas_min=0), scale(1))
+    fixture.metrics.default = ExternalReading((0,))
+    await fixture.sync_periods(2)
+    status_at_zero = fixture.status()
+    fixture.update(status=Status())
+    fixture.scales.while_reading.append(lambda: fixture.update(status=status_at_zero))
+    fixture.metrics.default = ExternalReading((3000,))
+    await fixture.sync_periods(1)
+    assert [write.replicas for write in fixture.scales.accepted] == [0, 3]
 
 
 async def test_annotation_sets_promql_of_named_metrics() -> None:
-    stage = with_metrics(CPU, HITS, BACKLOG, REQUESTS_PER_POD)
-    stage.update(metadata=METADATA % rb"hits: a\nbacklog: b\nrequests: c\nother: d")
-    await stage.sync()
-    assert [getattr(query, "promql", None) for query in stage.metrics.asked] == [None, "a", "b", "c"]
+    fixture = with_metrics(CPU, HITS, BACKLOG, REQUESTS_PER_POD)
+    fixture.update(metadata=METADATA % rb"hits: a\nbacklog: b\nrequests: c\nother: d")
+    await fixture.sync()
+    assert [getattr(query, "promql", None) for query in fixture.metrics.queries] == [None, "a", "b", "c"]
 
 
 async def test_invalid_annotation_fails_all_but_resource_metrics() -> None:
-    stage = with_metrics(CPU, BACKLOG, HITS)
-    stage.update(metadata=METADATA % b"[")
-    await stage.sync()
-    assert (failures(stage), stage.metrics.asked) == ([False, True, True], [RESOURCE])
-    assert "hpa-controller.io/queries" in stage.sink.events[0][1].message
+    fixture = with_metrics(CPU, BACKLOG, HITS)
+    fixture.update(metadata=METADATA % b"[")
+    await fixture.sync()
+    assert (failures(fixture), fixture.metrics.queries) == ([False, True, True], [RESOURCE])
+    assert "hpa-controller.io/queries" in fixture.recorder.events[0][1].message
 
 
 async def test_annotation_is_ignored_by_default() -> None:
-    stage = with_metrics(BACKLOG)
-    hpa = replace(stage.get(), metadata=METADATA % b"backlog: up")
-    reader = MetricsReader(stage.pods, stage.metrics, stage.selector_index)
+    fixture = with_metrics(BACKLOG)
+    hpa = replace(fixture.get(), metadata=METADATA % b"backlog: up")
+    reader = MetricsReader(fixture.pods, fixture.metrics, fixture.selector_index)
     await reader.observe(Autoscaler(hpa.namespace, hpa.name, hpa.spec, Settings()), hpa, scale(2))
-    assert stage.metrics.asked == [EXTERNAL]
+    assert fixture.metrics.queries == [EXTERNAL]

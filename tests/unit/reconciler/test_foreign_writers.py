@@ -6,6 +6,8 @@ from typing import Any
 import msgspec
 import pytest
 from structlog.testing import capture_logs
+from tests.support.control_loop.fakes import FakeLeadership, FakeRecorder, LoopClock
+from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture
 
 from controller.api.objects import StatusWrite
 from controller.api.status import Status
@@ -13,27 +15,25 @@ from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.modes import Modes, ModeStore
 from controller.server.routes.shadow import collect
 from controller.util.timestamps import NANOSECONDS
-from tests.support.control_loop.foreign import SILENCE_S, another_writes, overloaded
+from tests.support.control_loop.foreign import SILENCE_S, build_overloaded, write_foreign_status
 from tests.support.control_loop.objects import KEY, autoscaler, scale
-from tests.support.control_loop.stage import PERIOD_S, Stage
-from tests.support.control_loop.world import Election, LoopClock, MemorySink
 
 pytestmark = pytest.mark.looptime
 
 
 async def test_foreign_write_blocks_all_writes() -> None:
-    stage = overloaded()
-    another_writes(stage, replicas_current=2, replicas_desired=2)
-    await stage.sync()
-    await stage.syncs(3)
-    assert stage.taken_lines() == ["event ForeignWriter"]
+    fixture = build_overloaded()
+    write_foreign_status(fixture, replicas_current=2, replicas_desired=2)
+    await fixture.sync()
+    await fixture.sync_periods(3)
+    assert fixture.take_writes() == ["event ForeignWriter"]
 
 
 async def test_event_names_writer_and_fix() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
-    [(key, event)] = stage.sink.events
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
+    [(key, event)] = fixture.recorder.events
     assert key == KEY
     assert event.type == "Warning"
     for part in ("kube-controller-manager", "60s", "--controllers", "--shadow"):
@@ -42,127 +42,127 @@ async def test_event_names_writer_and_fix() -> None:
 
 @pytest.mark.parametrize("order", [1, -1])
 async def test_latest_writer_is_reported_regardless_of_managed_fields_order(order: int) -> None:
-    stage = overloaded()
+    fixture = build_overloaded()
     earlier, later = StatusWrite("earlier", "2026-01-01T00:00:01Z"), StatusWrite("later", "2026-01-01T00:00:05Z")
     written = msgspec.structs.replace(autoscaler(), version="2", foreign_writes=(earlier, later)[::order])
-    stage.autoscalers.put(written)
-    await stage.sync()
-    assert stage.company.yielded == {KEY: "later"}
+    fixture.autoscalers.put(written)
+    await fixture.sync()
+    assert fixture.foreign_writers.yielded == {KEY: "later"}
 
 
 async def test_managed_fields_of_newly_seen_hpa_are_ignored() -> None:
-    stage = Stage()
+    fixture = ControllerFixture()
     old = StatusWrite("kube-controller-manager", "2026-01-01T00:00:00Z")
-    stage.add(msgspec.structs.replace(autoscaler(), foreign_writes=(old,)), scale(2))
-    stage.uses(200, 200)
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 4
+    fixture.add(msgspec.structs.replace(autoscaler(), foreign_writes=(old,)), scale(2))
+    fixture.set_usage(200, 200)
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 4
 
 
 async def test_own_writes_and_spec_edits_are_not_foreign() -> None:
-    stage = overloaded()
-    await stage.sync()
-    stage.edit_spec(replicas_max=3)
-    await stage.syncs(1)
-    assert stage.scales.replicas("shop", "web") == 3
-    assert stage.company.yielded == {}
-    assert stage.company.duplicates == []
+    fixture = build_overloaded()
+    await fixture.sync()
+    fixture.edit_spec(replicas_max=3)
+    await fixture.sync_periods(1)
+    assert fixture.scales.replicas("shop", "web") == 3
+    assert fixture.foreign_writers.yielded == {}
+    assert fixture.foreign_writers.duplicates == []
 
 
 async def test_removed_managed_fields_entry_is_not_a_write() -> None:
-    stage = overloaded()
-    another_writes(stage)
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
     await asyncio.sleep(SILENCE_S)
-    stage.update(foreign_writes=())
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 4
+    fixture.update(foreign_writes=())
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 4
 
 
 async def test_takes_over_after_silence_period() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
-    await stage.syncs(3)
-    assert stage.company.yielded == {KEY: "kube-controller-manager"}
-    stage.taken_lines()
-    await stage.syncs(1)
-    assert stage.taken_lines() == ["event ForeignWriterSilent", "scale 4", "event SuccessfulRescale", "status 2→4"]
-    assert stage.company.yielded == {}
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
+    await fixture.sync_periods(3)
+    assert fixture.foreign_writers.yielded == {KEY: "kube-controller-manager"}
+    fixture.take_writes()
+    await fixture.sync_periods(1)
+    assert fixture.take_writes() == ["event ForeignWriterSilent", "scale 4", "event SuccessfulRescale", "status 2→4"]
+    assert fixture.foreign_writers.yielded == {}
 
 
 async def test_each_foreign_write_restarts_silence_period() -> None:
-    stage = overloaded()
+    fixture = build_overloaded()
     for _ in range(8):
-        another_writes(stage)
-        await stage.sync()
+        write_foreign_status(fixture)
+        await fixture.sync()
         await asyncio.sleep(SILENCE_S - PERIOD_S)
-    assert stage.taken_lines() == ["event ForeignWriter"]
+    assert fixture.take_writes() == ["event ForeignWriter"]
 
 
 async def test_other_hpas_are_not_blocked() -> None:
-    stage = overloaded()
-    stage.add(autoscaler(name="shop"), scale(2, selector="app=shop"))
-    stage.uses(200, 200, name="shop")
-    another_writes(stage)
-    await stage.sync()
-    await stage.sync("shop/shop")
-    assert (stage.scales.replicas("shop", "web"), stage.scales.replicas("shop", "shop")) == (2, 4)
+    fixture = build_overloaded()
+    fixture.add(autoscaler(name="shop"), scale(2, selector="app=shop"))
+    fixture.set_usage(200, 200, name="shop")
+    write_foreign_status(fixture)
+    await fixture.sync()
+    await fixture.sync("shop/shop")
+    assert (fixture.scales.replicas("shop", "web"), fixture.scales.replicas("shop", "shop")) == (2, 4)
 
 
 async def test_any_status_change_of_blocked_hpa_is_foreign() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
     await asyncio.sleep(SILENCE_S - 1)
-    duplicate_writes(stage, replicas_current=7)
+    write_duplicate_status(fixture, replicas_current=7)
     await asyncio.sleep(SILENCE_S - 1)
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 2
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 2
 
 
 async def test_recreated_hpa_is_not_blocked() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
-    stage.autoscalers.remove(autoscaler().key)
-    stage.add(autoscaler(uid="another"))
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 4
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
+    fixture.autoscalers.remove(autoscaler().key)
+    fixture.add(autoscaler(uid="another"))
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 4
 
 
 async def test_foreign_writer_is_not_reported_in_shadow_mode() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
-    assert list(stage.company.yielded) == ["shop/web"]
-    stage.orders.put(Modes("shadow"))
-    await stage.sync()
-    assert stage.company.yielded == {}
-    stage.orders.put(Modes("write"))
-    await stage.sync()
-    assert list(stage.company.yielded) == ["shop/web"]
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
+    assert list(fixture.foreign_writers.yielded) == ["shop/web"]
+    fixture.modes.put(Modes("shadow"))
+    await fixture.sync()
+    assert fixture.foreign_writers.yielded == {}
+    fixture.modes.put(Modes("write"))
+    await fixture.sync()
+    assert list(fixture.foreign_writers.yielded) == ["shop/web"]
 
 
 async def test_own_write_observed_after_freeze_is_not_foreign() -> None:
-    stage = overloaded()
-    stage.statuses.write_s = 2.0
-    sync = asyncio.create_task(stage.sync())
+    fixture = build_overloaded()
+    fixture.statuses.write_s = 2.0
+    sync = asyncio.create_task(fixture.sync())
     await asyncio.sleep(1)
-    stage.autoscalers.put(stage.get())  # A relist must not be mistaken for the pending write.
-    stage.orders.put(Modes("freeze"))
+    fixture.autoscalers.put(fixture.get())  # A relist must not be mistaken for the pending write.
+    fixture.modes.put(Modes("freeze"))
     await sync
-    assert stage.taken_lines()[-1] == "status 2→4"
-    assert stage.company.pending_rescales(KEY) == ()
-    stage.orders.put(Modes("write"))
-    await stage.syncs(1)
-    assert stage.company.yielded == {}
+    assert fixture.take_writes()[-1] == "status 2→4"
+    assert fixture.foreign_writers.pending_rescales(KEY) == ()
+    fixture.modes.put(Modes("write"))
+    await fixture.sync_periods(1)
+    assert fixture.foreign_writers.yielded == {}
 
 
 async def test_write_before_modes_are_loaded_is_not_foreign() -> None:
-    stage = overloaded()
-    stage.orders = ModeStore(None)
+    fixture = build_overloaded()
+    fixture.modes = ModeStore(None)
     detector = ForeignWriterDetector(
-        LoopClock(), stage.sink, stage.orders, stage.election, shadow=False, silence_ns=NANOSECONDS
+        LoopClock(), fixture.recorder, fixture.modes, fixture.election, shadow=False, silence_ns=NANOSECONDS
     )
     before = autoscaler()
     detector.changed(before, msgspec.structs.replace(before, version="2", status=Status(2, 4, last_scale_ns=1)))
@@ -170,131 +170,135 @@ async def test_write_before_modes_are_loaded_is_not_foreign() -> None:
 
 
 async def test_next_leader_is_not_foreign_for_hpa_blocked_in_earlier_term() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
-    assert list(stage.company.yielded) == [KEY]
-    stage.election.lose()
-    assert stage.company.yielded == {}
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
+    assert list(fixture.foreign_writers.yielded) == [KEY]
+    fixture.election.lose()
+    assert fixture.foreign_writers.yielded == {}
     await asyncio.sleep(SILENCE_S + 1)
-    stage.update(status=Status(2, 3, last_scale_ns=1))
-    stage.election.win()
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 4
-    assert stage.company.yielded == {}
+    fixture.update(status=Status(2, 3, last_scale_ns=1))
+    fixture.election.win()
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 4
+    assert fixture.foreign_writers.yielded == {}
 
 
 async def test_blocked_hpa_gets_no_metric_failure_events() -> None:
-    stage = Stage()
-    stage.add(autoscaler(), scale(2))
-    another_writes(stage)
-    await stage.sync()
-    await stage.syncs(2)
-    assert stage.taken_lines() == ["event ForeignWriter"]
+    fixture = ControllerFixture()
+    fixture.add(autoscaler(), scale(2))
+    write_foreign_status(fixture)
+    await fixture.sync()
+    await fixture.sync_periods(2)
+    assert fixture.take_writes() == ["event ForeignWriter"]
 
 
 async def test_spec_edit_does_not_restart_silence_period() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
     await asyncio.sleep(SILENCE_S - 1)
-    stage.edit_spec(replicas_max=9)
+    fixture.edit_spec(replicas_max=9)
     await asyncio.sleep(2)
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 4
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 4
 
 
 async def test_deleted_hpa_is_no_longer_reported() -> None:
-    stage = overloaded()
-    another_writes(stage)
-    await stage.sync()
-    stage.autoscalers.remove(KEY)
-    assert stage.company.yielded == {}
+    fixture = build_overloaded()
+    write_foreign_status(fixture)
+    await fixture.sync()
+    fixture.autoscalers.remove(KEY)
+    assert fixture.foreign_writers.yielded == {}
 
 
 async def test_zero_silence_period_disables_blocking() -> None:
-    sink, orders = MemorySink(Stage().journal), ModeStore(Modes())
-    detector = ForeignWriterDetector(LoopClock(), sink, orders, Election(), shadow=False, silence_ns=0)
+    sink, orders = FakeRecorder(ControllerFixture().journal), ModeStore(Modes())
+    detector = ForeignWriterDetector(LoopClock(), sink, orders, FakeLeadership(), shadow=False, silence_ns=0)
     before = autoscaler()
     after = msgspec.structs.replace(before, foreign_writes=(StatusWrite("kcm", "2026-01-01T00:00:00Z"),))
     detector.changed(before, after)
     assert detector.block_reason(after) is None
 
 
-def duplicate_writes(stage: Stage, **status: Any) -> None:
+def write_duplicate_status(fixture: ControllerFixture, **status: Any) -> None:
     """Deliver a status write by a second installation, which uses the same field manager."""
-    stage.update(status=msgspec.structs.replace(stage.status(), **status))
+    fixture.update(status=msgspec.structs.replace(fixture.status(), **status))
 
 
 async def test_duplicate_is_reported_once_and_does_not_block() -> None:
-    stage = overloaded()
-    await stage.sync()
-    stage.taken_lines()
+    fixture = build_overloaded()
+    await fixture.sync()
+    fixture.take_writes()
     with capture_logs() as lines:
         for desired in (7, 8):
-            duplicate_writes(stage, replicas_desired=desired)
-    assert stage.taken_lines() == ["event ForeignWriter"]
+            write_duplicate_status(fixture, replicas_desired=desired)
+    assert fixture.take_writes() == ["event ForeignWriter"]
     assert [line["hpa"] for line in lines] == [KEY]
-    [_, event] = stage.sink.events[-1]
+    [_, event] = fixture.recorder.events[-1]
     for part in ("Warning", "another hpa-controller", "--shadow"):
         assert part in f"{event.type} {event.message}"
-    assert (stage.company.duplicates, stage.company.yielded) == ([KEY], {})
+    assert (fixture.foreign_writers.duplicates, fixture.foreign_writers.yielded) == ([KEY], {})
     samples = {
-        sample.name: sample.value for family in collect(stage.shadow, stage.company) for sample in family.samples
+        sample.name: sample.value
+        for family in collect(fixture.shadow, fixture.foreign_writers)
+        for sample in family.samples
     }
     assert (samples["hpa_controller_twin_writers"], samples["hpa_controller_foreign_writers"]) == (1, 0)
-    stage.uses(400, 400, 400, 400)
-    await stage.syncs(1)
-    assert stage.scales.replicas("shop", "web") == 8
+    fixture.set_usage(400, 400, 400, 400)
+    await fixture.sync_periods(1)
+    assert fixture.scales.replicas("shop", "web") == 8
 
 
 async def test_duplicate_is_reported_again_after_silence() -> None:
-    stage = overloaded()
-    await stage.sync()
-    duplicate_writes(stage, replicas_desired=7)
+    fixture = build_overloaded()
+    await fixture.sync()
+    write_duplicate_status(fixture, replicas_desired=7)
     await asyncio.sleep(SILENCE_S + 1)
-    assert stage.company.duplicates == []
-    duplicate_writes(stage, replicas_desired=8)
-    assert stage.sink.reasons().count("ForeignWriter") == 2
+    assert fixture.foreign_writers.duplicates == []
+    write_duplicate_status(fixture, replicas_desired=8)
+    assert fixture.recorder.reasons().count("ForeignWriter") == 2
 
 
 async def test_late_write_by_previous_leader_is_not_a_duplicate() -> None:
-    stage = overloaded()
-    duplicate_writes(stage, replicas_desired=7)
-    await stage.sync()
-    assert stage.sink.reasons() == ["SuccessfulRescale"]
-    assert stage.company.duplicates == []
+    fixture = build_overloaded()
+    write_duplicate_status(fixture, replicas_desired=7)
+    await fixture.sync()
+    assert fixture.recorder.reasons() == ["SuccessfulRescale"]
+    assert fixture.foreign_writers.duplicates == []
 
 
 async def test_leader_between_own_terms_is_not_a_duplicate() -> None:
-    stage = overloaded()
-    await stage.sync()
-    stage.election.lose()
-    duplicate_writes(stage, replicas_desired=7)
-    stage.election.win()
-    duplicate_writes(stage, replicas_desired=8)
-    assert stage.company.duplicates == []
-    assert "ForeignWriter" not in stage.sink.reasons()
-    await stage.syncs(2)
-    duplicate_writes(stage, replicas_desired=9)
-    assert stage.company.duplicates == [KEY]
-    stage.election.lose()
-    assert stage.company.duplicates == []
+    fixture = build_overloaded()
+    await fixture.sync()
+    fixture.election.lose()
+    write_duplicate_status(fixture, replicas_desired=7)
+    fixture.election.win()
+    write_duplicate_status(fixture, replicas_desired=8)
+    assert fixture.foreign_writers.duplicates == []
+    assert "ForeignWriter" not in fixture.recorder.reasons()
+    await fixture.sync_periods(2)
+    write_duplicate_status(fixture, replicas_desired=9)
+    assert fixture.foreign_writers.duplicates == [KEY]
+    fixture.election.lose()
+    assert fixture.foreign_writers.duplicates == []
 
 
 async def test_recreated_hpa_has_no_duplicate() -> None:
-    stage = overloaded()
-    await stage.sync()
-    duplicate_writes(stage, replicas_desired=7)
-    stage.autoscalers.remove(KEY)
-    stage.add(autoscaler(uid="another"))
-    duplicate_writes(stage, replicas_desired=8)
-    assert stage.company.duplicates == []
+    fixture = build_overloaded()
+    await fixture.sync()
+    write_duplicate_status(fixture, replicas_desired=7)
+    fixture.autoscalers.remove(KEY)
+    fixture.add(autoscaler(uid="another"))
+    write_duplicate_status(fixture, replicas_desired=8)
+    assert fixture.foreign_writers.duplicates == []
 
 
 async def test_zero_silence_period_disables_duplicate_detection() -> None:
-    stage = overloaded()
-    detector = ForeignWriterDetector(LoopClock(), stage.sink, stage.orders, stage.election, shadow=False, silence_ns=0)
+    fixture = build_overloaded()
+    detector = ForeignWriterDetector(
+        LoopClock(), fixture.recorder, fixture.modes, fixture.election, shadow=False, silence_ns=0
+    )
     before = autoscaler()
     detector.expect_own_write(before)
     own = msgspec.structs.replace(
@@ -305,4 +309,4 @@ async def test_zero_silence_period_disables_duplicate_detection() -> None:
         own, version="3", status=msgspec.structs.replace(own.status, replicas_desired=5)
     )
     detector.changed(own, duplicate)
-    assert (detector.duplicates, stage.sink.events) == ([], [])
+    assert (detector.duplicates, fixture.recorder.events) == ([], [])

@@ -7,9 +7,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.reconciler.modes import MODES, WARNING_INTERVAL_S, Modes, ModeStore, decode_modes, parse_modes
-from tests.support.control_loop.foreign import overloaded
-from tests.support.control_loop.objects import list_anew
-from tests.support.control_loop.stage import Stage
+from tests.support.control_loop.fixture import ControllerFixture
+from tests.support.control_loop.foreign import build_overloaded
+from tests.support.control_loop.objects import relist
 
 
 @pytest.mark.parametrize(
@@ -43,52 +43,52 @@ def test_invalid_namespace_freezes_all_namespaces(name: str) -> None:
         assert modes.frozen == ("all namespaces",)
 
 
-def set_modes(stage: Stage, **data: str) -> None:
-    stage.orders.put(parse_modes({key.replace("_", "."): text for key, text in data.items()}))
+def set_modes(fixture: ControllerFixture, **data: str) -> None:
+    fixture.modes.put(parse_modes({key.replace("_", "."): text for key, text in data.items()}))
 
 
 @pytest.mark.looptime
 @pytest.mark.parametrize(("mode", "reason"), [("freeze", "frozen"), ("shadow", "shadow")])
 async def test_mode_blocks_writes_until_promoted(mode: str, reason: str) -> None:
-    stage = overloaded()
-    set_modes(stage, mode_shop=mode)
-    await stage.sync()
-    await stage.syncs(2)
-    assert stage.taken_lines() == []
-    blocked = stage.seen[-1].blocked
+    fixture = build_overloaded()
+    set_modes(fixture, mode_shop=mode)
+    await fixture.sync()
+    await fixture.sync_periods(2)
+    assert fixture.take_writes() == []
+    blocked = fixture.records[-1].blocked
     assert blocked is not None
     assert blocked.reason == reason
     assert "promote" in blocked.message
-    set_modes(stage, mode="write")
-    await stage.syncs(1)
-    assert stage.taken_lines() == ["scale 4", "event SuccessfulRescale", "status 2→4"]
+    set_modes(fixture, mode="write")
+    await fixture.sync_periods(1)
+    assert fixture.take_writes() == ["scale 4", "event SuccessfulRescale", "status 2→4"]
 
 
 @pytest.mark.looptime
 async def test_freeze_does_not_affect_other_namespaces() -> None:
-    stage = overloaded()
-    set_modes(stage, mode_bank="freeze")
-    await stage.sync()
-    assert stage.scales.replicas("shop", "web") == 4
+    fixture = build_overloaded()
+    set_modes(fixture, mode_bank="freeze")
+    await fixture.sync()
+    assert fixture.scales.replicas("shop", "web") == 4
 
 
 def test_writes_are_blocked_until_first_list() -> None:
     store = ModeStore(None)
     assert store.block_reason("shop") is not None
     assert store.lines()[0].startswith("[!]modes: ")
-    list_anew(store, [])
+    relist(store, [])
     assert store.block_reason("shop") is None
 
 
 def test_deleted_configmap_enables_writes() -> None:
     store = ModeStore(None)
     frozen = parse_modes({"mode": "freeze"})
-    list_anew(store, [frozen])
+    relist(store, [frozen])
     assert store.block_reason("shop") is not None
     store.remove("kube-system/modes")
     assert store.block_reason("shop") is None
-    list_anew(store, [frozen])
-    list_anew(store, [])
+    relist(store, [frozen])
+    relist(store, [])
     assert store.block_reason("shop") is None, "deleted while the watch was down"
 
 

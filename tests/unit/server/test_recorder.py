@@ -17,8 +17,8 @@ from controller.api.gates import resolve_gates
 from controller.api.observed import ReadFailure
 from controller.api.spec import Settings
 from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, RecordingEncoder
-from tests.support.control_loop.stage import AT_ONCE, PERIOD_S, syncs_of
-from tests.support.control_loop.world import LoopClock
+from tests.support.control_loop.fixture import NO_STABILIZATION, PERIOD_S, record_syncs
+from tests.support.control_loop.fakes import LoopClock
 from tests.unit.analysis.recording.disks import files_no_larger_than
 
 pytestmark = pytest.mark.looptime
@@ -31,10 +31,10 @@ def make_recorder(directory: Path) -> Recorder:
 
 
 async def test_recording_replays_without_differences(tmp_path: Path) -> None:
-    recorded = await syncs_of(12)
+    recorded = await record_syncs(12)
     assert any(sync.write is not None for sync in recorded)
     recorder = make_recorder(tmp_path)
-    recorder.start(AT_ONCE)
+    recorder.start(NO_STABILIZATION)
     for sync in recorded:
         recorder(sync)
     recorder.stop()
@@ -46,7 +46,7 @@ async def test_recording_replays_without_differences(tmp_path: Path) -> None:
 
 
 async def test_version_change_starts_a_file_with_the_new_gates(tmp_path: Path) -> None:
-    [sync] = await syncs_of(1)
+    [sync] = await record_syncs(1)
     versions = [Settings(gates=resolve_gates(version)) for version in ("1.36", "1.37")]
     recorder = make_recorder(tmp_path)
     recorder.start(versions[0])
@@ -63,7 +63,7 @@ def read_headers(directory: Path) -> list[Settings]:
 
 
 async def test_annotations_and_labels_are_not_recorded(tmp_path: Path) -> None:
-    [sync] = await syncs_of(1)
+    [sync] = await record_syncs(1)
     secret = secrets.token_hex()
     metadata = msgspec.json.encode({"name": "web", "annotations": {"password": secret}, "labels": {"note": secret}})
     pods = tuple(msgspec.structs.replace(pod, labels={"app": "web", "note": secret}) for pod in sync.observation.pods)
@@ -73,7 +73,7 @@ async def test_annotations_and_labels_are_not_recorded(tmp_path: Path) -> None:
         observation=msgspec.structs.replace(sync.observation, pods=pods),
     )
     recorder = make_recorder(tmp_path)
-    recorder.start(AT_ONCE)
+    recorder.start(NO_STABILIZATION)
     recorder(planted)
     recorder.stop()
     recorded = read(only_file(tmp_path))
@@ -82,10 +82,10 @@ async def test_annotations_and_labels_are_not_recorded(tmp_path: Path) -> None:
 
 
 async def test_unencodable_sync_is_dropped_and_logged_once(tmp_path: Path) -> None:
-    [sync] = await syncs_of(1)
+    [sync] = await record_syncs(1)
     invalid = msgspec.structs.replace(sync.observation, readings=(ReadFailure("lone surrogate: \ud800"),))
     recorder = make_recorder(tmp_path)
-    recorder.start(AT_ONCE)
+    recorder.start(NO_STABILIZATION)
     with capture_logs() as logs:
         for observation in (invalid, sync.observation, invalid):
             recorder(msgspec.structs.replace(sync, observation=observation))
@@ -97,10 +97,10 @@ async def test_unencodable_sync_is_dropped_and_logged_once(tmp_path: Path) -> No
 
 async def test_recording_resumes_after_disk_errors(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("controller.server.observers.recorder.FLUSH_INTERVAL_S", 0.01)
-    [sync] = await syncs_of(1)
+    [sync] = await record_syncs(1)
     directory = tmp_path / "records"
     recorder = make_recorder(directory)
-    recorder.start(AT_ONCE)
+    recorder.start(NO_STABILIZATION)
     with capture_logs() as logs, files_no_larger_than(100):
         for _ in range(3):
             recorder(sync)
@@ -114,7 +114,7 @@ async def test_recording_resumes_after_disk_errors(tmp_path: Path, monkeypatch: 
 
 
 async def test_queue_overflow_is_counted_and_logged_once_a_minute(tmp_path: Path) -> None:
-    [sync] = await syncs_of(1)
+    [sync] = await record_syncs(1)
     at_s = [1000.0]
     source = RecordingEncoder(PERIOD_S, LoopClock().now())
     recorder = Recorder(RecordSettings(tmp_path, BYTES_MAX), source, time_s=lambda: at_s[0])
@@ -134,7 +134,7 @@ async def test_queue_overflow_is_counted_and_logged_once_a_minute(tmp_path: Path
 async def test_unusable_directory_fails_at_start(tmp_path: Path, path: str, reason: str) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(NotRecordableError) as raised:
-        make_recorder(tmp_path / path).start(AT_ONCE)
+        make_recorder(tmp_path / path).start(NO_STABILIZATION)
     assert str(raised.value) == f"--record: cannot write to {tmp_path / path}: {reason}"
 
 

@@ -11,41 +11,41 @@ from controller.api.spec import Behavior, Policy, Rules, Settings
 from controller.api.status import Condition, Status
 from controller.reconciler.foreign_writers import SHADOW
 from controller.reconciler.modes import Modes
-from tests.support.control_loop.foreign import another_writes, overloaded
+from tests.support.control_loop.foreign import write_foreign_status, build_overloaded
 from tests.support.control_loop.objects import KEY, autoscaler, scale
-from tests.support.control_loop.stage import PERIOD_S, Stage
+from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture
 
 pytestmark = pytest.mark.looptime
 
 
 async def test_shadow_decides_without_writing() -> None:
-    stage = overloaded(shadow=True)
-    await stage.sync()
-    await stage.syncs(3)
-    assert stage.taken_lines() == []
-    assert [sync.blocked for sync in stage.seen] == [SHADOW] * 4
-    assert [sync.decision.desired for sync in stage.seen] == [4, 4, 4, 4]
+    fixture = build_overloaded(shadow=True)
+    await fixture.sync()
+    await fixture.sync_periods(3)
+    assert fixture.take_writes() == []
+    assert [sync.blocked for sync in fixture.records] == [SHADOW] * 4
+    assert [sync.decision.desired for sync in fixture.records] == [4, 4, 4, 4]
 
 
-async def start_steady_shadow() -> Stage:
+async def start_steady_shadow() -> ControllerFixture:
     """Return a shadow controller after one sync of two replicas that are exactly on target."""
-    stage = Stage(shadow=True)
-    stage.add(autoscaler(), scale(2))
-    stage.uses(100, 100)
-    await stage.sync()
-    return stage
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(autoscaler(), scale(2))
+    fixture.set_usage(100, 100)
+    await fixture.sync()
+    return fixture
 
 
-def shadow_status(stage: Stage) -> Status:
+def shadow_status(fixture: ControllerFixture) -> Status:
     """Return the status that the shadow's last sync would have written."""
-    return stage.seen[-1].result.status
+    return fixture.records[-1].result.status
 
 
-async def write_foreign_status(stage: Stage, **status: Any) -> None:
+async def write_foreign_status(fixture: ControllerFixture, **status: Any) -> None:
     """Write a status as the other controller, then sync immediately and one period later."""
-    another_writes(stage, **status)
-    await stage.sync()
-    await stage.syncs(1)
+    write_foreign_status(fixture, **status)
+    await fixture.sync()
+    await fixture.sync_periods(1)
 
 
 def conditions(*reasons: tuple[str, str, str]) -> tuple[Condition, ...]:
@@ -53,21 +53,21 @@ def conditions(*reasons: tuple[str, str, str]) -> tuple[Condition, ...]:
 
 
 async def test_comparison_ignores_condition_messages() -> None:
-    stage = await start_steady_shadow()
-    ours = shadow_status(stage)
+    fixture = await start_steady_shadow()
+    ours = shadow_status(fixture)
     same = conditions(*((item.type, item.status, item.reason) for item in ours.conditions))
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=same)
-    assert dict(stage.shadow.counts) == {"agree": 1}
-    assert list(stage.shadow.latest) == []
+    await write_foreign_status(fixture, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=same)
+    assert dict(fixture.shadow.counts) == {"agree": 1}
+    assert list(fixture.shadow.latest) == []
 
 
 async def test_same_inputs_give_logic_difference() -> None:
-    stage = await start_steady_shadow()
-    ours = shadow_status(stage)
+    fixture = await start_steady_shadow()
+    ours = shadow_status(fixture)
     await write_foreign_status(
-        stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+        fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
-    [difference] = stage.shadow.latest
+    [difference] = fixture.shadow.latest
     assert (difference.key, difference.manager) == (KEY, "kube-controller-manager")
     assert difference.comparison.kind == "logic"
     assert [(field.name, field.theirs, field.ours) for field in difference.comparison.fields] == [
@@ -76,40 +76,40 @@ async def test_same_inputs_give_logic_difference() -> None:
 
 
 async def test_different_metrics_give_input_difference() -> None:
-    stage = await start_steady_shadow()
-    stage.uses(150, 150)
+    fixture = await start_steady_shadow()
+    fixture.set_usage(150, 150)
     await write_foreign_status(
-        stage, replicas_current=2, replicas_desired=3, conditions=shadow_status(stage).conditions
+        fixture, replicas_current=2, replicas_desired=3, conditions=shadow_status(fixture).conditions
     )
-    [difference] = stage.shadow.latest
+    [difference] = fixture.shadow.latest
     assert difference.comparison.kind == "input"
 
 
 async def test_unknown_earlier_history_gives_input_difference() -> None:
-    stage = Stage(Settings(), shadow=True)
-    stage.add(autoscaler(status=Status(5, 5, conditions=conditions(("AbleToScale", "True", "x")))), scale(5))
-    stage.uses(60, 60, 60, 60, 60)
-    await stage.sync()
-    ours = shadow_status(stage)
+    fixture = ControllerFixture(Settings(), shadow=True)
+    fixture.add(autoscaler(status=Status(5, 5, conditions=conditions(("AbleToScale", "True", "x")))), scale(5))
+    fixture.set_usage(60, 60, 60, 60, 60)
+    await fixture.sync()
+    ours = shadow_status(fixture)
     await write_foreign_status(
-        stage, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions
+        fixture, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions
     )
-    [difference] = stage.shadow.latest
+    [difference] = fixture.shadow.latest
     assert difference.comparison.kind == "input"
 
 
 async def test_missing_update_is_ignored_while_other_controller_is_silent() -> None:
-    stage = overloaded(shadow=True)
-    await stage.sync()
-    await stage.syncs(20)
-    assert stage.shadow.counts.total() == 0
+    fixture = build_overloaded(shadow=True)
+    await fixture.sync()
+    await fixture.sync_periods(20)
+    assert fixture.shadow.counts.total() == 0
 
 
 async def test_deleted_hpa_has_no_counts() -> None:
-    stage = await start_steady_shadow()
-    await write_foreign_status(stage, replicas_current=2, replicas_desired=3)
-    stage.autoscalers.remove(autoscaler().key)
-    assert stage.shadow.by_key == {}
+    fixture = await start_steady_shadow()
+    await write_foreign_status(fixture, replicas_current=2, replicas_desired=3)
+    fixture.autoscalers.remove(autoscaler().key)
+    assert fixture.shadow.by_key == {}
 
 
 def _with_foreign_write(cached: HorizontalPodAutoscaler) -> HorizontalPodAutoscaler:
@@ -121,12 +121,12 @@ def _with_foreign_write(cached: HorizontalPodAutoscaler) -> HorizontalPodAutosca
 
 async def run_active_controller(*loads: int, hpa: HorizontalPodAutoscaler | None = None) -> Status:
     """Return the status that an active controller writes after one sync per load."""
-    stage = Stage()
-    stage.add(hpa or autoscaler(), scale(2))
+    fixture = ControllerFixture()
+    fixture.add(hpa or autoscaler(), scale(2))
     for load in loads:
-        stage.uses(load, load)
-        await stage.syncs(1)
-    return stage.status()
+        fixture.set_usage(load, load)
+        await fixture.sync_periods(1)
+    return fixture.status()
 
 
 def fields_of(written: Status) -> dict[str, Any]:
@@ -135,23 +135,23 @@ def fields_of(written: Status) -> dict[str, Any]:
 
 async def test_write_can_match_the_next_period() -> None:
     theirs = await run_active_controller(100, 200)
-    stage = await start_steady_shadow()
-    another_writes(stage, **fields_of(theirs))
-    await stage.sync()
-    stage.uses(200, 200)
-    await stage.syncs(1)
-    assert dict(stage.shadow.counts) == {"agree": 1}
-    assert stage.shadow.by_key == {KEY: {"agree": 1}}
+    fixture = await start_steady_shadow()
+    write_foreign_status(fixture, **fields_of(theirs))
+    await fixture.sync()
+    fixture.set_usage(200, 200)
+    await fixture.sync_periods(1)
+    assert dict(fixture.shadow.counts) == {"agree": 1}
+    assert fixture.shadow.by_key == {KEY: {"agree": 1}}
 
 
 async def test_write_can_match_the_preceding_sync() -> None:
     theirs = await run_active_controller(100, 200)
-    stage = await start_steady_shadow()
-    stage.uses(200, 200)
-    await stage.syncs(1)
-    stage.uses(100, 100)
-    await write_foreign_status(stage, **fields_of(theirs))
-    assert dict(stage.shadow.counts) == {"agree": 1}
+    fixture = await start_steady_shadow()
+    fixture.set_usage(200, 200)
+    await fixture.sync_periods(1)
+    fixture.set_usage(100, 100)
+    await write_foreign_status(fixture, **fields_of(theirs))
+    assert dict(fixture.shadow.counts) == {"agree": 1}
 
 
 async def test_foreign_rescale_does_not_count_against_its_own_policy() -> None:
@@ -159,161 +159,161 @@ async def test_foreign_rescale_does_not_count_against_its_own_policy() -> None:
     hpa = autoscaler(behavior=Behavior(one_a_minute, one_a_minute))
     theirs = await run_active_controller(100, 200, hpa=hpa)
     assert (theirs.replicas_current, theirs.replicas_desired) == (2, 3)
-    stage = Stage(shadow=True)
-    stage.add(hpa, scale(2))
-    stage.uses(100, 100)
-    await stage.sync()
-    stage.uses(200, 200)
-    await write_foreign_status(stage, **fields_of(theirs))
-    assert dict(stage.shadow.counts) == {"agree": 1}
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(hpa, scale(2))
+    fixture.set_usage(100, 100)
+    await fixture.sync()
+    fixture.set_usage(200, 200)
+    await write_foreign_status(fixture, **fields_of(theirs))
+    assert dict(fixture.shadow.counts) == {"agree": 1}
 
 
 async def test_consecutive_writes_are_both_compared() -> None:
-    stage = await start_steady_shadow()
-    ours = shadow_status(stage)
-    another_writes(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
-    await stage.sync()
+    fixture = await start_steady_shadow()
+    ours = shadow_status(fixture)
+    write_foreign_status(fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    await fixture.sync()
     await write_foreign_status(
-        stage, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=ours.conditions
+        fixture, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=ours.conditions
     )
-    assert dict(stage.shadow.counts) == {"logic": 1, "agree": 1}
+    assert dict(fixture.shadow.counts) == {"logic": 1, "agree": 1}
 
 
 async def test_only_last_write_before_first_sync_is_compared() -> None:
-    stage = Stage(shadow=True)
-    stage.add(autoscaler(), scale(2))
-    stage.uses(100, 100)
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(autoscaler(), scale(2))
+    fixture.set_usage(100, 100)
     ours = await run_active_controller(100)
     with capture_logs() as logs:
         for desired in (3, 4):
-            another_writes(
-                stage, replicas_current=2, replicas_desired=desired, metrics=ours.metrics, conditions=ours.conditions
+            write_foreign_status(
+                fixture, replicas_current=2, replicas_desired=desired, metrics=ours.metrics, conditions=ours.conditions
             )
-        await stage.sync()
-        await stage.syncs(1)
+        await fixture.sync()
+        await fixture.sync_periods(1)
     assert [line["event"] for line in logs if line["log_level"] == "error"] == []
-    assert dict(stage.shadow.counts) == {"input": 1}
-    [difference] = stage.shadow.latest
+    assert dict(fixture.shadow.counts) == {"input": 1}
+    [difference] = fixture.shadow.latest
     assert [(field.name, field.theirs) for field in difference.comparison.fields] == [("desiredReplicas", "4")]
 
 
 async def test_history_is_known_for_new_hpa_but_not_for_recreated_hpa() -> None:
-    stage = Stage(Settings(), shadow=True)
+    fixture = ControllerFixture(Settings(), shadow=True)
     kinds = []
     for uid in ("first", "second"):
-        stage.add(autoscaler(uid=uid), scale(2))
-        stage.uses(100, 100)
-        await stage.sync()
-        ours = shadow_status(stage)
-        another_writes(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
-        await stage.sync()
-        await stage.syncs(1)
-        kinds.append(stage.shadow.latest[-1].comparison.kind)
-        stage.autoscalers.remove(KEY)
+        fixture.add(autoscaler(uid=uid), scale(2))
+        fixture.set_usage(100, 100)
+        await fixture.sync()
+        ours = shadow_status(fixture)
+        write_foreign_status(fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+        await fixture.sync()
+        await fixture.sync_periods(1)
+        kinds.append(fixture.shadow.latest[-1].comparison.kind)
+        fixture.autoscalers.remove(KEY)
     assert kinds == ["logic", "input"]
 
 
 async def test_uid_change_resets_observation() -> None:
-    stage = Stage(Settings(), shadow=True)
-    stage.add(
+    fixture = ControllerFixture(Settings(), shadow=True)
+    fixture.add(
         autoscaler(uid="first", status=Status(2, 2, conditions=conditions(("AbleToScale", "True", "x")))), scale(2)
     )
-    stage.uses(100, 100)
-    await stage.sync()
-    stage.autoscalers.put(autoscaler(uid="second", version="7"))
-    await stage.syncs(1)
-    ours = shadow_status(stage)
+    fixture.set_usage(100, 100)
+    await fixture.sync()
+    fixture.autoscalers.put(autoscaler(uid="second", version="7"))
+    await fixture.sync_periods(1)
+    ours = shadow_status(fixture)
     await write_foreign_status(
-        stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+        fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
-    assert stage.shadow.latest[-1].comparison.kind == "logic"
+    assert fixture.shadow.latest[-1].comparison.kind == "logic"
 
 
 async def test_uid_change_discards_pending_write() -> None:
-    stage = Stage(Settings(), shadow=True)
-    stage.add(autoscaler(uid="first"), scale(2))
-    stage.uses(100, 100)
-    await stage.sync()
-    ours = shadow_status(stage)
-    another_writes(stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
-    stage.autoscalers.put(autoscaler(uid="second", version="7"))
-    await stage.syncs(3)
-    assert stage.shadow.counts.total() == 0
+    fixture = ControllerFixture(Settings(), shadow=True)
+    fixture.add(autoscaler(uid="first"), scale(2))
+    fixture.set_usage(100, 100)
+    await fixture.sync()
+    ours = shadow_status(fixture)
+    write_foreign_status(fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    fixture.autoscalers.put(autoscaler(uid="second", version="7"))
+    await fixture.sync_periods(3)
+    assert fixture.shadow.counts.total() == 0
 
 
 async def test_write_mode_interrupts_observation() -> None:
-    stage = Stage(Settings())
-    stage.orders.put(Modes("shadow"))
-    stage.add(autoscaler(), scale(2))
-    stage.uses(100, 100)
-    await stage.sync()
-    stage.orders.put(Modes("write"))
-    await stage.syncs(1)
-    stage.orders.put(Modes("shadow"))
-    await stage.syncs(1)
-    ours = shadow_status(stage)
+    fixture = ControllerFixture(Settings())
+    fixture.modes.put(Modes("shadow"))
+    fixture.add(autoscaler(), scale(2))
+    fixture.set_usage(100, 100)
+    await fixture.sync()
+    fixture.modes.put(Modes("write"))
+    await fixture.sync_periods(1)
+    fixture.modes.put(Modes("shadow"))
+    await fixture.sync_periods(1)
+    ours = shadow_status(fixture)
     await write_foreign_status(
-        stage, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+        fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
-    [difference] = stage.shadow.latest
+    [difference] = fixture.shadow.latest
     assert difference.comparison.kind == "input"
 
 
-async def run_without_updates(stage: Stage, *loads: int) -> None:
+async def run_without_updates(fixture: ControllerFixture, *loads: int) -> None:
     """Run one period per load, in which the other controller updates only a different HPA."""
-    stage.add(autoscaler(name="busy"), scale(2, selector="app=busy"))
-    await stage.sync()
+    fixture.add(autoscaler(name="busy"), scale(2, selector="app=busy"))
+    await fixture.sync()
     for load in loads:
-        stage.uses(load, load)
-        await stage.syncs(1)
-        busy = stage.autoscalers.get("shop/busy")
+        fixture.set_usage(load, load)
+        await fixture.sync_periods(1)
+        busy = fixture.autoscalers.get("shop/busy")
         assert busy is not None
-        stage.autoscalers.put(_with_foreign_write(busy))
+        fixture.autoscalers.put(_with_foreign_write(busy))
 
 
 async def test_missing_update_is_reported_once_per_change_of_inputs() -> None:
-    stage = Stage(shadow=True)
-    stage.add(autoscaler(), scale(2))
-    await run_without_updates(stage, *[200] * 6, *[300] * 6)
-    assert [(item.key, item.comparison.kind) for item in stage.shadow.latest] == [(KEY, "logic")] * 2
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(autoscaler(), scale(2))
+    await run_without_updates(fixture, *[200] * 6, *[300] * 6)
+    assert [(item.key, item.comparison.kind) for item in fixture.shadow.latest] == [(KEY, "logic")] * 2
 
 
 async def test_correct_unchanged_status_is_not_reported() -> None:
-    stage = Stage(shadow=True)
-    stage.add(autoscaler(status=await run_active_controller(100)), scale(2))
-    await run_without_updates(stage, *[100] * 8)
-    assert list(stage.shadow.latest) == []
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(autoscaler(status=await run_active_controller(100)), scale(2))
+    await run_without_updates(fixture, *[100] * 8)
+    assert list(fixture.shadow.latest) == []
 
 
 async def test_missing_update_is_ignored_while_inputs_change() -> None:
-    stage = Stage(shadow=True)
-    stage.add(autoscaler(), scale(2))
-    await run_without_updates(stage, *[200, 210] * 4)
-    assert list(stage.shadow.latest) == []
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(autoscaler(), scale(2))
+    await run_without_updates(fixture, *[200, 210] * 4)
+    assert list(fixture.shadow.latest) == []
 
 
 async def test_changing_status_is_not_a_missing_update() -> None:
-    stage = Stage(shadow=True)
-    stage.add(autoscaler(), scale(2))
-    stage.add(autoscaler(name="busy"), scale(2, selector="app=busy"))
-    stage.uses(200, 200)
-    await stage.sync()
+    fixture = ControllerFixture(shadow=True)
+    fixture.add(autoscaler(), scale(2))
+    fixture.add(autoscaler(name="busy"), scale(2, selector="app=busy"))
+    fixture.set_usage(200, 200)
+    await fixture.sync()
     for period in range(8):
-        cached = stage.autoscalers.get(KEY)
+        cached = fixture.autoscalers.get(KEY)
         assert cached is not None
-        stage.autoscalers.put(msgspec.structs.replace(cached, status=Status(2, 7 + period % 2)))
-        await stage.syncs(1)
-        busy = stage.autoscalers.get("shop/busy")
+        fixture.autoscalers.put(msgspec.structs.replace(cached, status=Status(2, 7 + period % 2)))
+        await fixture.sync_periods(1)
+        busy = fixture.autoscalers.get("shop/busy")
         assert busy is not None
-        stage.autoscalers.put(_with_foreign_write(busy))
-    assert stage.shadow.counts["logic"] == 0
+        fixture.autoscalers.put(_with_foreign_write(busy))
+    assert fixture.shadow.counts["logic"] == 0
 
 
 async def test_missing_update_is_reported_only_after_stabilization_window() -> None:
-    stage = Stage(Settings(), shadow=True)
+    fixture = ControllerFixture(Settings(), shadow=True)
     old = Status(2, 2, conditions=conditions(("AbleToScale", "True", "x")))
-    stage.add(autoscaler(status=old), scale(2))
-    await run_without_updates(stage, *[200] * 8)
-    assert list(stage.shadow.latest) == []
-    await run_without_updates(stage, *[200] * round(300 / PERIOD_S))
-    assert [item.comparison.kind for item in stage.shadow.latest] == ["logic"]
+    fixture.add(autoscaler(status=old), scale(2))
+    await run_without_updates(fixture, *[200] * 8)
+    assert list(fixture.shadow.latest) == []
+    await run_without_updates(fixture, *[200] * round(300 / PERIOD_S))
+    assert [item.comparison.kind for item in fixture.shadow.latest] == ["logic"]

@@ -8,13 +8,13 @@ from controller.api.observed import ExternalReading
 from controller.api.spec import Settings
 from controller.server.observers.sync_log import SyncLog
 from tests.support.control_loop.objects import CPU, KEY, autoscaler
-from tests.support.control_loop.stage import syncs_of
+from tests.support.control_loop.fixture import record_syncs
 
 pytestmark = pytest.mark.looptime
 
 
 async def test_replay_reproduces_latest_syncs_oldest_first() -> None:
-    syncs, log = await syncs_of(6), SyncLog()
+    syncs, log = await record_syncs(6), SyncLog()
     assert any(sync.write is not None for sync in syncs)
     for sync in syncs:
         log(sync)
@@ -26,7 +26,7 @@ async def test_replay_reproduces_latest_syncs_oldest_first() -> None:
 
 
 async def test_each_sync_keeps_its_own_settings_and_generation() -> None:
-    [sync], log = await syncs_of(1), SyncLog()
+    [sync], log = await record_syncs(1), SyncLog()
     for version in ("1.36", "1.37"):
         log(
             replace(
@@ -37,7 +37,7 @@ async def test_each_sync_keeps_its_own_settings_and_generation() -> None:
 
 
 async def test_oldest_syncs_are_evicted_at_capacity() -> None:
-    [sync], log = await syncs_of(1), SyncLog(capacity_bytes=80_000)
+    [sync], log = await record_syncs(1), SyncLog(capacity_bytes=80_000)
     log(sync)
     [evicted] = log.get_recent(KEY, 1)
     hpas = [autoscaler(CPU, name=f"web-{number}") for number in range(5)]
@@ -52,7 +52,7 @@ async def test_oldest_syncs_are_evicted_at_capacity() -> None:
 
 
 async def test_integers_beyond_64_bits_round_trip() -> None:
-    [sync], log = await syncs_of(1), SyncLog()
+    [sync], log = await record_syncs(1), SyncLog()
     observation = replace(sync.observation, readings=(ExternalReading((2**70, -(2**70))),))
     log(replace(sync, observation=observation))
     assert [entry.decode().observation for entry in log.get_recent(KEY, 1)] == [observation]

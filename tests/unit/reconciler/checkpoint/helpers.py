@@ -10,10 +10,10 @@ from controller.api.spec import Behavior, ExternalMetric, MetricIdentifier, Poli
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.reconciler.checkpoint.chunks import BYTES_MAX, Chunk, chunk_number, decode_chunk, digest, encode_chunk
 from controller.reconciler.checkpoint.records import Record
+from tests.support.control_loop.fakes import WALL_NS
+from tests.support.control_loop.fixture import PERIOD_S
 from tests.support.control_loop.objects import autoscaler
-from tests.support.control_loop.stage import PERIOD_S
-from tests.support.control_loop.succession import MemoryHistories, Succession
-from tests.support.control_loop.world import WALL_NS
+from tests.support.control_loop.restarts import FakeCheckpointStore, RestartFixture
 
 T = TypeVar("T")
 
@@ -45,46 +45,44 @@ def web(uid: str = "", name: str = "web") -> HorizontalPodAutoscaler:
     return autoscaler(METRIC, name=name, behavior=FOUR_A_MINUTE, uid=uid)
 
 
-async def scale_up_and_stop() -> Succession:
+async def scale_up_and_stop() -> RestartFixture:
     """Run a controller that scales from 5 to 9 replicas, limited by a policy, and then stops cleanly."""
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 20)
-    succession.start()
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(), 5, lambda _: 20)
+    cluster.start()
     await asyncio.sleep(PERIOD_S + 2)
-    await succession.stop()
-    assert replicas(succession) == 9
-    return succession
+    await cluster.stop()
+    assert replicas(cluster) == 9
+    return cluster
 
 
-def replicas(succession: Succession, name: str = "web") -> int:
-    return succession.stage.scales.replicas("shop", name)
+def replicas(cluster: RestartFixture, name: str = "web") -> int:
+    return cluster.fixture.scales.replicas("shop", name)
 
 
-def get_checkpointer(succession: Succession) -> Checkpointer:
-    assert succession.keeper is not None
-    return succession.keeper
+def get_checkpointer(cluster: RestartFixture) -> Checkpointer:
+    assert cluster.checkpointer is not None
+    return cluster.checkpointer
 
 
-def stored_keys(histories: MemoryHistories) -> set[bytes]:
+def stored_keys(histories: FakeCheckpointStore) -> set[bytes]:
     return {key for body, _ in histories.objects.values() for key in decode(body).records}
 
 
-def last_history(succession: Succession) -> History:
-    [record] = decode(succession.histories.objects[0][0]).records.values()
+def last_history(cluster: RestartFixture) -> History:
+    [record] = decode(cluster.histories.objects[0][0]).records.values()
     return record.history
 
 
-async def build_four_chunks() -> Succession:
+async def build_four_chunks() -> RestartFixture:
     """Create 700 HPAs with a four-chunk checkpoint, without starting a controller."""
-    succession = Succession(keep=True)
+    cluster = RestartFixture(keep=True)
     chunks: list[dict[bytes, Record]] = [{} for _ in range(4)]
     for number in range(700):
         hpa = web(uid=f"uid-{number}", name=f"web-{number}")
-        succession.add(hpa, 5, lambda _: 5)
+        cluster.add(hpa, 5, lambda _: 5)
         key = digest(hpa.uid)
         chunks[chunk_number(key, 4)][key] = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     for number, records in enumerate(chunks):
-        succession.histories.put(
-            number, encode(Chunk(WALL_NS, "run", 0, complete=True, chunk_count=4, records=records))
-        )
-    return succession
+        cluster.histories.put(number, encode(Chunk(WALL_NS, "run", 0, complete=True, chunk_count=4, records=records)))
+    return cluster

@@ -13,10 +13,10 @@ from controller.reconciler.checkpoint.checkpointer import REFRESH_INTERVAL_S
 from controller.reconciler.checkpoint.chunks import Chunk, digest
 from controller.reconciler.checkpoint.records import WINDOW_MAX_NS, Record
 from controller.util.timestamps import NANOSECONDS
-from tests.support.control_loop.stage import PERIOD_S
-from tests.support.control_loop.succession import KEEP_INTERVAL_S, Succession
+from tests.support.control_loop.fakes import WALL_NS
+from tests.support.control_loop.fixture import PERIOD_S
+from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S, RestartFixture
 from tests.support.control_loop.tasks import now_s
-from tests.support.control_loop.world import WALL_NS
 from tests.unit.reconciler.checkpoint.helpers import (
     build_four_chunks,
     decode,
@@ -35,120 +35,120 @@ pytestmark = pytest.mark.looptime
 async def test_hpa_deleted_during_sync_is_not_saved(
     successor: HorizontalPodAutoscaler | None,
 ) -> None:
-    succession = Succession(keep=True)
-    succession.add(web(uid="first"), 5, lambda _: 20)
-    succession.start(first_s=1)
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(uid="first"), 5, lambda _: 20)
+    cluster.start(first_s=1)
     await asyncio.sleep(1.1)
-    succession.stage.autoscalers.remove(web(uid="first").key)
+    cluster.fixture.autoscalers.remove(web(uid="first").key)
     if successor is not None:
-        succession.stage.autoscalers.put(successor)
+        cluster.fixture.autoscalers.put(successor)
     await asyncio.sleep(3)
-    assert replicas(succession) == 5
-    await succession.stop()
-    assert decode(succession.histories.objects[0][0]).records == {}
+    assert replicas(cluster) == 5
+    await cluster.stop()
+    assert decode(cluster.histories.objects[0][0]).records == {}
 
 
 async def test_unchanged_chunk_is_saved_only_at_refresh_interval() -> None:
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 5)
-    succession.start()
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(), 5, lambda _: 5)
+    cluster.start()
     await asyncio.sleep(600)
-    saves = [at_s for at_s, _, _ in succession.histories.saves]
+    saves = [at_s for at_s, _, _ in cluster.histories.saves]
     assert 6 <= len(saves) <= 3 + 600 / REFRESH_INTERVAL_S
-    await succession.stop()
+    await cluster.stop()
 
 
 async def test_each_chunk_is_saved_once_per_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("controller.reconciler.checkpoint.chunks.HPAS_PER_CHUNK", 10)
-    succession = Succession(keep=True)
+    cluster = RestartFixture(keep=True)
     for number in range(30):
-        succession.stage.autoscalers.put(web(name=f"web-{number}"))
-    succession.add(web(), 5, lambda time_s: 5 + int(time_s / PERIOD_S) % 3)
+        cluster.fixture.autoscalers.put(web(name=f"web-{number}"))
+    cluster.add(web(), 5, lambda time_s: 5 + int(time_s / PERIOD_S) % 3)
     for number in range(30):
-        succession.stage.scales.put("shop", f"web-{number}", succession.stage.scales._scales["shop", "web"])
-    succession.demand.curves["web"] = lambda time_s: 5 + int(time_s / PERIOD_S) % 3
-    succession.start()
+        cluster.fixture.scales.put("shop", f"web-{number}", cluster.fixture.scales._scales["shop", "web"])
+    cluster.demand.curves["web"] = lambda time_s: 5 + int(time_s / PERIOD_S) % 3
+    cluster.start()
     await asyncio.sleep(PERIOD_S * 3)
-    saves = list(succession.histories.saves)
-    await succession.kill()
+    saves = list(cluster.histories.saves)
+    await cluster.kill()
     assert {number for _, number, _ in saves} == {0, 1, 2, 3}
     for number in range(4):
         times = [at_s for at_s, item, _ in saves if item == number and at_s > 3]
         assert len(times) > 1
         assert all(later - earlier > 8 for earlier, later in pairwise(times))
-    records = [decode(body).records for body, _ in succession.histories.objects.values()]
+    records = [decode(body).records for body, _ in cluster.histories.objects.values()]
     assert sum(map(len, records)) == 31
-    assert {decode(body).chunk_count for body, _ in succession.histories.objects.values()} == {4}
-    assert decode(succession.histories.objects[0][0]).saved_ns - WALL_NS < 60 * NANOSECONDS
+    assert {decode(body).chunk_count for body, _ in cluster.histories.objects.values()} == {4}
+    assert decode(cluster.histories.objects[0][0]).saved_ns - WALL_NS < 60 * NANOSECONDS
 
 
 async def test_save_errors_are_logged_once_a_minute() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=1)
     await asyncio.sleep(5)
-    succession.histories.faults.extend(ServerFailure("down", 503) for _ in range(1_000))
+    cluster.histories.faults.extend(ServerFailure("down", 503) for _ in range(1_000))
     with capture_logs() as logs:
         await asyncio.sleep(55)
     assert sum(line["log_level"] == "warning" for line in logs) == 1
-    await succession.kill()
+    await cluster.kill()
 
 
-async def wait_for_save(succession: Succession) -> None:
+async def wait_for_save(cluster: RestartFixture) -> None:
     """Wait until the next save."""
     saved = asyncio.Event()
-    succession.histories.before_save.append(saved.set)
+    cluster.histories.before_save.append(saved.set)
     await asyncio.wait_for(saved.wait(), 2 * REFRESH_INTERVAL_S)
 
 
 async def test_scale_event_is_saved_even_if_replicas_end_up_unchanged() -> None:
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 9)
-    succession.start(first_s=1)
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(), 5, lambda _: 9)
+    cluster.start(first_s=1)
     await asyncio.sleep(80)
-    assert replicas(succession) == 9
-    await wait_for_save(succession)
+    assert replicas(cluster) == 9
+    await wait_for_save(cluster)
     by_hand_ns = WALL_NS + round(now_s() * NANOSECONDS)
-    succession.stage.scales.by_hand("shop", "web", 5)
-    await asyncio.sleep(PERIOD_S + KEEP_INTERVAL_S + 3)
-    assert replicas(succession) == 9
-    assert last_history(succession).scale_ups[-1].at_ns > by_hand_ns
-    await succession.kill()
+    cluster.fixture.scales.set_replicas("shop", "web", 5)
+    await asyncio.sleep(PERIOD_S + CHECKPOINT_INTERVAL_S + 3)
+    assert replicas(cluster) == 9
+    assert last_history(cluster).scale_ups[-1].at_ns > by_hand_ns
+    await cluster.kill()
 
 
 async def test_deletion_during_save_is_included_in_next_save() -> None:
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 5)
-    succession.start(first_s=1)
-    await asyncio.sleep(KEEP_INTERVAL_S + 3)
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(), 5, lambda _: 5)
+    cluster.start(first_s=1)
+    await asyncio.sleep(CHECKPOINT_INTERVAL_S + 3)
     being_saved = asyncio.Event()
 
     def delete() -> None:
-        succession.stage.autoscalers.remove(web().key)
+        cluster.fixture.autoscalers.remove(web().key)
         being_saved.set()
 
-    succession.histories.before_save.append(delete)
+    cluster.histories.before_save.append(delete)
     await asyncio.wait_for(being_saved.wait(), 2 * REFRESH_INTERVAL_S)
-    assert stored_keys(succession.histories) == {digest(web().uid)}
-    await asyncio.sleep(2 * KEEP_INTERVAL_S)
-    assert stored_keys(succession.histories) == set()
-    await succession.kill()
+    assert stored_keys(cluster.histories) == {digest(web().uid)}
+    await asyncio.sleep(2 * CHECKPOINT_INTERVAL_S)
+    assert stored_keys(cluster.histories) == set()
+    await cluster.kill()
 
 
 async def test_expired_record_is_removed() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=10_000)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=10_000)
     await asyncio.sleep(WINDOW_MAX_NS / NANOSECONDS - REFRESH_INTERVAL_S)
-    assert stored_keys(succession.histories) == {digest(web().uid)}
+    assert stored_keys(cluster.histories) == {digest(web().uid)}
     await asyncio.sleep(3 * REFRESH_INTERVAL_S)
-    assert stored_keys(succession.histories) == set()
-    await succession.kill()
+    assert stored_keys(cluster.histories) == set()
+    await cluster.kill()
 
 
 @pytest.mark.parametrize("failing", ["read", "write"])
 async def test_chunk_zero_is_saved_only_after_all_other_chunks_exist(failing: str) -> None:
-    succession = await build_four_chunks()
-    histories = succession.histories
-    retained = {digest(hpa.uid) for hpa in succession.stage.autoscalers}
+    cluster = await build_four_chunks()
+    histories = cluster.histories
+    retained = {digest(hpa.uid) for hpa in cluster.fixture.autoscalers}
     record = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     histories.objects.clear()
     histories.put(
@@ -156,12 +156,12 @@ async def test_chunk_zero_is_saved_only_after_all_other_chunks_exist(failing: st
     )
     faulty = histories.unreadable if failing == "read" else histories.unwritable
     faulty.add(3)
-    succession.start(first_s=1_000)
-    await asyncio.sleep(3 * KEEP_INTERVAL_S)
+    cluster.start(first_s=1_000)
+    await asyncio.sleep(3 * CHECKPOINT_INTERVAL_S)
     assert {number for _, number, _ in histories.saves} == {1, 2}
     assert stored_keys(histories) == retained
     faulty.clear()
-    await asyncio.sleep(3 * KEEP_INTERVAL_S)
+    await asyncio.sleep(3 * CHECKPOINT_INTERVAL_S)
     assert {number for _, number, _ in histories.saves} == {0, 1, 2, 3}
     assert stored_keys(histories) == retained
-    await succession.kill()
+    await cluster.kill()

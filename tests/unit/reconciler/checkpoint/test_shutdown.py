@@ -3,12 +3,12 @@
 import asyncio
 
 import pytest
+from tests.support.control_loop.fixture import PERIOD_S
+from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S, RestartFixture
 
 from controller.api.observed import ScaleFailure
 from controller.kube.errors import NotLeading, ServerFailure
 from controller.reconciler.checkpoint.checkpointer import FLUSH_TIMEOUT_S
-from tests.support.control_loop.stage import PERIOD_S
-from tests.support.control_loop.succession import KEEP_INTERVAL_S, Succession
 from tests.support.control_loop.tasks import now_s
 from tests.unit.reconciler.checkpoint.helpers import (
     decode,
@@ -22,70 +22,70 @@ from tests.unit.reconciler.checkpoint.helpers import (
 pytestmark = pytest.mark.looptime
 
 
-def recommended(succession: Succession) -> list[int]:
-    return [entry.replicas for entry in last_history(succession).recommendations or ()]
+def recommended(cluster: RestartFixture) -> list[int]:
+    return [entry.replicas for entry in last_history(cluster).recommendations or ()]
 
 
 async def test_clean_shutdown_adds_no_initial_recommendation() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=1)
     await asyncio.sleep(13)
-    assert 9 not in recommended(succession)
-    await succession.stop()
+    assert 9 not in recommended(cluster)
+    await cluster.stop()
 
 
 async def test_incomplete_flush_adds_initial_recommendation() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=1)
     await asyncio.sleep(5)
-    await get_checkpointer(succession).flush(complete=False)
-    assert not decode(succession.histories.objects[0][0]).complete
-    await succession.kill()
-    succession.start(first_s=1)
+    await get_checkpointer(cluster).flush(complete=False)
+    assert not decode(cluster.histories.objects[0][0]).complete
+    await cluster.kill()
+    cluster.start(first_s=1)
     await asyncio.sleep(13)
-    assert 9 in recommended(succession)
-    await succession.kill()
+    assert 9 in recommended(cluster)
+    await cluster.kill()
 
 
 async def test_flush_times_out() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=1)
     await asyncio.sleep(5)
-    succession.histories.delay_s = 1000.0
+    cluster.histories.delay_s = 1000.0
     began_s = now_s()
-    await get_checkpointer(succession).flush(complete=True)
+    await get_checkpointer(cluster).flush(complete=True)
     assert now_s() - began_s == pytest.approx(FLUSH_TIMEOUT_S)
-    await succession.kill()
+    await cluster.kill()
 
 
 async def test_flush_does_not_raise() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=1)
     await asyncio.sleep(5)
-    keeper = get_checkpointer(succession)
-    before = keeper.saves["error"]
-    succession.histories.faults.append(RuntimeError("broken"))
-    await keeper.flush(complete=True)
-    assert keeper.saves["error"] == before + 1
-    await succession.kill()
+    checkpointer = get_checkpointer(cluster)
+    before = checkpointer.saves["error"]
+    cluster.histories.faults.append(RuntimeError("broken"))
+    await checkpointer.flush(complete=True)
+    assert checkpointer.saves["error"] == before + 1
+    await cluster.kill()
 
 
 async def test_save_from_previous_term_is_not_retried() -> None:
-    succession = await scale_up_and_stop()
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.start(first_s=1)
     await asyncio.sleep(5)
-    election, successor_body = succession.election, succession.histories.objects[0][0] + b""
+    election, successor_body = cluster.election, cluster.histories.objects[0][0] + b""
     versions: list[str] = []
 
     def another_term() -> None:
-        versions.append(succession.histories.put(0, successor_body))
+        versions.append(cluster.histories.put(0, successor_body))
         election.lease_epoch = 9
         election.win()
 
-    succession.histories.before_save.append(another_term)
-    await get_checkpointer(succession).flush(complete=True)
-    assert succession.histories.objects[0] == (successor_body, int(versions[0]))
-    await succession.kill()
+    cluster.histories.before_save.append(another_term)
+    await get_checkpointer(cluster).flush(complete=True)
+    assert cluster.histories.objects[0] == (successor_body, int(versions[0]))
+    await cluster.kill()
 
 
 @pytest.mark.parametrize(
@@ -94,35 +94,35 @@ async def test_save_from_previous_term_is_not_retried() -> None:
     ids=["server-error", "not-leading"],
 )
 async def test_failed_save_is_retried_in_next_interval(fault: Exception, errors: int) -> None:
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 20)
-    succession.start(first_s=5)
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(), 5, lambda _: 20)
+    cluster.start(first_s=5)
     await asyncio.sleep(8)
-    assert replicas(succession) == 9
-    succession.histories.faults.append(fault)
-    before = len(succession.histories.saves)
-    await asyncio.sleep(2 * KEEP_INTERVAL_S + 2)
-    assert get_checkpointer(succession).saves["error"] == errors
-    assert len(succession.histories.saves) > before
-    await succession.kill()
+    assert replicas(cluster) == 9
+    cluster.histories.faults.append(fault)
+    before = len(cluster.histories.saves)
+    await asyncio.sleep(2 * CHECKPOINT_INTERVAL_S + 2)
+    assert get_checkpointer(cluster).saves["error"] == errors
+    assert len(cluster.histories.saves) > before
+    await cluster.kill()
 
 
 async def test_failed_scale_read_does_not_consume_record() -> None:
-    succession = await scale_up_and_stop()
-    succession.stage.scales.read_failures.append(ScaleFailure("gone"))
-    succession.start(first_s=1)
+    cluster = await scale_up_and_stop()
+    cluster.fixture.scales.read_failures.append(ScaleFailure("gone"))
+    cluster.start(first_s=1)
     await asyncio.sleep(PERIOD_S - 3)
-    assert succession.stage.sink.reasons()[-1] == "FailedGetScale"
-    assert get_checkpointer(succession).restored_count == 0
-    await succession.stop()
+    assert cluster.fixture.recorder.reasons()[-1] == "FailedGetScale"
+    assert get_checkpointer(cluster).restored_count == 0
+    await cluster.stop()
 
 
 async def test_record_has_replica_count_after_scaling() -> None:
-    succession = Succession(keep=True)
-    succession.add(web(), 5, lambda _: 20)
-    succession.start(first_s=1)
+    cluster = RestartFixture(keep=True)
+    cluster.add(web(), 5, lambda _: 20)
+    cluster.start(first_s=1)
     await asyncio.sleep(PERIOD_S - 3)
-    await get_checkpointer(succession).flush(complete=True)
-    [record] = decode(succession.histories.objects[0][0]).records.values()
-    assert (record.replicas, replicas(succession)) == (9, 9)
-    await succession.kill()
+    await get_checkpointer(cluster).flush(complete=True)
+    [record] = decode(cluster.histories.objects[0][0]).records.values()
+    assert (record.replicas, replicas(cluster)) == (9, 9)
+    await cluster.kill()

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from typing import Final
 
 import msgspec
+from tests.support.control_loop.fakes import WALL_NS, FakeLeadership, FakeMetrics, conflict
+from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture, sync_once
 
 from controller.algorithm.record import SyncRecord
 from controller.api.objects import HorizontalPodAutoscaler
@@ -20,15 +22,13 @@ from controller.reconciler.controller import HorizontalController, SyncSteps
 from controller.reconciler.history import HistoryCache
 from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.control_loop.objects import scale
-from tests.support.control_loop.stage import PERIOD_S, Stage, sync_once
 from tests.support.control_loop.tasks import now_s
-from tests.support.control_loop.world import WALL_NS, Election, MemoryMetrics, conflict
 
-KEEP_INTERVAL_S: Final = 10.0
+CHECKPOINT_INTERVAL_S: Final = 10.0
 EXACT: Final = Settings(tolerance=0.0)
 
 
-class MemoryHistories:
+class FakeCheckpointStore:
     """An in-memory checkpoint store with resourceVersion checks.
 
     The next requests raise the errors in `faults`, in order. Chunks in `unreadable` and `unwritable` return 403.
@@ -45,18 +45,18 @@ class MemoryHistories:
         self._version = 0
 
     async def load(self, number: int) -> StoredChunk:
-        await self._on_the_way()
+        await self._simulate_request()
         if number in self.unreadable:
-            raise ApiError("it may not be read", 403)
+            raise ApiError("forbidden", 403)
         if number not in self.objects:
             return StoredChunk(None, "")
         body, version = self.objects[number]
         return StoredChunk(body, str(version))
 
     async def save(self, number: int, body: bytes, version: str) -> str:
-        await self._on_the_way()
+        await self._simulate_request()
         if number in self.unwritable:
-            raise ApiError("it may not be written", 403)
+            raise ApiError("forbidden", 403)
         if self.before_save:
             self.before_save.popleft()()
         _, present = self.objects.get(number, (b"", ""))
@@ -71,14 +71,14 @@ class MemoryHistories:
         self.objects[number] = (body, self._version)
         return str(self._version)
 
-    async def _on_the_way(self) -> None:
+    async def _simulate_request(self) -> None:
         await asyncio.sleep(self.delay_s)
         if self.faults:
             raise self.faults.popleft()
 
 
 def unavailable() -> ApiError:
-    return ApiError("the server is not there", 503)
+    return ApiError("service unavailable", 503)
 
 
 class ProcessClock:
@@ -89,24 +89,24 @@ class ProcessClock:
         self._ahead_ns = round(ahead_s * NANOSECONDS)
 
     def now(self) -> Now:
-        passed_ns = round(now_s() * NANOSECONDS)
-        return Now(WALL_NS + self._ahead_ns + passed_ns, self._booted_ns + passed_ns)
+        elapsed_ns = round(now_s() * NANOSECONDS)
+        return Now(WALL_NS + self._ahead_ns + elapsed_ns, self._booted_ns + elapsed_ns)
 
 
-class Demand(MemoryMetrics):
+class Demand(FakeMetrics):
     """A metrics client whose external metrics are functions of time."""
 
     def __init__(self) -> None:
         super().__init__()
         self.curves: dict[str, Callable[[float], int]] = {}
 
-    async def read(self, question: MetricQuery) -> Reading:
+    async def read(self, query: MetricQuery) -> Reading:
         await asyncio.sleep(0.2)
-        assert isinstance(question, ExternalQuery)
-        return ExternalReading((self.curves[question.metric.name](now_s()) * 1_000,))
+        assert isinstance(query, ExternalQuery)
+        return ExternalReading((self.curves[query.metric.name](now_s()) * 1_000,))
 
 
-class Asked(msgspec.Struct, frozen=True):
+class ProposedReplicas(msgspec.Struct, frozen=True):
     """The replica count that the metrics proposed in one sync, before stabilization."""
 
     at_s: float
@@ -114,67 +114,69 @@ class Asked(msgspec.Struct, frozen=True):
     replicas: int
 
 
-class Succession:
+class RestartFixture:
     """A fake cluster with at most one running controller. `keep` enables checkpoints."""
 
     def __init__(self, *, keep: bool, settings: Settings = EXACT) -> None:
-        self.stage = Stage(settings)
-        self.stage.scales.read_s, self.stage.scales.write_s, self.stage.statuses.write_s = 0.2, 0.6, 0.4
-        self.histories = MemoryHistories()
-        self.stage.metrics = self.demand = Demand()
-        self.asked: list[Asked] = []
+        self.fixture = ControllerFixture(settings)
+        self.fixture.scales.read_s, self.fixture.scales.write_s, self.fixture.statuses.write_s = 0.2, 0.6, 0.4
+        self.histories = FakeCheckpointStore()
+        self.fixture.metrics = self.demand = Demand()
+        self.proposals: list[ProposedReplicas] = []
         self.lease_epoch = 0
-        self.keeper: Checkpointer | None = None
-        self.election = Election()
+        self.checkpointer: Checkpointer | None = None
+        self.election = FakeLeadership()
         self._keep = keep
         self._steps: SyncSteps | None = None
         self._settings = settings
         self._tasks: list[asyncio.Task[None]] = []
         self._stopping = asyncio.Event()
 
-    def add(self, watched: HorizontalPodAutoscaler, replicas: int, curve: Callable[[float], int]) -> None:
+    def add(self, hpa: HorizontalPodAutoscaler, replicas: int, curve: Callable[[float], int]) -> None:
         """Create an HPA and its target. `curve` gives the external metric that has the HPA's name."""
-        self.stage.add(watched, scale(replicas, selector=f"app={watched.name}"))
-        self.demand.curves[watched.name] = curve
+        self.fixture.add(hpa, scale(replicas, selector=f"app={hpa.name}"))
+        self.demand.curves[hpa.name] = curve
 
     def start(self, first_s: float = PERIOD_S, ahead_s: float = 0.0) -> None:
         """Start a new controller. It syncs every HPA after `first_s` seconds, and then exactly once per period."""
         self.lease_epoch += 1
-        self.election = Election()
+        self.election = FakeLeadership()
         self.election.lease_epoch = self.lease_epoch
         clock = ProcessClock(self.lease_epoch * 7_919 * NANOSECONDS, ahead_s)
-        stage = self.stage
-        keeper = None
+        fixture = self.fixture
+        checkpointer = None
         if self._keep:
-            keeper = Checkpointer(
+            checkpointer = Checkpointer(
                 self.histories,
-                stage.autoscalers,
+                fixture.autoscalers,
                 self.election,
                 clock,
                 lambda: 0.5,
                 self._settings,
                 PERIOD_S,
-                KEEP_INTERVAL_S,
+                CHECKPOINT_INTERVAL_S,
             )
-            stage.autoscalers.add_event_handler(keeper)
-        self.keeper = keeper
-        observers = (self._observe,) if keeper is None else (self._observe, keeper)
-        steps = self._steps = stage.build_steps(self.election, clock, HistoryCache(stage.company, keeper), observers)
+            fixture.autoscalers.add_event_handler(checkpointer)
+        self.checkpointer = checkpointer
+        observers = (self._observe,) if checkpointer is None else (self._observe, checkpointer)
+        steps = self._steps = fixture.build_steps(
+            self.election, clock, HistoryCache(fixture.foreign_writers, checkpointer), observers
+        )
         self._stopping = asyncio.Event()
-        keys = [watched.key for watched in stage.autoscalers]
+        keys = [hpa.key for hpa in fixture.autoscalers]
         self._tasks = [
-            asyncio.create_task(self._work(stage.build_controller(steps, clock), key, first_s)) for key in keys
+            asyncio.create_task(self._work(fixture.build_controller(steps, clock), key, first_s)) for key in keys
         ]
-        if keeper is not None:
-            self._tasks.append(asyncio.create_task(keeper.run()))
+        if checkpointer is not None:
+            self._tasks.append(asyncio.create_task(checkpointer.run()))
 
     async def stop(self) -> None:
         """Stop gracefully: finish the current syncs and flush the checkpoints."""
         self._stopping.set()
-        count = len(self._tasks) - (self.keeper is not None)
+        count = len(self._tasks) - (self.checkpointer is not None)
         await asyncio.gather(*self._tasks[:count])
-        if self.keeper is not None:
-            await self.keeper.flush(complete=True)
+        if self.checkpointer is not None:
+            await self.checkpointer.flush(complete=True)
         await self.kill()
 
     async def kill(self) -> None:
@@ -198,14 +200,14 @@ class Succession:
 
     def _observe(self, sync: SyncRecord) -> None:
         if sync.decision.stabilization is not None:
-            self.asked.append(Asked(now_s(), sync.autoscaler.name, sync.decision.stabilization.desired))
+            self.proposals.append(ProposedReplicas(now_s(), sync.autoscaler.name, sync.decision.stabilization.desired))
 
 
-def waves(middle: int, height: int, period_s: float, gusts: tuple[float, ...]) -> Callable[[float], int]:
+def waves(middle: int, height: int, period_s: float, offsets: tuple[float, ...]) -> Callable[[float], int]:
     """Return a sine-shaped load curve with an offset that changes every 20 s."""
 
     def at(time_s: float) -> int:
-        gust = gusts[int(time_s / 20) % len(gusts)]
-        return max(1, round(middle + height * math.sin(time_s / period_s * 2 * math.pi) + gust * height))
+        offset = offsets[int(time_s / 20) % len(offsets)]
+        return max(1, round(middle + height * math.sin(time_s / period_s * 2 * math.pi) + offset * height))
 
     return at

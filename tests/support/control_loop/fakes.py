@@ -33,11 +33,11 @@ class LoopClock:
     """A `Clock` that follows the event loop's virtual time."""
 
     def now(self) -> Now:
-        passed_ns = round(now_s() * NANOSECONDS)
-        return Now(WALL_NS + passed_ns, MONOTONIC_NS + passed_ns)
+        elapsed_ns = round(now_s() * NANOSECONDS)
+        return Now(WALL_NS + elapsed_ns, MONOTONIC_NS + elapsed_ns)
 
 
-class Election:
+class FakeLeadership:
     """A `Leadership` that the test controls."""
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ class Election:
 
     def check(self) -> None:
         if not self.leading:
-            raise NotLeading("the Lease is not ours")
+            raise NotLeading("not the leader")
 
     def lose(self) -> None:
         self.leading = False
@@ -67,7 +67,7 @@ class Journal:
         self.lines.append(line)
 
 
-class Accepted(msgspec.Struct, frozen=True):
+class ScaleWrite(msgspec.Struct, frozen=True):
     """An accepted scale write. `before` is the replica count that it replaced."""
 
     at_s: float
@@ -87,12 +87,12 @@ def slow(wait_s: float) -> Gate:
     return gate
 
 
-class MemoryScales:
+class FakeScales:
     """A fake scale client with resourceVersion checks and a cache that the test updates."""
 
-    def __init__(self, election: Election, journal: Journal) -> None:
+    def __init__(self, election: FakeLeadership, journal: Journal) -> None:
         self.journal = journal
-        self.accepted: list[Accepted] = []
+        self.accepted: list[ScaleWrite] = []
         self.attempted_s: list[float] = []
         self.live_reads = 0
         self.read_s = 0.0
@@ -112,7 +112,7 @@ class MemoryScales:
         self._version += 1
         self._scales[namespace, name] = msgspec.structs.replace(scale, version=str(self._version))
 
-    def by_hand(self, namespace: str, name: str, replicas: int) -> None:
+    def set_replicas(self, namespace: str, name: str, replicas: int) -> None:
         """Set the replica count, like `kubectl scale`."""
         self.put(namespace, name, msgspec.structs.replace(self._scales[namespace, name], replicas=replicas))
 
@@ -168,15 +168,15 @@ class MemoryScales:
         if (before.uid, before.version) != (scale.uid, scale.version):
             raise conflict()
         self.put(namespace, target.name, msgspec.structs.replace(before, replicas=replicas))
-        self.accepted.append(Accepted(now_s(), target.name, before.replicas, replicas))
+        self.accepted.append(ScaleWrite(now_s(), target.name, before.replicas, replicas))
         self.journal.write(f"scale {replicas}")
         await asyncio.sleep(self.write_s / 2)
 
 
-class MemoryStatuses:
+class FakeStatuses:
     """A fake status writer. `stored` holds the last accepted status of each HPA."""
 
-    def __init__(self, election: Election, journal: Journal) -> None:
+    def __init__(self, election: FakeLeadership, journal: Journal) -> None:
         self.stored: dict[str, Status] = {}
         self.writes = 0
         self.write_s = 0.0
@@ -204,7 +204,7 @@ class MemoryStatuses:
             observer(autoscaler, status)
 
 
-class MemorySink:
+class FakeRecorder:
     """A fake event recorder."""
 
     def __init__(self, journal: Journal) -> None:
@@ -219,37 +219,35 @@ class MemorySink:
         return [event.reason for _, event in self.events]
 
 
-class MemoryMetrics:
+class FakeMetrics:
     """A fake metrics client with a response and a delay per query. Unknown queries fail by default."""
 
     def __init__(self) -> None:
-        self.answers: dict[MetricQuery, Reading] = {}
-        self.otherwise: Reading = ReadFailure("the metrics API is down")
+        self.responses: dict[MetricQuery, Reading] = {}
+        self.default: Reading = ReadFailure("the metrics API is down")
         self.read_s: dict[MetricQuery, float] = {}
         self.raises: dict[MetricQuery, BaseException] = {}
         self.gate: Gate = nullcontext
-        self.asked: list[MetricQuery] = []
+        self.queries: list[MetricQuery] = []
         self.while_reading: deque[Hook] = deque()
-        self.under_way = 0
-        self.under_way_most = 0
+        self.in_flight = 0
 
-    async def read(self, question: MetricQuery) -> Reading:
-        self.asked.append(question)
-        self.under_way += 1
-        self.under_way_most = max(self.under_way_most, self.under_way)
+    async def read(self, query: MetricQuery) -> Reading:
+        self.queries.append(query)
+        self.in_flight += 1
         try:
             async with self.gate():
-                await asyncio.sleep(self.read_s.get(question, 0.0))
+                await asyncio.sleep(self.read_s.get(query, 0.0))
             if self.while_reading:
                 self.while_reading.popleft()()
-            if question in self.raises:
-                raise self.raises[question]
-            return self.answers.get(question, self.otherwise)
+            if query in self.raises:
+                raise self.raises[query]
+            return self.responses.get(query, self.default)
         finally:
-            self.under_way -= 1
+            self.in_flight -= 1
 
 
-class Numbers:
+class FakeMonitor:
     """A `Monitor` that stores its observations."""
 
     def __init__(self) -> None:
@@ -296,6 +294,6 @@ def conflict() -> Conflict:
     return Conflict("the object has been modified", 409)
 
 
-def api_error(message: str = "the server is on fire", status: int = 500) -> ApiError:
+def api_error(message: str = "internal error", status: int = 500) -> ApiError:
     """Build a generic API error."""
     return ApiError(message, status)

@@ -7,6 +7,16 @@ from typing import Any
 
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
+from tests.support.control_loop.fakes import (
+    FakeLeadership,
+    FakeMetrics,
+    FakeMonitor,
+    FakeRecorder,
+    FakeScales,
+    FakeStatuses,
+    Journal,
+    LoopClock,
+)
 
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncObserver, SyncRecord
@@ -33,58 +43,48 @@ from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import RateLimitingQueue
 from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
-from tests.support.control_loop.objects import CPU, KEY, NAMESPACE, autoscaler, pods_of, scale, usage
+from tests.support.control_loop.objects import CPU, KEY, NAMESPACE, autoscaler, build_pods, scale, usage
 from tests.support.control_loop.tasks import running
-from tests.support.control_loop.world import (
-    Election,
-    Journal,
-    LoopClock,
-    MemoryMetrics,
-    MemoryScales,
-    MemorySink,
-    MemoryStatuses,
-    Numbers,
-)
 
 PERIOD_S = 15.0
-AT_ONCE = Settings(downscale_stabilization_ns=0)
+NO_STABILIZATION = Settings(downscale_stabilization_ns=0)
 """Kubernetes 1.36 settings without a stabilization window, so that tests need not wait to scale down."""
 
 
-class Stage:
+class ControllerFixture:
     """The controller and its fakes. Call `sync` to run a single sync, or `run_workers` to run the whole loop.
 
     A status write reaches the HPA cache immediately.
     """
 
     def __init__(
-        self, settings: Settings = AT_ONCE, *, observers: tuple[SyncObserver, ...] = (), shadow: bool = False
+        self, settings: Settings = NO_STABILIZATION, *, observers: tuple[SyncObserver, ...] = (), shadow: bool = False
     ) -> None:
         self.settings = settings
-        self.election = Election()
+        self.election = FakeLeadership()
         self.journal = Journal()
-        self.scales = MemoryScales(self.election, self.journal)
-        self.statuses = MemoryStatuses(self.election, self.journal)
+        self.scales = FakeScales(self.election, self.journal)
+        self.statuses = FakeStatuses(self.election, self.journal)
         self.statuses.observers.append(self._cache_status)
-        self.sink = MemorySink(self.journal)
-        self.metrics = MemoryMetrics()
-        self.numbers = Numbers()
+        self.recorder = FakeRecorder(self.journal)
+        self.metrics = FakeMetrics()
+        self.monitor = FakeMonitor()
         self.pods = PodStore()
         self.selector_index = SelectorIndex()
         self.is_fresh = True
         self.autoscalers: Store[HorizontalPodAutoscaler] = Store(lambda hpa: hpa.key)
-        self.orders = ModeStore(Modes())
+        self.modes = ModeStore(Modes())
         silence_ns = round(4 * PERIOD_S) * NANOSECONDS
-        self.company = ForeignWriterDetector(
-            LoopClock(), self.sink, self.orders, self.election, shadow=shadow, silence_ns=silence_ns
+        self.foreign_writers = ForeignWriterDetector(
+            LoopClock(), self.recorder, self.modes, self.election, shadow=shadow, silence_ns=silence_ns
         )
         self.shadow = ShadowComparator(period_s=PERIOD_S)
-        self.company.add_listener(self.shadow.on_foreign_write)
+        self.foreign_writers.add_listener(self.shadow.on_foreign_write)
         self.autoscalers.add_event_handler(self.shadow)
-        self.autoscalers.add_event_handler(self.company)
-        self.seen: list[SyncRecord] = []
-        self.histories = HistoryCache(self.company)
-        observers = (self.shadow, self.seen.append, *observers)
+        self.autoscalers.add_event_handler(self.foreign_writers)
+        self.records: list[SyncRecord] = []
+        self.histories = HistoryCache(self.foreign_writers)
+        observers = (self.shadow, self.records.append, *observers)
         self._steps = self.build_steps(self.election, LoopClock(), self.histories, observers)
         self._controller: HorizontalController | None = None
 
@@ -95,14 +95,14 @@ class Stage:
         return self._controller
 
     def build_steps(
-        self, election: Election, clock: Clock, histories: HistoryCache, observers: tuple[SyncObserver, ...]
+        self, election: FakeLeadership, clock: Clock, histories: HistoryCache, observers: tuple[SyncObserver, ...]
     ) -> SyncSteps:
         """Connect the components of one controller process to the fakes."""
-        gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, election, self.company)
+        gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, election, self.foreign_writers)
         reader = MetricsReader(self.pods, self.metrics, self.selector_index, query_annotations=True)
         fetcher = Fetcher(self.autoscalers, self.scales, histories, reader, clock, PERIOD_S)
-        writer = Writer(self.scales, self.statuses, self.sink, gate)
-        return SyncSteps(gate, fetcher, writer, histories, Reporter(self.numbers, observers))
+        writer = Writer(self.scales, self.statuses, self.recorder, gate)
+        return SyncSteps(gate, fetcher, writer, histories, Reporter(self.monitor, observers))
 
     def build_controller(self, steps: SyncSteps, clock: Clock) -> HorizontalController:
         """Build a controller with its own queue."""
@@ -112,9 +112,9 @@ class Stage:
     @asynccontextmanager
     async def run_workers(self, count: int = 5) -> AsyncIterator[asyncio.Task[None]]:
         """Run the event handlers and the workers during the block."""
-        handler = EnqueueHandler(self.controller, self.selector_index, self.numbers, lambda: self.settings, LoopClock())
+        handler = EnqueueHandler(self.controller, self.selector_index, self.monitor, lambda: self.settings, LoopClock())
         self.autoscalers.add_event_handler(handler)
-        self.company.add_listener(handler.on_foreign_write)
+        self.foreign_writers.add_listener(handler.on_foreign_write)
         handler.start(self.autoscalers)
         async with running(self.controller.run(count)) as (task,):
             yield task
@@ -126,7 +126,7 @@ class Stage:
         if scale is not None:
             name = hpa.spec.target.name
             self.scales.put(hpa.namespace, name, scale)
-            for pod in pods_of(name, scale.replicas):
+            for pod in build_pods(name, scale.replicas):
                 self.pods.put(replace(pod, namespace=hpa.namespace))
 
     def get(self, key: str = KEY) -> HorizontalPodAutoscaler:
@@ -145,25 +145,25 @@ class Stage:
         hpa = self.get(key)
         self.update(key, spec=replace(hpa.spec, **fields), generation=hpa.generation + 1)
 
-    def uses(self, *milli: int, name: str = "web", namespace: str = NAMESPACE) -> None:
+    def set_usage(self, *milli: int, name: str = "web", namespace: str = NAMESPACE) -> None:
         """Set the CPU usage of each pod of a Deployment, in millicores."""
-        self.answers(usage(*milli, name=name), name=name, namespace=namespace)
+        self.set_reading(usage(*milli, name=name), name=name, namespace=namespace)
 
-    def answers(self, reading: Reading, *, name: str = "web", namespace: str = NAMESPACE) -> None:
+    def set_reading(self, reading: Reading, *, name: str = "web", namespace: str = NAMESPACE) -> None:
         """Set the resource metrics response for the pods of a Deployment."""
-        self.metrics.answers[ResourceQuery(namespace, selectors.parse(f"app={name}"))] = reading
+        self.metrics.responses[ResourceQuery(namespace, selectors.parse(f"app={name}"))] = reading
 
     async def sync(self, key: str = KEY) -> Result:
         """Run one sync now."""
         return await sync_once(self.controller, key)
 
-    async def syncs(self, count: int, key: str = KEY) -> None:
+    async def sync_periods(self, count: int, key: str = KEY) -> None:
         """Run `count` syncs, waiting one period before each."""
         for _ in range(count):
             await asyncio.sleep(PERIOD_S)
             await self.sync(key)
 
-    def taken_lines(self) -> list[str]:
+    def take_writes(self) -> list[str]:
         """Return and clear the journal of accepted writes."""
         lines, self.journal.lines = self.journal.lines, []
         return lines
@@ -182,7 +182,7 @@ class Stage:
         """Return the history of an HPA in the current leader term."""
         return self.histories.get(key, self.election.term)
 
-    def recommended(self, key: str = KEY) -> list[int]:
+    def recommendations(self, key: str = KEY) -> list[int]:
         """Return the stored recommendations, including the initial replica count."""
         return [entry.replicas for entry in (self.history(key) or History()).recommendations or ()]
 
@@ -202,12 +202,12 @@ async def sync_once(controller: HorizontalController, key: str) -> Result:
     return result
 
 
-async def syncs_of(count: int) -> list[SyncRecord]:
+async def record_syncs(count: int) -> list[SyncRecord]:
     """Return the records of `count` syncs of one HPA under rising load."""
-    stage = Stage()
-    stage.add(autoscaler(CPU), scale(2))
+    fixture = ControllerFixture()
+    fixture.add(autoscaler(CPU), scale(2))
     for number in range(count):
-        stage.uses(100 + 40 * number, 100 + 40 * number)
-        await stage.syncs(1)
-    assert len(stage.seen) == count
-    return stage.seen
+        fixture.set_usage(100 + 40 * number, 100 + 40 * number)
+        await fixture.sync_periods(1)
+    assert len(fixture.records) == count
+    return fixture.records
