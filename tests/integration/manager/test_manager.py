@@ -10,7 +10,6 @@ from typing import Any
 
 import aiohttp
 import pytest
-from tests.support.control_loop.fakes import LoopClock
 
 from controller.algorithm.record import SyncRecord
 from controller.kube.config import RestConfig, load
@@ -23,6 +22,7 @@ from controller.manager.options import OptionsError
 from controller.manager.wiring import Components
 from controller.server.listener import BindError
 from controller.util.timestamps import NANOSECONDS, Now
+from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.stub_cluster import parse_options
 from tests.support.kube_clients import build_config
 

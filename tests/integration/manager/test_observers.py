@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 from prometheus_client.core import Metric
-from tests.support.control_loop.fixture import ControllerFixture
 
 from controller.cli.main import Parser
 from controller.manager.flags import add_flags
 from controller.manager.observers import SyncObservers
 from controller.manager.options import from_arguments
+from tests.support.control_loop.fixture import ControllerFixture
 from tests.support.kube_clients import LoopClock
 from tests.unit.server.test_alert_metrics import observe_usage, sync
 

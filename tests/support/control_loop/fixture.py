@@ -7,16 +7,6 @@ from typing import Any
 
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
-from tests.support.control_loop.fakes import (
-    FakeLeadership,
-    FakeMetrics,
-    FakeMonitor,
-    FakeRecorder,
-    FakeScales,
-    FakeStatuses,
-    Journal,
-    LoopClock,
-)
 
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncObserver, SyncRecord
@@ -43,6 +33,16 @@ from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.workqueue.queue import RateLimitingQueue
 from controller.workqueue.rate_limiter import SyncPeriodRateLimiter
+from tests.support.control_loop.fakes import (
+    FakeLeadership,
+    FakeMetrics,
+    FakeMonitor,
+    FakeRecorder,
+    FakeScales,
+    FakeStatuses,
+    Journal,
+    LoopClock,
+)
 from tests.support.control_loop.objects import CPU, KEY, NAMESPACE, autoscaler, build_pods, scale, usage
 from tests.support.control_loop.tasks import running
 

@@ -7,8 +7,6 @@ from collections.abc import Callable
 from typing import Final
 
 import msgspec
-from tests.support.control_loop.fakes import WALL_NS, FakeLeadership, FakeMetrics, conflict
-from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture, sync_once
 
 from controller.algorithm.record import SyncRecord
 from controller.api.objects import HorizontalPodAutoscaler
@@ -21,6 +19,8 @@ from controller.reconciler.checkpoint.store import StoredChunk
 from controller.reconciler.controller import HorizontalController, SyncSteps
 from controller.reconciler.history import HistoryCache
 from controller.util.timestamps import NANOSECONDS, Now
+from tests.support.control_loop.fakes import WALL_NS, FakeLeadership, FakeMetrics, conflict
+from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture, sync_once
 from tests.support.control_loop.objects import scale
 from tests.support.control_loop.tasks import now_s
 

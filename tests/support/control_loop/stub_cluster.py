@@ -9,7 +9,6 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.control_loop.fakes import LoopClock
 
 from controller.algorithm.record import SyncRecord
 from controller.cli.main import Parser
@@ -17,6 +16,7 @@ from controller.manager.flags import add_flags
 from controller.manager.manager import Manager
 from controller.manager.options import Options, from_arguments
 from controller.manager.wiring import Components
+from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.tasks import now_s, running
 from tests.support.kube_clients import StubRequest, StubResponse, build_config, stub_http
 

@@ -6,8 +6,6 @@ from typing import Any
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from tests.support.control_loop.fakes import FakeLeadership, FakeRecorder, LoopClock
-from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture
 
 from controller.api.objects import StatusWrite
 from controller.api.status import Status
@@ -15,6 +13,8 @@ from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.modes import Modes, ModeStore
 from controller.server.routes.shadow import collect
 from controller.util.timestamps import NANOSECONDS
+from tests.support.control_loop.fakes import FakeLeadership, FakeRecorder, LoopClock
+from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture
 from tests.support.control_loop.foreign import SILENCE_S, build_overloaded, write_foreign_status
 from tests.support.control_loop.objects import KEY, autoscaler, scale
 

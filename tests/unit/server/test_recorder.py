@@ -17,8 +17,8 @@ from controller.api.gates import resolve_gates
 from controller.api.observed import ReadFailure
 from controller.api.spec import Settings
 from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, RecordingEncoder
-from tests.support.control_loop.fixture import NO_STABILIZATION, PERIOD_S, record_syncs
 from tests.support.control_loop.fakes import LoopClock
+from tests.support.control_loop.fixture import NO_STABILIZATION, PERIOD_S, record_syncs
 from tests.unit.analysis.recording.disks import files_no_larger_than
 
 pytestmark = pytest.mark.looptime

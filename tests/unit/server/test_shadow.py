@@ -11,9 +11,9 @@ from controller.api.spec import Behavior, Policy, Rules, Settings
 from controller.api.status import Condition, Status
 from controller.reconciler.foreign_writers import SHADOW
 from controller.reconciler.modes import Modes
-from tests.support.control_loop.foreign import write_foreign_status, build_overloaded
-from tests.support.control_loop.objects import KEY, autoscaler, scale
 from tests.support.control_loop.fixture import PERIOD_S, ControllerFixture
+from tests.support.control_loop.foreign import build_overloaded, write_foreign_status
+from tests.support.control_loop.objects import KEY, autoscaler, scale
 
 pytestmark = pytest.mark.looptime
 
@@ -171,7 +171,9 @@ async def test_foreign_rescale_does_not_count_against_its_own_policy() -> None:
 async def test_consecutive_writes_are_both_compared() -> None:
     fixture = await start_steady_shadow()
     ours = shadow_status(fixture)
-    write_foreign_status(fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    write_foreign_status(
+        fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+    )
     await fixture.sync()
     await write_foreign_status(
         fixture, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=ours.conditions
@@ -205,7 +207,9 @@ async def test_history_is_known_for_new_hpa_but_not_for_recreated_hpa() -> None:
         fixture.set_usage(100, 100)
         await fixture.sync()
         ours = shadow_status(fixture)
-        write_foreign_status(fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+        write_foreign_status(
+            fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+        )
         await fixture.sync()
         await fixture.sync_periods(1)
         kinds.append(fixture.shadow.latest[-1].comparison.kind)
@@ -235,7 +239,9 @@ async def test_uid_change_discards_pending_write() -> None:
     fixture.set_usage(100, 100)
     await fixture.sync()
     ours = shadow_status(fixture)
-    write_foreign_status(fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions)
+    write_foreign_status(
+        fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
+    )
     fixture.autoscalers.put(autoscaler(uid="second", version="7"))
     await fixture.sync_periods(3)
     assert fixture.shadow.counts.total() == 0

@@ -7,8 +7,8 @@ from controller.api.gates import resolve_gates
 from controller.api.observed import ExternalReading
 from controller.api.spec import Settings
 from controller.server.observers.sync_log import SyncLog
-from tests.support.control_loop.objects import CPU, KEY, autoscaler
 from tests.support.control_loop.fixture import record_syncs
+from tests.support.control_loop.objects import CPU, KEY, autoscaler
 
 pytestmark = pytest.mark.looptime
 

@@ -5,16 +5,16 @@ import zlib
 
 import msgspec
 import pytest
-from tests.support.control_loop.fakes import WALL_NS
-from tests.support.control_loop.fixture import PERIOD_S
-from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S
 
 from controller.algorithm.history import History, Recommendation
 from controller.kube.errors import ServerFailure
 from controller.reconciler.checkpoint.chunks import Chunk, chunk_number, digest
 from controller.reconciler.checkpoint.loader import LOAD_TIMEOUT_S
 from controller.reconciler.checkpoint.records import Record
+from tests.support.control_loop.fakes import WALL_NS
+from tests.support.control_loop.fixture import PERIOD_S
 from tests.support.control_loop.objects import scale
+from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S
 from tests.unit.reconciler.checkpoint.helpers import (
     build_four_chunks,
     decode,

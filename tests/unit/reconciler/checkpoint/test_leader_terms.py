@@ -4,11 +4,11 @@ import asyncio
 
 import msgspec
 import pytest
-from tests.support.control_loop.fixture import PERIOD_S
-from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S
 
 from controller.kube.errors import ServerFailure
 from controller.reconciler.checkpoint.checkpointer import REFRESH_INTERVAL_S
+from tests.support.control_loop.fixture import PERIOD_S
+from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S
 from tests.unit.reconciler.checkpoint.helpers import decode, encode, get_checkpointer, replicas, scale_up_and_stop
 
 pytestmark = pytest.mark.looptime

@@ -3,12 +3,12 @@
 import asyncio
 
 import pytest
-from tests.support.control_loop.fixture import PERIOD_S
-from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S, RestartFixture
 
 from controller.api.observed import ScaleFailure
 from controller.kube.errors import NotLeading, ServerFailure
 from controller.reconciler.checkpoint.checkpointer import FLUSH_TIMEOUT_S
+from tests.support.control_loop.fixture import PERIOD_S
+from tests.support.control_loop.restarts import CHECKPOINT_INTERVAL_S, RestartFixture
 from tests.support.control_loop.tasks import now_s
 from tests.unit.reconciler.checkpoint.helpers import (
     decode,
