@@ -41,7 +41,7 @@ def shadow_status(fixture: ControllerFixture) -> Status:
     return fixture.records[-1].result.status
 
 
-async def write_foreign_status(fixture: ControllerFixture, **status: Any) -> None:
+async def write_and_sync(fixture: ControllerFixture, **status: Any) -> None:
     """Write a status as the other controller, then sync immediately and one period later."""
     write_foreign_status(fixture, **status)
     await fixture.sync()
@@ -56,7 +56,7 @@ async def test_comparison_ignores_condition_messages() -> None:
     fixture = await start_steady_shadow()
     ours = shadow_status(fixture)
     same = conditions(*((item.type, item.status, item.reason) for item in ours.conditions))
-    await write_foreign_status(fixture, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=same)
+    await write_and_sync(fixture, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=same)
     assert dict(fixture.shadow.counts) == {"agree": 1}
     assert list(fixture.shadow.latest) == []
 
@@ -64,7 +64,7 @@ async def test_comparison_ignores_condition_messages() -> None:
 async def test_same_inputs_give_logic_difference() -> None:
     fixture = await start_steady_shadow()
     ours = shadow_status(fixture)
-    await write_foreign_status(
+    await write_and_sync(
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
     [difference] = fixture.shadow.latest
@@ -78,9 +78,7 @@ async def test_same_inputs_give_logic_difference() -> None:
 async def test_different_metrics_give_input_difference() -> None:
     fixture = await start_steady_shadow()
     fixture.set_usage(150, 150)
-    await write_foreign_status(
-        fixture, replicas_current=2, replicas_desired=3, conditions=shadow_status(fixture).conditions
-    )
+    await write_and_sync(fixture, replicas_current=2, replicas_desired=3, conditions=shadow_status(fixture).conditions)
     [difference] = fixture.shadow.latest
     assert difference.comparison.kind == "input"
 
@@ -91,7 +89,7 @@ async def test_unknown_earlier_history_gives_input_difference() -> None:
     fixture.set_usage(60, 60, 60, 60, 60)
     await fixture.sync()
     ours = shadow_status(fixture)
-    await write_foreign_status(
+    await write_and_sync(
         fixture, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions
     )
     [difference] = fixture.shadow.latest
@@ -107,7 +105,7 @@ async def test_missing_update_is_ignored_while_other_controller_is_silent() -> N
 
 async def test_deleted_hpa_has_no_counts() -> None:
     fixture = await start_steady_shadow()
-    await write_foreign_status(fixture, replicas_current=2, replicas_desired=3)
+    await write_and_sync(fixture, replicas_current=2, replicas_desired=3)
     fixture.autoscalers.remove(autoscaler().key)
     assert fixture.shadow.by_key == {}
 
@@ -150,7 +148,7 @@ async def test_write_can_match_the_preceding_sync() -> None:
     fixture.set_usage(200, 200)
     await fixture.sync_periods(1)
     fixture.set_usage(100, 100)
-    await write_foreign_status(fixture, **fields_of(theirs))
+    await write_and_sync(fixture, **fields_of(theirs))
     assert dict(fixture.shadow.counts) == {"agree": 1}
 
 
@@ -164,7 +162,7 @@ async def test_foreign_rescale_does_not_count_against_its_own_policy() -> None:
     fixture.set_usage(100, 100)
     await fixture.sync()
     fixture.set_usage(200, 200)
-    await write_foreign_status(fixture, **fields_of(theirs))
+    await write_and_sync(fixture, **fields_of(theirs))
     assert dict(fixture.shadow.counts) == {"agree": 1}
 
 
@@ -175,7 +173,7 @@ async def test_consecutive_writes_are_both_compared() -> None:
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
     await fixture.sync()
-    await write_foreign_status(
+    await write_and_sync(
         fixture, replicas_current=2, replicas_desired=2, metrics=ours.metrics, conditions=ours.conditions
     )
     assert dict(fixture.shadow.counts) == {"logic": 1, "agree": 1}
@@ -227,7 +225,7 @@ async def test_uid_change_resets_observation() -> None:
     fixture.autoscalers.put(autoscaler(uid="second", version="7"))
     await fixture.sync_periods(1)
     ours = shadow_status(fixture)
-    await write_foreign_status(
+    await write_and_sync(
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
     assert fixture.shadow.latest[-1].comparison.kind == "logic"
@@ -258,7 +256,7 @@ async def test_write_mode_interrupts_observation() -> None:
     fixture.modes.put(Modes("shadow"))
     await fixture.sync_periods(1)
     ours = shadow_status(fixture)
-    await write_foreign_status(
+    await write_and_sync(
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
     [difference] = fixture.shadow.latest
