@@ -1,4 +1,4 @@
-"""The annotation that names queries of metrics: YAML that maps names of metrics to PromQL, each a text."""
+"""Parse the `hpa-controller.io/queries` annotation, a YAML mapping from metric names to PromQL queries."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -7,19 +7,19 @@ import msgspec
 import yaml
 
 from controller.api.codec.errors import MESSAGE_CHARACTERS_MAX, printable
-from controller.util.lru import Remembered
+from controller.api.parse_cache import cache_by_size
 
 ANNOTATION: Final = "hpa-controller.io/queries"
 TEXT_MAX: Final = 32_000
-"""The most characters that the annotation may have."""
+"""The maximum length of the annotation, in characters."""
 
 _LOADER: Final = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
-_KEPT_BYTES_MAX: Final = 32 * 1024 * 1024
-_QUOTE: Final = "; a query with ': ' or ' #' in it, or that begins with a brace, needs quotes or stands after >-"
+_CACHE_BYTES: Final = 32 * 1024 * 1024
+_QUOTING_HINT: Final = "; use quotes or >- for a query that contains ': ' or ' #', or starts with a brace"
 
 
 class Queries(msgspec.Struct, frozen=True):
-    """What an HPA's annotation says: a query by the name of the metric; or why it cannot be read, empty if it can."""
+    """An HPA's queries by metric name. `problem` is the parse error, or empty."""
 
     by_metric: Mapping[str, str] = {}
     problem: str = ""
@@ -34,42 +34,40 @@ _NONE: Final = Queries()
 
 
 def get_queries(metadata: bytes) -> Queries:
-    """What the annotation of an HPA says, from the JSON of its metadata; never raises."""
+    """Return the queries in an HPA's metadata JSON. Errors are returned in `Queries.problem`."""
     if b"queries" not in metadata:
         return _NONE
     try:
         annotations = _METADATA.decode(metadata).annotations or {}
     except msgspec.MsgspecError as error:
-        return Queries(problem=f"the annotations cannot be read: {error}")
+        return Queries(problem=f"invalid annotations: {error}")
     text = annotations.get(ANNOTATION)
     return _NONE if text is None else read_queries(text)
 
 
 def read_queries(text: str) -> Queries:
-    """What the text of the annotation says; never raises."""
+    """Parse the annotation's value. Errors are returned in `Queries.problem`."""
     if len(text) > TEXT_MAX:
-        return Queries(problem=f"it has {len(text)} characters, and {TEXT_MAX} are the most")
-    return _remembered(text)
+        return Queries(problem=f"too long: {len(text)} characters, the limit is {TEXT_MAX}")
+    return _parse(text)
 
 
-def _read(text: str, _: str) -> Queries:
+@cache_by_size(_CACHE_BYTES)
+def _parse(text: str) -> Queries:
     try:
-        return Queries(_mapping(text))
+        return Queries(_parse_mapping(text))
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 1
-        problem = f"line {line} is no YAML: {error.problem or error.context}{_QUOTE}"
+        problem = f"line {line}: invalid YAML: {error.problem or error.context}{_QUOTING_HINT}"
     except (yaml.YAMLError, ValueError) as error:
         problem = str(error)
     return Queries(problem=printable(" ".join(problem.split()), MESSAGE_CHARACTERS_MAX))
 
 
-_remembered: Final = Remembered(_read, copies=2, bytes_max=_KEPT_BYTES_MAX)
-
-
-def _mapping(text: str) -> dict[str, str]:
-    """Raises ValueError or YAMLError. Events are looked at one by one, so that no nesting is too deep for it."""
-    found: dict[str, str] = {}
+def _parse_mapping(text: str) -> dict[str, str]:
+    """Parse a flat mapping from YAML events, which avoids recursion on deeply nested input."""
+    queries: dict[str, str] = {}
     name: str | None = None
     depth = 0
     for event in yaml.parse(text, Loader=_LOADER):
@@ -77,24 +75,24 @@ def _mapping(text: str) -> dict[str, str]:
             case yaml.MappingStartEvent() if depth == 0:
                 depth = 1
             case yaml.ScalarEvent(value=value) if depth and name is None:
-                if not value or value in found:
-                    problem = f"{value} is there twice" if value else "a metric has no name"
+                if not value or value in queries:
+                    problem = f"duplicate metric {value}" if value else "empty metric name"
                     raise ValueError(f"line {_line(event)}: {problem}")
                 name = value
             case yaml.ScalarEvent(value=value) if depth:
-                assert name is not None  # noqa: S101 - the case before
-                found[name], name = value, None
+                assert name is not None  # noqa: S101  # The previous case handles None.
+                queries[name], name = value, None
             case yaml.MappingEndEvent() | yaml.StreamStartEvent() | yaml.StreamEndEvent():
                 pass
             case yaml.DocumentStartEvent() | yaml.DocumentEndEvent() if not event.explicit:
                 pass
             case _:
                 raise ValueError(
-                    f"line {_line(event)}: names of metrics and their queries are needed, each on one level{_QUOTE}"
+                    f"line {_line(event)}: expected a flat mapping of metric names to queries{_QUOTING_HINT}"
                 )
-    if not found:
-        raise ValueError("it names no metric; write NAME: QUERY")
-    return found
+    if not queries:
+        raise ValueError("no metrics defined; expected NAME: QUERY")
+    return queries
 
 
 def _line(event: yaml.Event) -> int:

@@ -1,4 +1,4 @@
-"""Every event the controller emits: type, reason and text together (§16.1)."""
+"""The events that the controller emits. Types and reasons equal upstream's."""
 
 from typing import Literal
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class Event(msgspec.Struct, frozen=True, gc=False):
-    """An event about an HPA, before aggregation (§16.2)."""
+    """An event about an HPA, before aggregation and rate limiting."""
 
     type: Literal["Normal", "Warning"]
     reason: str
@@ -14,45 +14,45 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 
 
 def failed_get_scale(error: str) -> Event:
-    """§4.4."""
+    """Report that the scale subresource could not be read."""
     return Event("Warning", "FailedGetScale", error)
 
 
 def selector_required() -> Event:
-    """§5.1: its reason differs from the condition's."""
+    """Report a scale without a pod selector. The matching condition has the reason InvalidSelector."""
     return Event("Warning", "SelectorRequired", "selector is required")
 
 
 def invalid_selector(error: str) -> Event:
-    """§5.2."""
+    """Report a pod selector that cannot be parsed."""
     return Event("Warning", "InvalidSelector", error)
 
 
 def ambiguous_selector(text: str) -> Event:
-    """§5.4."""
+    """Report that several HPAs select the same pods."""
     return Event("Warning", "AmbiguousSelector", text)
 
 
 def failed_get_metric(reason: str, error: str) -> Event:
-    """§6.2: one for each failing metric, with its inner error."""
+    """Report one failed metric, with a reason such as FailedGetResourceMetric."""
     return Event("Warning", reason, error)
 
 
 def failed_compute_metrics_replicas(error: str) -> Event:
-    """§4.8: after the status write."""
+    """Report that a bad selector or failed metrics prevented a decision."""
     return Event("Warning", "FailedComputeMetricsReplicas", error)
 
 
 def successful_rescale(replicas: int, reason: str) -> Event:
-    """§13.3; the reason may be empty (§4.11)."""
+    """Report a successful scale write. `reason` is empty if only stabilization changed the count."""
     return Event("Normal", "SuccessfulRescale", f"New size: {replicas}; reason: {reason}")
 
 
 def failed_rescale(replicas: int, reason: str, error: str) -> Event:
-    """§13.2."""
+    """Report a failed scale write."""
     return Event("Warning", "FailedRescale", f"New size: {replicas}; reason: {reason}; error: {error}")
 
 
 def failed_update_status(error: str) -> Event:
-    """§14.5."""
+    """Report a failed status write."""
     return Event("Warning", "FailedUpdateStatus", error)

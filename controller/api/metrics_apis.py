@@ -1,4 +1,4 @@
-"""The APIs that metrics are read from, unless another source has them."""
+"""Descriptions of the three Kubernetes metrics APIs, for discovery checks and diagnostics."""
 
 from typing import Final
 
@@ -17,14 +17,14 @@ from controller.api.status import Status
 
 
 class MetricsApi(msgspec.Struct, frozen=True):
-    """One of them.
+    """A Kubernetes metrics API.
 
     Attributes:
-        kinds, types: the metrics, as specs and as statuses have them.
-        versions: under which it may be served, the preferred one first.
-        family: what sources call such metrics.
-        what: what it tells, in words.
-        provider: what to install where nobody serves it.
+        kinds, types: The metrics that it serves, as spec classes and as `type` strings.
+        versions: The supported group versions, preferred version first.
+        family: `resource`, `custom` or `external`.
+        description: The data that it serves, for messages.
+        provider: The suggested fix if the API is not served.
     """
 
     kinds: tuple[type[MetricSpec], ...]
@@ -36,15 +36,15 @@ class MetricsApi(msgspec.Struct, frozen=True):
 
     @property
     def group(self) -> str:
-        """Its API group."""
+        """The API group."""
         return self.versions[0].partition("/")[0]
 
     def is_used_by(self, metrics: tuple[MetricSpec, ...]) -> bool:
-        """Whether one of these metrics is read from it."""
+        """Return whether any of the metrics has a type that this API serves."""
         return any(isinstance(metric, self.kinds) for metric in metrics)
 
     def is_reported_in(self, status: Status) -> bool:
-        """Whether an HPA's last sync had such metrics, wherever from: from Prometheus, or by a query of its own."""
+        """Return whether an active HPA reports a metric of this API's types, from any source."""
         active = status.condition(SCALING_ACTIVE)
         scales = active is not None and active.status == "True"
         return scales and any(metric.type in self.types for metric in status.metrics)

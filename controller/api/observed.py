@@ -1,8 +1,7 @@
-"""What a sync saw: the scale, the pods and the answers of the metrics APIs, as immutable values."""
+"""The inputs of a sync: the target's scale, its pods and the metric readings."""
 
 from collections.abc import Iterator, Mapping
-from operator import attrgetter
-from typing import Final, Literal, assert_never
+from typing import Literal, assert_never
 
 import msgspec
 
@@ -11,10 +10,9 @@ from controller.util.timestamps import ZERO_TIME_NS
 
 
 class Scale(msgspec.Struct, frozen=True, tag="Scale", gc=False):
-    """The scale subresource of the target (§19.4).
+    """The target's scale subresource.
 
-    `replicas` is the spec's count (R), `status_replicas` the status's (S). `uid` and `version` are the target's
-    metadata.uid and resourceVersion, sent with every write.
+    `replicas` is `spec.replicas`. `uid` and `version` (the resourceVersion) are preconditions for a write.
     """
 
     replicas: int
@@ -24,7 +22,7 @@ class Scale(msgspec.Struct, frozen=True, tag="Scale", gc=False):
     version: str = ""
 
     def is_equivalent(self, other: "Scale") -> bool:
-        """Whether a decision made from the other scale holds for this one, too."""
+        """Return whether the scales are equal apart from their resourceVersion."""
         return (self.uid, self.replicas, self.status_replicas, self.selector) == (
             other.uid,
             other.replicas,
@@ -34,14 +32,14 @@ class Scale(msgspec.Struct, frozen=True, tag="Scale", gc=False):
 
 
 class ScaleFailure(msgspec.Struct, frozen=True, tag="ScaleFailure", gc=False):
-    """The scale could not be read (§4.4); `cause` is `spec` for an unparsable apiVersion, else `internal` (§17.3)."""
+    """A failed scale read. `cause` is `spec` if the target's apiVersion is unparsable."""
 
     message: str
     cause: Literal["spec", "internal"] = "internal"
 
 
 class Container(msgspec.Struct, frozen=True, gc=False):
-    """A container and its requests in nano-units by resource; a resource that is not listed has no request."""
+    """A container and its requests, in nano-units by resource. `restartable` marks a sidecar init container."""
 
     name: str
     requests_nano: Mapping[str, int]
@@ -49,11 +47,7 @@ class Container(msgspec.Struct, frozen=True, gc=False):
 
 
 class PodRequests(msgspec.Struct, frozen=True, gc=False):
-    """What the pods of one template request, shared between them (§9).
-
-    `init_containers` are in the order of the spec; those with `restartable` are sidecars. `pod_level_nano` and
-    `overhead_nano` are empty when the pod has none.
-    """
+    """The resource requests of a pod, with containers in spec order. Pods of the same template share one instance."""
 
     containers: tuple[Container, ...]
     init_containers: tuple[Container, ...] = ()
@@ -62,14 +56,14 @@ class PodRequests(msgspec.Struct, frozen=True, gc=False):
 
 
 class Readiness(msgspec.Struct, frozen=True, gc=False):
-    """The Ready condition: its status (True, False, Unknown) and when that last changed."""
+    """The status (True, False or Unknown) and lastTransitionTime of a pod's Ready condition."""
 
     status: str
     since_ns: int
 
 
 class Pod(msgspec.Struct, frozen=True, gc=False):
-    """What decisions need of a pod. `started_ns` (status.startTime) and `ready` are None when not set."""
+    """The pod fields that the algorithm uses. `started_ns` is `status.startTime`; `deleted` means terminating."""
 
     name: str
     labels: Mapping[str, str]
@@ -81,7 +75,7 @@ class Pod(msgspec.Struct, frozen=True, gc=False):
 
 
 class Sample(msgspec.Struct, frozen=True, gc=False):
-    """A number read for a pod: milli-units over the window of `window_ns` that ended at `timestamp_ns`."""
+    """A pod's metric value in milli-units, measured over the window that ends at `timestamp_ns`."""
 
     value_milli: int
     timestamp_ns: int
@@ -89,14 +83,14 @@ class Sample(msgspec.Struct, frozen=True, gc=False):
 
 
 class ContainerUsage(msgspec.Struct, frozen=True, gc=False):
-    """What one container used, in milli-units by resource."""
+    """A container's usage, in milli-units by resource."""
 
     name: str
     usage_milli: Mapping[str, int]
 
 
 class PodUsage(msgspec.Struct, frozen=True, gc=False):
-    """One item of metrics.k8s.io (§18.1)."""
+    """A PodMetrics object from metrics.k8s.io."""
 
     pod: str
     timestamp_ns: int
@@ -105,11 +99,12 @@ class PodUsage(msgspec.Struct, frozen=True, gc=False):
 
 
 class ResourceReading(msgspec.Struct, frozen=True, tag="ResourceReading", omit_defaults=True, gc=False):
-    """The items metrics.k8s.io gave for the target's selector, in its order; empty is an empty list.
+    """The resource usage of the target's pods. Only `items` affects decisions.
 
-    The rest is for explanations only. `origin` says where the items came from if not from the metrics API. The
-    timestamps of the pods in `undated` are those of the answer: how old their samples are is not known. `left_out` says
-    why there are no samples of pods that would have some.
+    Attributes:
+        origin: The data's source for `explain`, or empty for the Kubernetes metrics API.
+        undated: Pods whose sample age is unknown. Their timestamp is the time of the response.
+        left_out: The reason that a pod's sample was dropped, by pod name.
     """
 
     items: tuple[PodUsage, ...]
@@ -119,7 +114,7 @@ class ResourceReading(msgspec.Struct, frozen=True, tag="ResourceReading", omit_d
 
 
 class PodsReading(msgspec.Struct, frozen=True, tag="PodsReading", omit_defaults=True, gc=False):
-    """The samples custom.metrics.k8s.io gave, by pod name; empty is an empty list. The rest as in ResourceReading."""
+    """The samples of a Pods metric by pod name. See `ResourceReading` for the other fields."""
 
     samples: Mapping[str, Sample]
     origin: str = ""
@@ -128,7 +123,7 @@ class PodsReading(msgspec.Struct, frozen=True, tag="PodsReading", omit_defaults=
 
 
 class ObjectReading(msgspec.Struct, frozen=True, tag="ObjectReading", omit_defaults=True, gc=False):
-    """The one value custom.metrics.k8s.io gave for an object, in milli-units; `origin` as in ResourceReading."""
+    """The value of an Object metric in milli-units. See `ResourceReading` for `origin`."""
 
     value_milli: int
     timestamp_ns: int | None = None
@@ -136,10 +131,7 @@ class ObjectReading(msgspec.Struct, frozen=True, tag="ObjectReading", omit_defau
 
 
 class ExternalReading(msgspec.Struct, frozen=True, tag="ExternalReading", omit_defaults=True, gc=False):
-    """The values of all series external.metrics.k8s.io gave, in milli-units; empty is an empty list.
-
-    `origin` as in ResourceReading.
-    """
+    """The value of each series of an External metric in milli-units. See `ResourceReading` for `origin`."""
 
     values_milli: tuple[int, ...]
     timestamp_ns: int | None = None
@@ -147,10 +139,7 @@ class ExternalReading(msgspec.Struct, frozen=True, tag="ExternalReading", omit_d
 
 
 class ReadFailure(msgspec.Struct, frozen=True, tag="ReadFailure", omit_defaults=True, gc=False):
-    """A metrics API did not answer the question; the message is its error text (§6.2).
-
-    `origin` as in ResourceReading.
-    """
+    """A failed metric query. See `ResourceReading` for `origin`."""
 
     message: str
     origin: str = ""
@@ -160,10 +149,7 @@ Reading = ResourceReading | PodsReading | ObjectReading | ExternalReading | Read
 
 
 def sample_times(reading: Reading) -> Iterator[tuple[str, int | None]]:
-    """When each sample was taken, with its pod (empty for the one value of an object or of series).
-
-    None where nobody knows: the API gave no timestamp, or the source has none.
-    """
+    """Yield each sample's pod name and timestamp (None if unknown). Object and External metrics have no pod name."""
     match reading:
         case ResourceReading(items=items, undated=undated):
             unknown = frozenset(undated)
@@ -184,17 +170,8 @@ def sample_times(reading: Reading) -> Iterator[tuple[str, int | None]]:
             assert_never(reading)
 
 
-_timestamp_ns: Final = attrgetter("timestamp_ns")
-
-
 def known_sample_times(reading: Reading) -> tuple[list[int], int]:
-    """When the samples were taken of which somebody knows, and of how many nobody does; see `sample_times`."""
-    if isinstance(reading, ResourceReading) and not reading.undated:
-        # Nearly every reading of every sync, and asked for several times: so without a pair for each of the pods.
-        known = [*map(_timestamp_ns, reading.items)]
-        if ZERO_TIME_NS in known:
-            known = [at_ns for at_ns in known if at_ns != ZERO_TIME_NS]
-        return known, len(reading.items) - len(known)
+    """Return the known sample timestamps and the number of samples without a timestamp."""
     times = [at_ns for _, at_ns in sample_times(reading)]
     known = [at_ns for at_ns in times if at_ns is not None]
     return known, len(times) - len(known)
@@ -205,17 +182,15 @@ def _known(at_ns: int | None) -> int | None:
 
 
 class Observation(msgspec.Struct, frozen=True, gc=False):
-    """Everything one sync saw.
+    """The cluster state that one sync read.
 
     Attributes:
-        scale: the target's scale, or why it could not be read.
-        status: the HPA's status as cached at the start of the sync.
-        pods: the pods that the scale's selector matches, in name order; empty where metrics are not needed.
-        readings: one answer per metric of the spec, in its order; empty where metrics are not needed. A missing
-            answer is a failure of that metric.
-        overlapping: keys of all HPAs, this one included, whose selectors match any of the pods (§5.4), sorted.
-        scale_read_ns: when the scale was read (monotonic), which is when the first recommendation is from (§4.5); None:
-            at the moment of the sync, or there was one before.
+        scale: The target's scale, or the error from reading it.
+        status: The HPA's cached status.
+        pods: The selected pods, sorted by name. Empty if metrics are not needed.
+        readings: One reading per metric, in spec order. Empty if metrics are not needed.
+        overlapping: The sorted keys of all HPAs that select any of the pods, including this HPA.
+        scale_read_ns: The monotonic time of the scale read, used for the first recommendation. None means now.
     """
 
     scale: Scale | ScaleFailure

@@ -1,4 +1,4 @@
-"""TODO."""
+"""Values of the `action` and `error` labels on upstream's reconciliation metrics."""
 
 from typing import Literal
 

@@ -1,4 +1,4 @@
-"""Which HPAs' selectors match the same pods (§5.3–5.5), found without comparing every HPA with every pod."""
+"""Detect HPAs that select the same pods, like upstream's HPA selector store."""
 
 from collections.abc import Iterable, Mapping
 
@@ -6,35 +6,35 @@ from controller.api.selectors import Selector
 
 
 class _Namespace:
-    """The registered selectors of one namespace, findable by a label that each of them demands."""
+    """The selectors of one namespace, indexed by a label that each selector requires."""
 
-    __slots__ = ("anywhere", "by_label", "selectors")
+    __slots__ = ("by_label", "selectors", "unindexed")
 
     def __init__(self) -> None:
         self.selectors: dict[str, Selector | None] = {}
         self.by_label: dict[tuple[str, str], set[str]] = {}
-        self.anywhere: set[str] = set()
+        self.unindexed: set[str] = set()
 
     def set(self, name: str, selector: Selector | None) -> None:
         if self.selectors.get(name) == selector:
             self.selectors[name] = selector
             return
-        self._forget(name)
+        self._unindex(name)
         self.selectors[name] = selector
         if selector is None:
             return
-        labels = _demanded(selector)
+        labels = _index_labels(selector)
         for label in labels:
             self.by_label.setdefault(label, set()).add(name)
         if not labels:
-            self.anywhere.add(name)
+            self.unindexed.add(name)
 
     def remove(self, name: str) -> None:
-        self._forget(name)
+        self._unindex(name)
         self.selectors.pop(name, None)
 
     def matching(self, labels: Mapping[str, str]) -> Iterable[str]:
-        candidates = set(self.anywhere)
+        candidates = set(self.unindexed)
         for label in labels.items():
             candidates |= self.by_label.get(label, set())
         for name in candidates:
@@ -42,12 +42,12 @@ class _Namespace:
             if selector is not None and selector.matches(labels):
                 yield name
 
-    def _forget(self, name: str) -> None:
+    def _unindex(self, name: str) -> None:
         selector = self.selectors.get(name)
         if selector is None:
             return
-        self.anywhere.discard(name)
-        for label in _demanded(selector):
+        self.unindexed.discard(name)
+        for label in _index_labels(selector):
             names = self.by_label[label]
             names.discard(name)
             if not names:
@@ -55,17 +55,16 @@ class _Namespace:
 
 
 class SelectorIndex:
-    """The selector that each HPA last used, by namespace.
+    """The most recent pod selector of each HPA.
 
-    An HPA is registered when it is first seen and stays until it is deleted; it counts as a rival only once its own
-    sync has stored its selector.
+    A registered HPA matches no pods until its first sync stores a selector.
     """
 
     def __init__(self) -> None:
         self._namespaces: dict[str, _Namespace] = {}
 
     def register(self, namespace: str, name: str) -> bool:
-        """Make an HPA known with a selector that matches nothing; False if it was known already (§3.8)."""
+        """Register an HPA without a selector. Return False if it was already registered."""
         registered = self._namespaces.setdefault(namespace, _Namespace())
         if name in registered.selectors:
             return False
@@ -73,7 +72,7 @@ class SelectorIndex:
         return True
 
     def unregister(self, namespace: str, name: str) -> None:
-        """Forget a deleted HPA (§3.6)."""
+        """Remove a deleted HPA."""
         registered = self._namespaces.get(namespace)
         if registered is not None:
             registered.remove(name)
@@ -81,13 +80,13 @@ class SelectorIndex:
                 del self._namespaces[namespace]
 
     def store(self, namespace: str, name: str, selector: Selector) -> None:
-        """Remember the selector an HPA uses, if the HPA is registered (§5.3)."""
+        """Store an HPA's selector, unless the HPA is no longer registered."""
         registered = self._namespaces.get(namespace)
         if registered is not None and name in registered.selectors:
             registered.set(name, selector)
 
     def find_matching(self, namespace: str, label_sets: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
-        """Keys of all HPAs whose selectors match pods with any of these label sets, sorted (§5.4)."""
+        """Return the sorted keys of the HPAs that select any of the label sets."""
         registered = self._namespaces.get(namespace)
         if registered is None:
             return ()
@@ -95,8 +94,8 @@ class SelectorIndex:
         return tuple(f"{namespace}/{name}" for name in sorted(names))
 
 
-def _demanded(selector: Selector) -> tuple[tuple[str, str], ...]:
-    """Labels of which a matching pod has at least one; none if the selector demands no certain value."""
+def _index_labels(selector: Selector) -> tuple[tuple[str, str], ...]:
+    """Return the labels allowed by the first `=` or `in` requirement. Every matching pod has one of these labels."""
     for requirement in selector.requirements:
         if requirement.operator in ("=", "in"):
             return tuple((requirement.key, value) for value in requirement.values)

@@ -1,4 +1,4 @@
-"""Label selectors: parsed from a scale's string (§5), made from a metric's object (§6.3), matched and printed."""
+"""Parse, match and format label selectors, like apimachinery's `labels` package."""
 
 import re
 from collections.abc import Mapping
@@ -8,7 +8,7 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 import msgspec
 
 Operator = Literal["=", "!=", "in", "notin", "exists", "!", ">", "<"]
-"""As the string form writes them; `==` is read as `=`, and `exists` is written as the bare key."""
+"""An operator in selector syntax. `==` is parsed as `=`, and `exists` is written as a bare key."""
 
 _NAME: Final = r"(?:[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)"
 _SUBDOMAIN: Final = r"[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*"
@@ -16,7 +16,7 @@ _KEY: Final = re.compile(rf"(?:({_SUBDOMAIN})/)?{_NAME}")
 _VALUE: Final = re.compile(rf"{_NAME}?")
 _TOKEN: Final = re.compile(r"[ \t\r\n]*(==|!=|[=!,()<>]|[^ \t\r\n=!,()<>]+)")
 _SPECIAL: Final = ("", "=", "!", ",", "(", ")", "<", ">")
-"""How what is no word begins: the end, and all other tokens."""
+"""The first character of each token that is not a key or value. The empty string is the end of input."""
 
 _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,63}")
 _INT64: Final = range(-(2**63), 2**63)
@@ -30,21 +30,18 @@ OPERATORS_OF_OBJECTS: Final[dict[str, Operator]] = {
 
 
 class SelectorError(ValueError):
-    """The selector cannot be understood; the message says where."""
+    """A label selector is invalid."""
 
 
 class Requirement(msgspec.Struct, frozen=True, gc=False):
-    """One condition on one label; `values` is sorted, and empty for `exists` and `!`.
-
-    Values that an object repeats stay repeated, as the original prints them; its parser drops them.
-    """
+    """A condition on one label. `values` is sorted, and is empty for `exists` and `!`."""
 
     key: str
     operator: Operator
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether an object with these labels fulfils the condition."""
+        """Return whether the labels satisfy the requirement."""
         value = labels.get(self.key)
         match self.operator:
             case "=" | "in":
@@ -56,8 +53,8 @@ class Requirement(msgspec.Struct, frozen=True, gc=False):
             case "!":
                 return value is None
             case ">" | "<":
-                number = None if value is None else _int64(value)
-                bound = _int64(self.values[0])
+                number = None if value is None else _parse_int64(value)
+                bound = _parse_int64(self.values[0])
                 if number is None or bound is None:
                     return False
                 return number > bound if self.operator == ">" else number < bound
@@ -79,24 +76,21 @@ class Requirement(msgspec.Struct, frozen=True, gc=False):
 
 
 class Selector(msgspec.Struct, frozen=True, weakref=True):
-    """A parsed selector, its requirements sorted by key; without requirements it matches everything.
+    """A parsed selector. An empty selector matches everything.
 
-    `text` is the canonical form (Go's labels.Selector.String), the same for selectors that were written differently.
+    `requirements` is sorted by key, and `text` is the canonical string.
     """
 
     requirements: tuple[Requirement, ...]
     text: str
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether all requirements hold for these labels."""
-        for requirement in self.requirements:  # noqa: SIM110 - a generator would cost as much as what it asks
-            if not requirement.matches(labels):
-                return False
-        return True
+        """Return whether the labels satisfy all requirements."""
+        return all(requirement.matches(labels) for requirement in self.requirements)
 
 
 class LabelSelectorRequirement(msgspec.Struct, frozen=True, gc=False):
-    """An entry of `matchExpressions`, as written."""
+    """An unvalidated entry of `matchExpressions`."""
 
     key: str
     operator: str
@@ -104,19 +98,19 @@ class LabelSelectorRequirement(msgspec.Struct, frozen=True, gc=False):
 
 
 class LabelSelector(msgspec.Struct, frozen=True, weakref=True):
-    """A metav1.LabelSelector as written in a metric; `match_labels` is sorted by key."""
+    """An unvalidated metav1.LabelSelector. `match_labels` is sorted by key."""
 
     match_labels: tuple[tuple[str, str], ...] = ()
     match_expressions: tuple[LabelSelectorRequirement, ...] = ()
 
     def __str__(self) -> str:
-        """As written, in one line: other words, or another order, are another text (§6.2)."""
+        """Format on one line, preserving the order of expressions and values."""
         labels = [f"{key}={value}" for key, value in self.match_labels]
         expressions = [f"{entry.key} {entry.operator} ({','.join(entry.values)})" for entry in self.match_expressions]
         return ",".join(labels + expressions)
 
     def debug_text(self) -> str:
-        """Go's debug print, which upstream shows in the names of metrics (§6.3)."""
+        """Format like Go's generated `String` method, which upstream uses in metric names."""
         labels = "".join(f"{key}: {value}," for key, value in self.match_labels)
         expressions = "".join(
             f"LabelSelectorRequirement{{Key:{entry.key},Operator:{entry.operator},Values:[{' '.join(entry.values)}],}},"
@@ -129,62 +123,54 @@ class LabelSelector(msgspec.Struct, frozen=True, weakref=True):
 
 
 def debug_text(selector: LabelSelector | None) -> str:
-    """Go's debug print of a selector that may be absent (§6.3)."""
+    """Format an optional selector as upstream does in metric names."""
     return "nil" if selector is None else selector.debug_text()
 
 
-# The same selectors are needed again at every sync, for as long as there is the HPA that holds them.
+# Every sync needs the same selectors. Weak references keep them cached only while they are in use.
 _parsed: Final[WeakValueDictionary[str, Selector]] = WeakValueDictionary()
-_of_objects: Final[WeakKeyDictionary[LabelSelector, Selector]] = WeakKeyDictionary()
+_converted: Final[WeakKeyDictionary[LabelSelector, Selector]] = WeakKeyDictionary()
 
 
 def parse(text: str) -> Selector:
-    """The selector that a scale's `status.selector` or a query parameter stands for (Go's labels.Parse).
-
-    Raises:
-        SelectorError: not a label selector.
-    """
-    known = _parsed.get(text)
-    if known is None:
-        known = _parsed[text] = _selector(_Parser(text).requirements())
-    return known
+    """Parse a selector string, like Go's `labels.Parse`. Raises `SelectorError` if it is invalid."""
+    cached = _parsed.get(text)
+    if cached is None:
+        cached = _parsed[text] = _build_selector(_Parser(text).requirements())
+    return cached
 
 
 def from_object(selector: LabelSelector) -> Selector:
-    """The selector that a metav1.LabelSelector stands for (Go's LabelSelectorAsSelector).
-
-    Raises:
-        SelectorError: an unknown operator, a missing or superfluous value, or a malformed key or value.
-    """
-    known = _of_objects.get(selector)
-    if known is None:
-        known = _of_objects[selector] = _from_object(selector)
-    return known
+    """Convert a LabelSelector, like Go's `LabelSelectorAsSelector`. Raises `SelectorError` if it is invalid."""
+    cached = _converted.get(selector)
+    if cached is None:
+        cached = _converted[selector] = _from_object(selector)
+    return cached
 
 
 def _from_object(selector: LabelSelector) -> Selector:
-    requirements = [_requirement(key, "=", (value,)) for key, value in selector.match_labels]
+    requirements = [_build_requirement(key, "=", (value,)) for key, value in selector.match_labels]
     for entry in selector.match_expressions:
         operator = OPERATORS_OF_OBJECTS.get(entry.operator)
         if operator is None:
             raise SelectorError(f"{entry.operator!r} is not a valid label selector operator")
-        requirements.append(_requirement(entry.key, operator, entry.values))
-    return _selector(requirements)
+        requirements.append(_build_requirement(entry.key, operator, entry.values))
+    return _build_selector(requirements)
 
 
-def _selector(requirements: list[Requirement]) -> Selector:
+def _build_selector(requirements: list[Requirement]) -> Selector:
     requirements.sort(key=lambda requirement: requirement.key)
     return Selector(tuple(requirements), ",".join(map(str, requirements)))
 
 
-def _requirement(key: str, operator: Operator, values: tuple[str, ...]) -> Requirement:
-    problems = [] if _is_key(key) else [_no_key(key)]
+def _build_requirement(key: str, operator: Operator, values: tuple[str, ...]) -> Requirement:
+    problems = [] if _is_key(key) else [_describe_invalid_key(key)]
     if operator in ("exists", "!") and values:
         problems.append(f"exists and ! take no values, found {', '.join(map(repr, values))}")
     elif operator in ("in", "notin") and not values:
         problems.append("in and notin need values")
     for index, value in enumerate(values):
-        if operator in (">", "<") and _int64(value) is None:
+        if operator in (">", "<") and _parse_int64(value) is None:
             problems.append(f"> and < need an integer, found {value!r}")
         if _VALUE.fullmatch(value) is None:
             problems.append(f"values[{index}] of label {key!r}: {value!r} is not a label value")
@@ -198,12 +184,12 @@ def _is_key(key: str) -> bool:
     return matched is not None and len(matched[1] or "") <= _PREFIX_MAX
 
 
-def _no_key(key: str) -> str:
+def _describe_invalid_key(key: str) -> str:
     return f"{key!r} is not a label key"
 
 
-def _int64(text: str) -> int | None:
-    """The number as Go's strconv.ParseInt reads it, None where that refuses."""
+def _parse_int64(text: str) -> int | None:
+    """Parse like Go's `strconv.ParseInt`, returning None on failure."""
     if _INTEGER.fullmatch(text) is None:
         return None
     number = int(text)
@@ -211,9 +197,9 @@ def _int64(text: str) -> int | None:
 
 
 class _Parser:
-    """A recursive descent over the tokens of one selector string.
+    """A recursive descent parser for one selector.
 
-    Errors have the facts of upstream's and no others, so not the whole text: a new message is a new status (§15.3).
+    Like upstream's errors, these errors omit the full selector. Including it would cause extra status writes.
     """
 
     def __init__(self, text: str) -> None:
@@ -222,7 +208,7 @@ class _Parser:
         stripped = text.rstrip(" \t\r\n")
         while position < len(stripped):
             matched = _TOKEN.match(stripped, position)
-            assert matched is not None  # noqa: S101 - every character is in one of the classes
+            assert matched is not None  # noqa: S101  # The pattern covers every character.
             self._tokens.append(matched[1])
             position = matched.end()
         self._tokens.reverse()
@@ -235,17 +221,17 @@ class _Parser:
         while True:
             if self._next[:1] in _SPECIAL and self._next != "!":
                 raise self._unexpected(expected)
-            found.append(self._one())
+            found.append(self._parse_requirement())
             if not self._tokens:
                 return found
-            self._take(",", "',' or the end")
+            self._expect(",", "',' or the end")
             expected = "a label key or '!' after ','"
 
-    def _one(self) -> Requirement:
+    def _parse_requirement(self) -> Requirement:
         negated = self._accept("!")
-        key = self._word("a key or value")
+        key = self._parse_word("a key or value")
         if not _is_key(key):
-            raise SelectorError(_no_key(key))
+            raise SelectorError(_describe_invalid_key(key))
         if negated:
             return Requirement(key, "!")
         operator = self._next
@@ -254,32 +240,32 @@ class _Parser:
                 return Requirement(key, "exists")
             case "=" | "==" | "!=" | ">" | "<":
                 self._tokens.pop()
-                value = "" if self._next in ("", ",") else self._word("a key or value")
-                return _requirement(key, "=" if operator == "==" else operator, (value,))
+                value = "" if self._next in ("", ",") else self._parse_word("a key or value")
+                return _build_requirement(key, "=" if operator == "==" else operator, (value,))
             case "in" | "notin":
                 self._tokens.pop()
-                return _requirement(key, operator, tuple(sorted(self._values())))
+                return _build_requirement(key, operator, tuple(sorted(self._parse_values())))
             case _:
                 raise self._unexpected("one of = == != in notin > <")
 
-    def _values(self) -> set[str]:
-        """A set here, but not in the object form: the original prints what is repeated there."""
-        self._take("(", "'('")
+    def _parse_values(self) -> set[str]:
+        """Parse a value list. Go removes duplicates here, but not in `matchExpressions`."""
+        self._expect("(", "'('")
         values = set[str]()
         expected = "a label value, ',' or ')'"
         while True:
-            values.add("" if self._next in (",", ")") else self._word(expected))
+            values.add("" if self._next in (",", ")") else self._parse_word(expected))
             if self._accept(")"):
                 return values
-            self._take(",", "',' or ')'")
+            self._expect(",", "',' or ')'")
             expected = "a label value or ','"
 
     @property
     def _next(self) -> str:
-        """The next token, empty at the end."""
+        """The next token, or an empty string at the end."""
         return self._tokens[-1] if self._tokens else ""
 
-    def _word(self, expected: str) -> str:
+    def _parse_word(self, expected: str) -> str:
         if self._next[:1] in _SPECIAL:
             raise self._unexpected(expected)
         return self._tokens.pop()
@@ -290,7 +276,7 @@ class _Parser:
             return True
         return False
 
-    def _take(self, token: str, expected: str) -> None:
+    def _expect(self, token: str, expected: str) -> None:
         if not self._accept(token):
             raise self._unexpected(expected)
 

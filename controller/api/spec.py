@@ -1,4 +1,4 @@
-"""What a user asked for: the spec of an HPA (autoscaling/v2, defaulted), and the settings it is decided under."""
+"""The defaulted autoscaling/v2 HPA spec, and the controller settings that affect decisions."""
 
 from typing import Final
 
@@ -27,7 +27,7 @@ class Gates(msgspec.Struct, frozen=True, gc=False):
 
 
 class Settings(msgspec.Struct, frozen=True, gc=False):
-    """The flags that change decisions (§1.1). Durations may be 0; the tolerance is a ratio."""
+    """The controller flags that affect decisions. `tolerance` is a fraction, and durations may be 0."""
 
     tolerance: float = DEFAULT_TOLERANCE
     downscale_stabilization_ns: int = 300 * NANOSECONDS
@@ -37,7 +37,7 @@ class Settings(msgspec.Struct, frozen=True, gc=False):
 
 
 class Reference(msgspec.Struct, frozen=True, gc=False):
-    """An object in the HPA's namespace: the scale target, or the object a metric describes."""
+    """A CrossVersionObjectReference to an object in the HPA's namespace."""
 
     kind: str
     name: str
@@ -45,16 +45,16 @@ class Reference(msgspec.Struct, frozen=True, gc=False):
 
 
 class MetricIdentifier(msgspec.Struct, frozen=True, gc=False):
-    """A metric's name and the selector for its series; None selects all."""
+    """A metric name and label selector. No selector means all series."""
 
     name: str
     selector: LabelSelector | None = None
 
 
 class Target(msgspec.Struct, frozen=True, gc=False):
-    """What a metric should be: absolute numbers in milli-units, utilization in percent of the request; None is not set.
+    """A MetricTarget, with values in milli-units and utilization in percent of the request.
 
-    `type` decides for Object metrics only; elsewhere the fields do (§6.3).
+    As in upstream, `type` matters only for Object metrics. Other metrics use whichever field is set.
     """
 
     type: str = ""
@@ -64,14 +64,14 @@ class Target(msgspec.Struct, frozen=True, gc=False):
 
 
 class ResourceMetric(msgspec.Struct, frozen=True, tag="Resource", tag_field="kind", gc=False):
-    """CPU, memory or another resource, summed over a pod's containers."""
+    """A Resource metric, such as CPU or memory, summed over each pod's containers."""
 
     name: str
     target: Target
 
 
 class ContainerResourceMetric(msgspec.Struct, frozen=True, tag="ContainerResource", tag_field="kind", gc=False):
-    """A resource of one container in each pod."""
+    """A ContainerResource metric: the resource usage of one named container in each pod."""
 
     name: str
     container: str
@@ -79,14 +79,14 @@ class ContainerResourceMetric(msgspec.Struct, frozen=True, tag="ContainerResourc
 
 
 class PodsMetric(msgspec.Struct, frozen=True, tag="Pods", tag_field="kind", gc=False):
-    """A custom metric that each pod has a value of."""
+    """A custom metric with one value per pod."""
 
     metric: MetricIdentifier
     target: Target
 
 
 class ObjectMetric(msgspec.Struct, frozen=True, tag="Object", tag_field="kind", gc=False):
-    """A custom metric of one object."""
+    """A custom metric that describes a single Kubernetes object."""
 
     metric: MetricIdentifier
     described: Reference
@@ -94,14 +94,14 @@ class ObjectMetric(msgspec.Struct, frozen=True, tag="Object", tag_field="kind", 
 
 
 class ExternalMetric(msgspec.Struct, frozen=True, tag="External", tag_field="kind", gc=False):
-    """A metric that belongs to no object in the cluster; several series are summed."""
+    """A metric from outside the cluster. The values of all matching series are summed."""
 
     metric: MetricIdentifier
     target: Target
 
 
 class UnknownMetric(msgspec.Struct, frozen=True, tag="Unknown", tag_field="kind", gc=False):
-    """A metric of a type we do not know, or whose source is absent: it fails with InvalidMetricSourceType (§6.3)."""
+    """A metric with an unknown type or no source. It fails with InvalidMetricSourceType."""
 
     type: str
 
@@ -118,12 +118,12 @@ METRIC_TYPES: Final[dict[type[MetricSpec], str]] = {
 
 
 def metric_type(metric: MetricSpec) -> str:
-    """The type string as the spec has it (§17.2)."""
+    """Return the metric's `type` field, such as `Resource`."""
     return metric.type if isinstance(metric, UnknownMetric) else METRIC_TYPES[type(metric)]
 
 
 class Policy(msgspec.Struct, frozen=True, gc=False):
-    """At most `value` pods or percent per `period_s` seconds; other types than Pods and Percent are passed over."""
+    """An HPAScalingPolicy: at most `value` pods or percent per `period_s`. Unknown types are ignored."""
 
     type: str
     value: int
@@ -131,10 +131,10 @@ class Policy(msgspec.Struct, frozen=True, gc=False):
 
 
 class Rules(msgspec.Struct, frozen=True, gc=False):
-    """One direction of `spec.behavior`, completed (§21.2).
+    """The defaulted HPAScalingRules of one direction.
 
-    `window_s` None means the flag's window (scale down, §11.1). `select` is Max, Min or Disabled. `tolerance` None
-    means the flag's.
+    `select` is Max, Min or Disabled. If `tolerance` or the scale-down `window_s` is None, the controller flag
+    applies.
     """
 
     window_s: int | None
@@ -144,7 +144,7 @@ class Rules(msgspec.Struct, frozen=True, gc=False):
 
 
 class Behavior(msgspec.Struct, frozen=True, gc=False):
-    """`spec.behavior`, completed; not having one at all is a different thing (§10, §11)."""
+    """A defaulted `spec.behavior`. An HPA without `spec.behavior` follows different rules than these defaults."""
 
     scale_up: Rules
     scale_down: Rules
@@ -156,7 +156,7 @@ DEFAULT_METRICS: Final[tuple[MetricSpec, ...]] = (ResourceMetric("cpu", Target("
 
 
 class Spec(msgspec.Struct, frozen=True, gc=False):
-    """The spec of one HPA. `replicas_min` None counts as 1; no metrics count as the default one (§6.6)."""
+    """A HorizontalPodAutoscalerSpec."""
 
     target: Reference
     replicas_max: int
@@ -166,7 +166,7 @@ class Spec(msgspec.Struct, frozen=True, gc=False):
 
 
 class Autoscaler(msgspec.Struct, frozen=True, gc=False):
-    """One HPA as `decide` sees it: who it is, what it asks for, and the settings it is decided under."""
+    """The configuration that the algorithm needs for one HPA. `generation` is its `metadata.generation`."""
 
     namespace: str
     name: str
@@ -176,37 +176,37 @@ class Autoscaler(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def key(self) -> str:
-        """`namespace/name`."""
+        """The HPA's `namespace/name`."""
         return f"{self.namespace}/{self.name}"
 
     @property
     def replicas_min(self) -> int:
-        """§4.6."""
+        """The value of minReplicas, which defaults to 1."""
         return 1 if self.spec.replicas_min is None else self.spec.replicas_min
 
     @property
     def metrics(self) -> tuple[MetricSpec, ...]:
-        """The metrics to evaluate, never empty (§6.6)."""
+        """The metrics to evaluate, which default to 80% CPU utilization."""
         return self.spec.metrics or DEFAULT_METRICS
 
     def has_object_or_external_metric(self) -> bool:
-        """`hasObjExt` of §12.2."""
+        """Return whether any metric works without pods, which scale to zero requires."""
         return any(isinstance(metric, ObjectMetric | ExternalMetric) for metric in self.metrics)
 
 
 class Tolerance(msgspec.Struct, frozen=True, gc=False):
-    """How far a usage ratio may be from 1 without a reaction, per direction (§1.3)."""
+    """The deviation of a usage ratio from 1 that causes no scaling, in each direction."""
 
     down: float
     up: float
 
     def is_within(self, ratio: float) -> bool:
-        """Whether the ratio is within tolerance, both ends included; NaN never is."""
+        """Return whether the ratio is within tolerance, including both bounds. NaN is outside."""
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
 
 def tolerances_for_hpa(autoscaler: Autoscaler) -> Tolerance:
-    """The tolerances in force for an HPA (§1.3)."""
+    """Return the tolerances from `spec.behavior`, falling back to the controller flag."""
     settings, behavior = autoscaler.settings, autoscaler.spec.behavior
     down = up = settings.tolerance
     if behavior is not None and settings.gates.configurable_tolerance:

@@ -1,4 +1,4 @@
-"""The status of a HorizontalPodAutoscaler as values that compare the way the API server's users see them (§14.4)."""
+"""The status of a HorizontalPodAutoscaler."""
 
 import msgspec
 
@@ -7,7 +7,7 @@ from controller.api.spec import MetricIdentifier, Reference
 
 
 class Condition(msgspec.Struct, frozen=True, gc=False):
-    """One entry of `status.conditions`; `changed_ns` is lastTransitionTime: when `status` last changed (§15.1)."""
+    """An entry of `status.conditions`. `changed_ns` is its lastTransitionTime."""
 
     type: str
     status: str
@@ -18,11 +18,9 @@ class Condition(msgspec.Struct, frozen=True, gc=False):
 
 
 class MetricStatus(msgspec.Struct, frozen=True, gc=False):
-    """One entry of `status.currentMetrics` (§6.4). Quantities are equal by value, whatever their format.
+    """An entry of `status.currentMetrics`. Only the fields for its `type` are set.
 
-    `type` empty is the place of a metric that failed (§6.5). Of the other fields those of its type are set: `resource`
-    (Resource, ContainerResource), `container`, `metric` (Pods, Object, External), `described` (Object), and the current
-    numbers that the target asked for.
+    A failed metric has an entry with an empty `type`, so that the indexes match `spec.metrics`.
     """
 
     type: str = ""
@@ -36,10 +34,7 @@ class MetricStatus(msgspec.Struct, frozen=True, gc=False):
 
 
 class Status(msgspec.Struct, frozen=True, gc=False):
-    """`status`: equal to another one iff writing it would change nothing (§14.4).
-
-    No metrics stand for both null and an empty list. `observed_generation` is read, never written (§14.1).
-    """
+    """A HorizontalPodAutoscalerStatus. Equality is semantic, so an equal status need not be written."""
 
     replicas_current: int = 0
     replicas_desired: int = 0
@@ -49,7 +44,7 @@ class Status(msgspec.Struct, frozen=True, gc=False):
     observed_generation: int | None = None
 
     def condition(self, condition_type: str) -> Condition | None:
-        """The condition of that type, or None."""
+        """Return the condition of the given type, or None."""
         for condition in self.conditions:
             if condition.type == condition_type:
                 return condition

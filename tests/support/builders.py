@@ -1,10 +1,10 @@
-"""Values of the decision core with full defaults, so that a test states only what it is about.
+"""Builders for the algorithm's inputs, with defaults for everything a test does not specify.
 
     decide(hpa(cpu(50)), observation(scale(3), usage(600, 600, 600)), history(), now())
 
-Amounts are milli-units unless they are named otherwise. Times are seconds relative to the moment that `now()` gives:
--60 is a minute ago. The two clocks of that moment differ, so that a rule that takes one for the other is noticed.
-Pods are called web-0, web-1, … everywhere; what is read for pods belongs to them in that order.
+Amounts are in milli-units. Times are seconds relative to `now()`, so -60 is a minute ago. The wall and monotonic
+clocks differ, to catch code that confuses them. Pods are named web-0, web-1 and so on, and positional metric values
+follow that order.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,25 +26,20 @@ _NANO_PER_MILLI: Final = 10**6
 _WALL_NS: Final = parse_rfc3339("2026-01-31T12:00:00Z")
 _MONOTONIC_NS: Final = 5_000_000 * NANOSECONDS
 
-# --- time ----------------------------------------------------------------------------------------
-
 
 def now(after_s: float = 0) -> Now:
-    """The moment of a sync, on both clocks."""
+    """Return the time of a sync on both clocks."""
     return Now(wall_ns(after_s), monotonic_ns(after_s))
 
 
 def wall_ns(at_s: float = 0) -> int:
-    """That moment on the wall clock: pods, samples, conditions."""
+    """Return a wall-clock time, as used by pods, samples and conditions."""
     return _WALL_NS + round(at_s * NANOSECONDS)
 
 
 def monotonic_ns(at_s: float = 0) -> int:
-    """That moment on the monotonic clock: recommendations and scale events."""
+    """Return a monotonic time, as used by recommendations and scale events."""
     return _MONOTONIC_NS + round(at_s * NANOSECONDS)
-
-
-# --- what a user asks for ------------------------------------------------------------------------
 
 
 def settings(
@@ -57,7 +52,7 @@ def settings(
     configurable_tolerance: bool = True,
     pod_level_resources: bool = True,
 ) -> Settings:
-    """The flags and gates, at their defaults."""
+    """Build controller settings with the defaults of Kubernetes 1.36."""
     return Settings(
         tolerance,
         round(downscale_stabilization_s * NANOSECONDS),
@@ -79,35 +74,35 @@ def hpa(
     namespace: str = "default",
     name: str = "web",
 ) -> Autoscaler:
-    """An autoscaler of a Deployment of its own name; without metrics it has the default one (CPU at 80 %)."""
+    """Build an HPA that targets the Deployment of the same name. The default metric is 80% CPU."""
     target = spec.Reference("Deployment", name, "apps/v1")
-    asked = spec.Spec(target, replicas_max, replicas_min, metrics or spec.DEFAULT_METRICS, behavior)
-    return Autoscaler(namespace, name, asked, settings)
+    hpa_spec = spec.Spec(target, replicas_max, replicas_min, metrics or spec.DEFAULT_METRICS, behavior)
+    return Autoscaler(namespace, name, hpa_spec, settings)
 
 
 def resource_metric(
     name: str, utilization: int | None = None, *, average_milli: int | None = None
 ) -> spec.ResourceMetric:
-    """A Resource metric with one of the two targets, or with none."""
+    """Build a Resource metric."""
     return spec.ResourceMetric(name, _per_pod_target(utilization, average_milli))
 
 
 def cpu(utilization: int | None = None, *, average_milli: int | None = None) -> spec.ResourceMetric:
-    """A Resource metric for CPU."""
+    """Build a Resource metric for CPU."""
     return resource_metric("cpu", utilization, average_milli=average_milli)
 
 
 def container_metric(
     container: str, utilization: int | None = None, *, average_milli: int | None = None, name: str = "cpu"
 ) -> spec.ContainerResourceMetric:
-    """A ContainerResource metric, for CPU if nothing else is said."""
+    """Build a ContainerResource metric."""
     return spec.ContainerResourceMetric(name, container, _per_pod_target(utilization, average_milli))
 
 
 def pods_metric(
     average_milli: int | None, *, name: str = "requests", selector: LabelSelector | None = None
 ) -> spec.PodsMetric:
-    """A Pods metric."""
+    """Build a Pods metric."""
     return spec.PodsMetric(
         spec.MetricIdentifier(name, selector), spec.Target("AverageValue", average_value_milli=average_milli)
     )
@@ -122,7 +117,7 @@ def object_metric(
     selector: LabelSelector | None = None,
     described: tuple[str, str] = ("Service", "front"),
 ) -> spec.ObjectMetric:
-    """An Object metric; its target's type follows from the field that is given, unless it is said."""
+    """Build an Object metric. The target type defaults to match the given value."""
     target = _total_target(value_milli, average_milli, target_type)
     return spec.ObjectMetric(spec.MetricIdentifier(name, selector), spec.Reference(*described), target)
 
@@ -135,21 +130,21 @@ def external_metric(
     name: str = "backlog",
     selector: LabelSelector | None = None,
 ) -> spec.ExternalMetric:
-    """An External metric; its target's type follows from the field that is given, unless it is said."""
+    """Build an External metric. The target type defaults to match the given value."""
     return spec.ExternalMetric(
         spec.MetricIdentifier(name, selector), _total_target(value_milli, average_milli, target_type)
     )
 
 
 def unknown_metric(metric_type: str = "Sunspots") -> spec.UnknownMetric:
-    """A metric of a type that does not exist."""
+    """Build a metric with an invalid type."""
     return spec.UnknownMetric(metric_type)
 
 
 def label_selector(
     match_labels: Mapping[str, str] | None = None, *expressions: tuple[str, str, Sequence[str]]
 ) -> LabelSelector:
-    """A metric's selector from labels and (key, operator, values)."""
+    """Build a LabelSelector from matchLabels and (key, operator, values) expressions."""
     return LabelSelector(
         tuple(sorted((match_labels or {}).items())),
         tuple(LabelSelectorRequirement(key, operator, tuple(values)) for key, operator, values in expressions),
@@ -157,37 +152,34 @@ def label_selector(
 
 
 def behavior(*, up: Rules = spec.DEFAULT_RULES_UP, down: Rules = spec.DEFAULT_RULES_DOWN) -> Behavior:
-    """`spec.behavior`, each direction at the API server's defaults."""
+    """Build `spec.behavior` with the API server's defaults."""
     return Behavior(up, down)
 
 
 def rules(*policies: Policy, window_s: int | None = 0, select: str = "Max", tolerance: float | None = None) -> Rules:
-    """One direction of a behavior: its policies, and no stabilization if nothing else is said."""
+    """Build the scaling rules of one direction, without stabilization by default."""
     return Rules(window_s, policies, select, tolerance)
 
 
 def by_pods(value: int, period_s: int = 60) -> Policy:
-    """A policy of so many pods per period."""
+    """Build a Pods policy."""
     return Policy("Pods", value, period_s)
 
 
 def by_percent(value: int, period_s: int = 60) -> Policy:
-    """A policy of so many percent per period."""
+    """Build a Percent policy."""
     return Policy("Percent", value, period_s)
 
 
-# --- what a sync sees ----------------------------------------------------------------------------
-
-
 def scale(replicas: int, *, status: int | None = None, selector: str = SELECTOR) -> Scale:
-    """The target's scale; its status has the spec's count if nothing else is said."""
+    """Build a scale. `status.replicas` defaults to `spec.replicas`."""
     return Scale(replicas, replicas if status is None else status, selector, uid="uid-of-web", version="1000")
 
 
 def container(
     name: str = "app", requests_milli: Mapping[str, int] | None = None, *, restartable: bool = False
 ) -> Container:
-    """A container that requests one CPU and one unit of memory if nothing else is said; {} requests nothing."""
+    """Build a container that requests one CPU and one byte of memory. Pass {} for no requests."""
     requests_milli = {"cpu": 1000, "memory": 1000} if requests_milli is None else requests_milli
     return Container(name, _nano(requests_milli), restartable)
 
@@ -198,12 +190,12 @@ def requests(
     pod_level_milli: Mapping[str, int] | None = None,
     overhead_milli: Mapping[str, int] | None = None,
 ) -> PodRequests:
-    """What a pod requests: one container if none is said."""
+    """Build a pod's requests, with one default container."""
     return PodRequests(containers or (container(),), init, _nano(pod_level_milli or {}), _nano(overhead_milli or {}))
 
 
 class PodFields(TypedDict, total=False):
-    """What may be said of a pod; see `pod`."""
+    """The optional arguments of `pod`."""
 
     phase: str
     ready: str | None
@@ -215,10 +207,9 @@ class PodFields(TypedDict, total=False):
 
 
 def pod(name: str = "web-0", **fields: Unpack[PodFields]) -> Pod:
-    """A pod that has been running and ready for most of an hour.
+    """Build a pod that started an hour ago and is ready.
 
-    `ready` is the Ready condition's status, None for no such condition. A pod that is not ready has been so since its
-    start if nothing else is said. `started_s` None means that it has no start time.
+    `ready` is the Ready condition's status, or None for no condition. By default, an unready pod was never ready.
     """
     started_s, ready = fields.get("started_s", -3600.0), fields.get("ready", "True")
     since_s = fields.get("ready_since_s", (started_s or 0) + (10 if ready == "True" else 0))
@@ -234,7 +225,7 @@ def pod(name: str = "web-0", **fields: Unpack[PodFields]) -> Pod:
 
 
 def pods(count: int, *, first: int = 0, **fields: Unpack[PodFields]) -> tuple[Pod, ...]:
-    """So many pods that are alike: web-0, web-1, …, or from `first` on."""
+    """Build identical pods, numbered from `first`."""
     return tuple(pod(name, **fields) for name in _names(count, first))
 
 
@@ -246,9 +237,9 @@ def usage(
     at_s: float = 0,
     window_s: float = 60,
 ) -> observed.ResourceReading:
-    """What metrics.k8s.io answers: each container of each pod used so much; None leaves a pod out.
+    """Build a resource reading with one value per pod, applied to each container.
 
-    `others` are further pods by name.
+    None omits a pod. `others` adds pods by name.
     """
     used = _by_pod(each_milli, others)
     return observed.ResourceReading(
@@ -262,7 +253,7 @@ def usage(
 def usage_item(
     name: str, used_milli: Mapping[str, Mapping[str, int]], *, at_s: float = 0, window_s: float = 60
 ) -> observed.PodUsage:
-    """One pod of such an answer: milli-units by container and resource, over a window that ended at `at_s`."""
+    """Build a PodMetrics item from milli-units by container and resource."""
     return observed.PodUsage(
         name,
         wall_ns(at_s),
@@ -274,10 +265,7 @@ def usage_item(
 def samples(
     *each_milli: int | None, others: Mapping[str, int] | None = None, at_s: float = 0, window_s: float = 60
 ) -> observed.PodsReading:
-    """What custom.metrics.k8s.io answers for pods: one number each; None leaves a pod out.
-
-    `others` are further pods by name.
-    """
+    """Build a Pods metric reading with one value per pod. None omits a pod; `others` adds pods by name."""
     window_ns = round(window_s * NANOSECONDS)
     used = _by_pod(each_milli, others)
     return observed.PodsReading(
@@ -286,53 +274,47 @@ def samples(
 
 
 def value(value_milli: int) -> observed.ObjectReading:
-    """What custom.metrics.k8s.io answers for an object."""
+    """Build an Object metric reading."""
     return observed.ObjectReading(value_milli, wall_ns())
 
 
 def series(*values_milli: int) -> observed.ExternalReading:
-    """What external.metrics.k8s.io answers: the values of all series."""
+    """Build an External metric reading with one value per series."""
     return observed.ExternalReading(values_milli, wall_ns())
 
 
 def observation(
-    seen: Scale | ScaleFailure,
+    target_scale: Scale | ScaleFailure,
     *readings: Reading,
     pods: tuple[Pod, ...] | None = None,
     status: Status | None = None,
     overlapping: tuple[str, ...] = (KEY,),
     read_s: float | None = None,
 ) -> Observation:
-    """Everything a sync saw: as many ready pods as the scale has replicas (at most 1000) if nothing else is said.
-
-    `read_s` is when the scale was read.
-    """
+    """Build an observation, by default with one ready pod per replica. `read_s` is the time of the scale read."""
     if pods is None:
-        pods = _ready_pods(seen.replicas) if isinstance(seen, Scale) else ()
+        pods = _ready_pods(target_scale.replicas) if isinstance(target_scale, Scale) else ()
     read_ns = None if read_s is None else monotonic_ns(read_s)
-    return Observation(seen, Status() if status is None else status, pods, readings, overlapping, read_ns)
-
-
-# --- what is remembered --------------------------------------------------------------------------
+    return Observation(target_scale, Status() if status is None else status, pods, readings, overlapping, read_ns)
 
 
 def history(
     *recommendations: tuple[int, float], ups: Iterable[ScaleEvent] = (), downs: Iterable[ScaleEvent] = ()
 ) -> History:
-    """Recommendations as (replicas, seconds), and scale events; without recommendations no sync has been yet."""
+    """Build a history from (replicas, seconds) recommendations. Without any, the HPA has never been synced."""
     past = tuple(Recommendation(replicas, monotonic_ns(at_s)) for replicas, at_s in recommendations)
     return History(past or None, tuple(ups), tuple(downs))
 
 
 def event(change: int, at_s: float, *, outdated: bool = False) -> ScaleEvent:
-    """A rescale by so many replicas."""
+    """Build a scale event."""
     return ScaleEvent(change, monotonic_ns(at_s), outdated)
 
 
 def condition(
     condition_type: str, status: str = "True", *, reason: str = "Recorded", message: str = "", since_s: float = -3600
 ) -> Condition:
-    """A condition of the stored status."""
+    """Build a status condition."""
     return Condition(condition_type, status, reason, message, wall_ns(since_s))
 
 
@@ -344,7 +326,7 @@ def status(
     metrics: tuple[MetricStatus, ...] = (),
     observed_generation: int | None = None,
 ) -> Status:
-    """The status as the last sync stored it."""
+    """Build an HPA status."""
     last_scale_ns = None if last_scale_s is None else wall_ns(last_scale_s)
     return Status(current, desired, last_scale_ns, metrics, conditions, observed_generation)
 
@@ -369,7 +351,7 @@ def _names(count: int, first: int = 0) -> list[str]:
 
 
 def _ready_pods(replicas: int) -> tuple[Pod, ...]:
-    # A scale of two billion is a fact a test may state; so many pods are not.
+    # Overflow tests use billions of replicas.
     return pods(min(replicas, 1000))
 
 

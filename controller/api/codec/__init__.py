@@ -1,4 +1,4 @@
-"""Kubernetes JSON turned into the values of `controller.algorithm` and back: the only place that knows camelCase.
+"""Convert between Kubernetes JSON and the types of `controller.api`, like apimachinery's serializers.
 
-Everything here is pure. Bad input raises `DecodeError` with the path of the field; nothing else is raised.
+Unless stated otherwise, decoders raise only `DecodeError`, which names the malformed field.
 """

@@ -1,4 +1,4 @@
-"""What an HPA's JSON looks like (autoscaling/v2): the fields of its spec and status, as they came."""
+"""The JSON schema of an autoscaling/v2 HPA's spec and status."""
 
 from controller.api.codec.schemas import Camel, Int32, QuantityText, Selector
 
@@ -28,7 +28,7 @@ class Target(Camel):
 
 
 class Source(Camel):
-    """Any of the five metric sources, of a spec (`target`) or of a status (`current`)."""
+    """The union of all metric source fields. A spec sets `target` and a status sets `current`."""
 
     name: str = ""
     container: str = ""
@@ -49,7 +49,7 @@ class Metric(Camel):
     external: Source | None = None
 
     def source(self) -> Source | None:
-        """The source that belongs to the type; None where it is absent, or the type unknown."""
+        """Return the source that `type` selects, or None if it is absent or the type is unknown."""
         match self.type:
             case "Resource":
                 return self.resource
@@ -74,7 +74,7 @@ class Policy(Camel):
 
 
 class Rules(Camel):
-    """HPAScalingRules of one direction; what is None is completed by their defaults (§21.2)."""
+    """HPAScalingRules, before defaulting."""
 
     stabilization_window_seconds: Int32 | None = None
     select_policy: str | None = None

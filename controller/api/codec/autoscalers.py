@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscalers (autoscaling/v2): spec and status from JSON (§21, §6.4)."""
+"""Decode autoscaling/v2 HorizontalPodAutoscalers."""
 
 import sys
 from collections.abc import Callable
@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from controller.api import quantity
-from controller.api.codec import autoscaler_schemas as shape
+from controller.api.codec import autoscaler_schemas as schemas
 from controller.api.codec.errors import convert_field, convert_items, raises_decode_error
 from controller.api.codec.objects import Identity
 from controller.api.codec.schemas import SOURCE_KEYS, Camel, QuantityText, convert_selector, intern_value
@@ -36,46 +36,39 @@ from controller.util.timestamps import ZERO_TIME_NS, parse_rfc3339
 R = TypeVar("R")
 
 
-# --- from JSON -----------------------------------------------------------------------------------
-
-
 @raises_decode_error
 def parse_spec(body: Any) -> Spec:
-    """The spec from a JSON value such as `hpa["spec"]`, completed as the API server does where fields are absent (§21).
-
-    Raises:
-        DecodeError: a field is missing, of the wrong type or no quantity.
-    """
-    return _spec(msgspec.convert(body, shape.Spec))
+    """Convert parsed JSON to a spec and apply the API server's defaults. Raises `DecodeError` if it is malformed."""
+    return _convert_spec(msgspec.convert(body, schemas.Spec))
 
 
 @raises_decode_error
 def parse_status(body: Any) -> Status:
-    """The status from a JSON value such as `hpa["status"]`; None and {} are an empty one.
-
-    Raises:
-        DecodeError: a field is of the wrong type, no quantity or no time.
-    """
-    return _status(msgspec.convert(body or {}, shape.Status))
+    """Convert parsed JSON, which may be None, to a status. Raises `DecodeError` if it is malformed."""
+    return _convert_status(msgspec.convert(body or {}, schemas.Status))
 
 
-def _spec(wire: shape.Spec) -> Spec:
+def _convert_spec(raw: schemas.Spec) -> Spec:
     return Spec(
-        target=_reference(wire.scale_target_ref),
-        replicas_max=wire.max_replicas,
-        replicas_min=wire.min_replicas,
-        metrics=intern_value(convert_items("metrics", _metric, wire.metrics)) if wire.metrics else DEFAULT_METRICS,
-        behavior=None if wire.behavior is None else intern_value(convert_field("behavior", _behavior, wire.behavior)),
+        target=_convert_reference(raw.scale_target_ref),
+        replicas_max=raw.max_replicas,
+        replicas_min=raw.min_replicas,
+        metrics=intern_value(convert_items("metrics", _convert_metric, raw.metrics))
+        if raw.metrics
+        else DEFAULT_METRICS,
+        behavior=None
+        if raw.behavior is None
+        else intern_value(convert_field("behavior", _convert_behavior, raw.behavior)),
     )
 
 
-def _metric(wire: shape.Metric) -> MetricSpec:
-    source = wire.source()
+def _convert_metric(raw: schemas.Metric) -> MetricSpec:
+    source = raw.source()
     if source is None:
-        return UnknownMetric(wire.type)
-    target = convert_field(f"{SOURCE_KEYS[wire.type]}.target", _target, source.target)
-    identifier = _identifier(source.metric)
-    match wire.type:
+        return UnknownMetric(raw.type)
+    target = convert_field(f"{SOURCE_KEYS[raw.type]}.target", _convert_target, source.target)
+    identifier = _convert_identifier(source.metric)
+    match raw.type:
         case "Resource":
             return ResourceMetric(source.name, target)
         case "ContainerResource":
@@ -83,98 +76,94 @@ def _metric(wire: shape.Metric) -> MetricSpec:
         case "Pods":
             return PodsMetric(identifier, target)
         case "Object":
-            return ObjectMetric(identifier, _reference(source.described_object or shape.Reference()), target)
+            return ObjectMetric(identifier, _convert_reference(source.described_object or schemas.Reference()), target)
         case _:
             return ExternalMetric(identifier, target)
 
 
-def _target(wire: shape.Target | None) -> Target:
-    if wire is None:
+def _convert_target(raw: schemas.Target | None) -> Target:
+    if raw is None:
         return Target()
     return Target(
-        wire.type or "",
-        _amount("value", quantity.milli, wire.value),
-        _amount("averageValue", quantity.milli, wire.average_value),
-        wire.average_utilization,
+        raw.type or "",
+        _convert_quantity("value", quantity.milli, raw.value),
+        _convert_quantity("averageValue", quantity.milli, raw.average_value),
+        raw.average_utilization,
     )
 
 
-def _amount(field: str, convert: Callable[[str], R], wire: QuantityText | None) -> R | None:
-    return None if wire is None else convert_field(field, convert, str(wire))
+def _convert_quantity(field: str, convert: Callable[[str], R], raw: QuantityText | None) -> R | None:
+    return None if raw is None else convert_field(field, convert, str(raw))
 
 
-def _reference(wire: shape.Reference) -> Reference:
-    return Reference(*map(sys.intern, (wire.kind, wire.name, wire.api_version or "")))
+def _convert_reference(raw: schemas.Reference) -> Reference:
+    return Reference(*map(sys.intern, (raw.kind, raw.name, raw.api_version or "")))
 
 
-def _identifier(wire: shape.Identifier | None) -> MetricIdentifier:
-    if wire is None:
+def _convert_identifier(raw: schemas.Identifier | None) -> MetricIdentifier:
+    if raw is None:
         return MetricIdentifier("")
-    return MetricIdentifier(wire.name, None if wire.selector is None else convert_selector(wire.selector))
+    return MetricIdentifier(raw.name, None if raw.selector is None else convert_selector(raw.selector))
 
 
-def _behavior(wire: shape.Behavior) -> Behavior:
+def _convert_behavior(raw: schemas.Behavior) -> Behavior:
     return Behavior(
-        convert_field("scaleUp", lambda rules: _rules(rules, DEFAULT_RULES_UP), wire.scale_up),
-        convert_field("scaleDown", lambda rules: _rules(rules, DEFAULT_RULES_DOWN), wire.scale_down),
+        convert_field("scaleUp", lambda rules: _convert_rules(rules, DEFAULT_RULES_UP), raw.scale_up),
+        convert_field("scaleDown", lambda rules: _convert_rules(rules, DEFAULT_RULES_DOWN), raw.scale_down),
     )
 
 
-def _rules(wire: shape.Rules | None, default: Rules) -> Rules:
-    """§21.2, field by field."""
-    if wire is None:
+def _convert_rules(raw: schemas.Rules | None, default: Rules) -> Rules:
+    if raw is None:
         return default
-    window_s = wire.stabilization_window_seconds
-    policies = wire.policies
+    window_s = raw.stabilization_window_seconds
+    policies = raw.policies
     return Rules(
         default.window_s if window_s is None else window_s,
         default.policies
         if policies is None
         else tuple(Policy(policy.type, policy.value, policy.period_seconds) for policy in policies),
-        default.select if wire.select_policy is None else wire.select_policy,
-        _amount("tolerance", lambda text: quantity.parse(text).approximate(), wire.tolerance),
+        default.select if raw.select_policy is None else raw.select_policy,
+        _convert_quantity("tolerance", lambda text: quantity.parse(text).approximate(), raw.tolerance),
     )
 
 
-def _status(wire: shape.Status) -> Status:
+def _convert_status(raw: schemas.Status) -> Status:
     return Status(
-        replicas_current=wire.current_replicas or 0,
-        replicas_desired=wire.desired_replicas or 0,
-        last_scale_ns=convert_field("lastScaleTime", parse_rfc3339, wire.last_scale_time)
-        if wire.last_scale_time
+        replicas_current=raw.current_replicas or 0,
+        replicas_desired=raw.desired_replicas or 0,
+        last_scale_ns=convert_field("lastScaleTime", parse_rfc3339, raw.last_scale_time)
+        if raw.last_scale_time
         else None,
-        metrics=convert_items("currentMetrics", _metric_status, wire.current_metrics or ()),
-        conditions=convert_items("conditions", _condition, wire.conditions or ()),
-        observed_generation=wire.observed_generation,
+        metrics=convert_items("currentMetrics", _convert_metric_status, raw.current_metrics or ()),
+        conditions=convert_items("conditions", _convert_condition, raw.conditions or ()),
+        observed_generation=raw.observed_generation,
     )
 
 
-def _condition(wire: shape.Condition) -> Condition:
-    changed = wire.last_transition_time
+def _convert_condition(raw: schemas.Condition) -> Condition:
+    changed = raw.last_transition_time
     changed_ns = convert_field("lastTransitionTime", parse_rfc3339, changed) if changed else ZERO_TIME_NS
-    # The same few texts stand in thousands of HPAs.
-    type_, status, reason, message = map(sys.intern, (wire.type, wire.status, wire.reason, wire.message))
-    return Condition(type_, status, reason, message, changed_ns, wire.observed_generation)
+    # Thousands of HPAs share the same few strings.
+    type_, status, reason, message = map(sys.intern, (raw.type, raw.status, raw.reason, raw.message))
+    return Condition(type_, status, reason, message, changed_ns, raw.observed_generation)
 
 
-def _metric_status(wire: shape.Metric) -> MetricStatus:
-    source = wire.source()
+def _convert_metric_status(raw: schemas.Metric) -> MetricStatus:
+    source = raw.source()
     if source is None:
-        return MetricStatus(wire.type)
-    current, place = source.current or shape.Target(), f"{SOURCE_KEYS[wire.type]}.current"
+        return MetricStatus(raw.type)
+    current, path = source.current or schemas.Target(), f"{SOURCE_KEYS[raw.type]}.current"
     return MetricStatus(
-        type=sys.intern(wire.type),
+        type=sys.intern(raw.type),
         resource=sys.intern(source.name),
         container=sys.intern(source.container),
-        metric=None if source.metric is None else intern_value(_identifier(source.metric)),
-        described=None if source.described_object is None else _reference(source.described_object),
-        value=_amount(f"{place}.value", quantity.parse, current.value),
-        average_value=_amount(f"{place}.averageValue", quantity.parse, current.average_value),
+        metric=None if source.metric is None else intern_value(_convert_identifier(source.metric)),
+        described=None if source.described_object is None else _convert_reference(source.described_object),
+        value=_convert_quantity(f"{path}.value", quantity.parse, current.value),
+        average_value=_convert_quantity(f"{path}.averageValue", quantity.parse, current.average_value),
         average_utilization=current.average_utilization,
     )
-
-
-# --- whole objects -------------------------------------------------------------------------------
 
 
 class _Object(Camel):
@@ -192,16 +181,16 @@ class _ManagedFields(Camel):
 _OBJECT = msgspec.json.Decoder(_Object)
 _MANAGED_FIELDS = msgspec.json.Decoder(list[_ManagedFields] | None)
 _IDENTITY = msgspec.json.Decoder(Identity)
-_decode_spec = raises_decode_error(msgspec.json.Decoder(shape.Spec).decode)
-_decode_status = raises_decode_error(msgspec.json.Decoder(shape.Status | None).decode)
+_decode_spec = raises_decode_error(msgspec.json.Decoder(schemas.Spec).decode)
+_decode_status = raises_decode_error(msgspec.json.Decoder(schemas.Status | None).decode)
 
 
 class EncodedAutoscaler(msgspec.Struct, frozen=True, gc=False):
-    """What an encoded HPA says about itself, its spec and status as they came: one that is malformed has a name, too.
+    """An HPA whose spec and status are still raw JSON, so that even a malformed HPA can be identified.
 
-    `metadata` is JSON without managedFields, ready to be sent back unchanged. `status_writes` are manager and time
-    (RFC 3339, to the second) of everybody who owns a field of its status; a manager's time moves with each of its
-    writes that changes anything.
+    Attributes:
+        metadata: The metadata JSON without managedFields, to send back unchanged in status writes.
+        status_writes: The manager and RFC 3339 time of each managedFields entry for the status subresource.
     """
 
     identity: Identity
@@ -212,35 +201,27 @@ class EncodedAutoscaler(msgspec.Struct, frozen=True, gc=False):
 
     @raises_decode_error
     def decode(self, spec: Spec | None = None, status: Status | None = None) -> tuple[Spec, Status]:
-        """Spec and status; given are those that are known, and need not be decoded.
-
-        Raises:
-            DecodeError: a field is missing, of the wrong type, no quantity or no time.
-        """
+        """Decode the status, and the spec unless it is passed in. Raises `DecodeError` if either is malformed."""
         if spec is None:
-            spec = convert_field("spec", _spec, convert_field("spec", _decode_spec, self.spec))
+            spec = convert_field("spec", _convert_spec, convert_field("spec", _decode_spec, self.spec))
         if status is None:
             status = convert_field(
-                "status", _status, convert_field("status", _decode_status, self.status) or shape.Status()
+                "status", _convert_status, convert_field("status", _decode_status, self.status) or schemas.Status()
             )
         return spec, status
 
 
 @raises_decode_error
 def decode_autoscaler(body: bytes) -> EncodedAutoscaler:
-    """An encoded HPA.
-
-    Raises:
-        DecodeError: not an object with a name.
-    """
-    whole = _OBJECT.decode(body)
-    managed = whole.metadata.pop("managedFields", None)
-    metadata = msgspec.json.encode(whole.metadata)
-    return EncodedAutoscaler(_IDENTITY.decode(metadata), metadata, _status_writes(managed), whole.spec, whole.status)
+    """Decode an HPA's metadata. Raises `DecodeError` unless the body is an object with a name."""
+    hpa = _OBJECT.decode(body)
+    managed = hpa.metadata.pop("managedFields", None)
+    metadata = msgspec.json.encode(hpa.metadata)
+    return EncodedAutoscaler(_IDENTITY.decode(metadata), metadata, _decode_status_writes(managed), hpa.spec, hpa.status)
 
 
-def _status_writes(managed: msgspec.Raw | None) -> tuple[tuple[str, str], ...]:
-    """Empty where the managed fields cannot be read: nothing is decided by them."""
+def _decode_status_writes(managed: msgspec.Raw | None) -> tuple[tuple[str, str], ...]:
+    """Return the status managers. Malformed managedFields are ignored so that they cannot stop scaling."""
     try:
         entries = _MANAGED_FIELDS.decode(managed) if managed is not None else None
     except msgspec.MsgspecError:

@@ -1,4 +1,4 @@
-"""What decoders raise."""
+"""Decoding errors with field paths, and sanitizing of untrusted strings for messages."""
 
 import functools
 import re
@@ -12,27 +12,27 @@ R = TypeVar("R")
 T = TypeVar("T")
 
 UNDECODABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
-"""What msgspec raises for bytes that are not what was asked for, whoever has sent them."""
+"""The exceptions that msgspec raises for malformed input."""
 
 MESSAGE_CHARACTERS_MAX: Final = 400
 _NOT_PRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
 
 def printable(text: str, characters_max: int = MESSAGE_CHARACTERS_MAX) -> str:
-    """Foreign text fit for one line of a log: its beginning, with control characters and lone surrogates escaped."""
+    """Truncate and escape an untrusted string so that it is safe in a log line."""
     return escape_controls(text if len(text) <= characters_max else f"{text[:characters_max]}…")
 
 
 def escape_controls(text: str) -> str:
-    """The whole text without what a terminal would take for orders, or for the end of the line."""
-    return _NOT_PRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
+    """Escape control characters, line separators and lone surrogates."""
+    return _NOT_PRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode(), text)
 
 
 class DecodeError(ValueError):
-    """The bytes are not the object they should be; the message says where and why.
+    """The input is malformed.
 
-    `path` leads from the decoded object to the field, such as `metrics[0].resource`; it is empty for the object itself.
-    Both are cut and escaped: what is wrong may be a megabyte of control characters.
+    `path` names the field, such as `metrics[0].resource`, or is empty for the whole object. `problem` and `path` are
+    truncated and escaped.
     """
 
     def __init__(self, problem: str, path: str = "") -> None:
@@ -42,12 +42,12 @@ class DecodeError(ValueError):
         self.path = path
 
     def within(self, field: str) -> "DecodeError":
-        """The same error as the holder of the field sees it."""
+        """Return the error with `field` prepended to its path."""
         return DecodeError(self.problem, f"{field}.{self.path}" if self.path else field)
 
 
 def convert_field(field: str, convert: Callable[[T], R], value: T) -> R:
-    """The converted value of a field, or a DecodeError that says which field it was."""
+    """Return `convert(value)`, turning a `ValueError` into a `DecodeError` at `field`."""
     try:
         return convert(value)
     except DecodeError as error:
@@ -57,16 +57,16 @@ def convert_field(field: str, convert: Callable[[T], R], value: T) -> R:
 
 
 def convert_items(field: str, convert: Callable[[T], R], values: Collection[T]) -> tuple[R, ...]:
-    """The converted values of a list, or a DecodeError that says which entry it was."""
+    """Convert each item of a list, turning a `ValueError` into a `DecodeError` at `field[index]`."""
     try:
         return tuple([convert(value) for value in values])
     except ValueError:
-        # Once more, keeping track of places: that would be too dear where nothing is wrong.
+        # Build the paths only after a failure, because this runs for every decoded list.
         return tuple(convert_field(f"{field}[{index}]", convert, value) for index, value in enumerate(values))
 
 
 def raises_decode_error(decoder: Callable[P, R]) -> Callable[P, R]:
-    """The decoder, raising DecodeError for whatever hostile input makes a library raise."""
+    """Decorate a decoder so that all failures caused by malformed input become `DecodeError`."""
 
     @functools.wraps(decoder)
     def decode(*args: P.args, **kwargs: P.kwargs) -> R:
@@ -77,8 +77,8 @@ def raises_decode_error(decoder: Callable[P, R]) -> Callable[P, R]:
         except RecursionError as error:
             raise DecodeError("nested too deeply") from error
         except msgspec.ValidationError as error:
-            problem, _, place = str(error).partition(" - at `$.")
-            raise DecodeError(problem, place.removesuffix("`")) from error
+            problem, _, path = str(error).partition(" - at `$.")
+            raise DecodeError(problem, path.removesuffix("`")) from error
         except (msgspec.MsgspecError, ValueError, OverflowError) as error:
             raise DecodeError(str(error)) from error
 

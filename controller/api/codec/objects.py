@@ -1,4 +1,4 @@
-"""What all Kubernetes answers have in common: metadata, lists, watch events, Status."""
+"""Decode generic API objects: metadata, lists, watch events, ConfigMaps and Status errors."""
 
 from typing import Final
 
@@ -17,7 +17,7 @@ class _Details(msgspec.Struct):
 
 
 class Status(msgspec.Struct, rename="camel"):
-    """A metav1.Status: how a server reports an error. `code` 0 and empty texts: not said."""
+    """A metav1.Status, the body of an API error. Absent fields are empty or 0."""
 
     message: str = ""
     reason: str = ""
@@ -25,46 +25,46 @@ class Status(msgspec.Struct, rename="camel"):
     details: _Details | None = None
 
     def has_cause(self, reason: str) -> bool:
-        """Whether one of its causes has this reason."""
+        """Return whether `details.causes` contains the reason."""
         return self.details is not None and any(cause.reason == reason for cause in self.details.causes or ())
 
 
 class ListMetadata(msgspec.Struct, rename="camel"):
-    """`continue_` is empty on the last part of a list."""
+    """A metav1.ListMeta. `continue_` is empty or None on the last page."""
 
     resource_version: str = ""
     continue_: str | None = msgspec.field(default=None, name="continue")
 
 
 class ObjectList(msgspec.Struct):
-    """A list with its items still encoded, so that one bad item spoils no other."""
+    """A list whose items are still raw JSON, so that one malformed item does not affect the others."""
 
     metadata: ListMetadata
     items: list[msgspec.Raw] | None = None
 
 
 class WatchLine(msgspec.Struct):
-    """A line of a watch with its object still encoded."""
+    """A watch event whose object is still raw JSON."""
 
     type: str
     object: msgspec.Raw
 
 
 class BookmarkMetadata(msgspec.Struct, rename="camel"):
-    """What a bookmark tells."""
+    """The metadata of a bookmark."""
 
     resource_version: str = ""
     annotations: dict[str, str] | None = None
 
 
 class BookmarkObject(msgspec.Struct):
-    """The object of a BOOKMARK line."""
+    """The object of a BOOKMARK event."""
 
     metadata: BookmarkMetadata
 
 
 class Identity(msgspec.Struct, rename="camel", gc=False):
-    """The part of the metadata that tells one object from another."""
+    """The metadata fields that identify an object and its version."""
 
     name: str
     namespace: str = ""
@@ -74,7 +74,7 @@ class Identity(msgspec.Struct, rename="camel", gc=False):
 
     @property
     def key(self) -> str:
-        """`namespace/name`, or the name of what is in no namespace."""
+        """The object's `namespace/name`, or only its name if it is cluster-scoped."""
         return f"{self.namespace}/{self.name}" if self.namespace else self.name
 
 
@@ -83,21 +83,21 @@ class _Identified(msgspec.Struct):
 
 
 class ConfigMapMetadata(msgspec.Struct, rename="camel"):
-    """Which one it is."""
+    """The name and resourceVersion of a ConfigMap."""
 
     name: str
     resource_version: str = ""
 
 
 class ConfigMap(msgspec.Struct):
-    """Texts by key."""
+    """A core/v1 ConfigMap."""
 
     metadata: ConfigMapMetadata
     data: dict[str, str] | None = None
 
 
 STATUS_MESSAGE_CHARACTERS_MAX: Final = 1_000
-"""How much of a server's message is kept: refused objects are explained at length."""
+"""The length limit for API error messages, which can be very long for validation errors."""
 
 INITIAL_EVENTS_END: Final = "k8s.io/initial-events-end"
 
@@ -110,9 +110,15 @@ _BOOKMARK: Final = msgspec.json.Decoder(BookmarkObject)
 
 
 def decode_status(body: bytes) -> Status:
-    """The Status in an error's body; whatever is no Status becomes one whose message is the body's beginning.
+    """Decode an error response, reducing its message to one bounded line.
 
+    <<<<<<< ours
     The message is one line of at most STATUS_MESSAGE_CHARACTERS_MAX characters of the server's.
+    ||||||| base
+    The message is one line of at most SAID_CHARACTERS_MAX characters of the server's.
+    =======
+    If the body is not a Status, the start of the body becomes the message.
+    >>>>>>> theirs
     """
     try:
         status = _STATUS.decode(body)
@@ -124,31 +130,31 @@ def decode_status(body: bytes) -> Status:
 
 @raises_decode_error
 def decode_list(body: bytes) -> ObjectList:
-    """A list's parts. Raises DecodeError if it is none."""
+    """Decode a list without decoding its items. Raises `DecodeError` if it is malformed."""
     return _LIST.decode(body)
 
 
 @raises_decode_error
 def decode_config_map(body: bytes) -> ConfigMap:
-    """A ConfigMap. Raises DecodeError if it is none."""
+    """Decode a ConfigMap. Raises `DecodeError` if it is malformed."""
     return _CONFIG_MAP.decode(body)
 
 
 @raises_decode_error
 def decode_identity(body: bytes) -> Identity:
-    """Which object it is. Raises DecodeError if it does not say even that."""
+    """Decode the identifying metadata of any object. Raises `DecodeError` if it has no name."""
     return _IDENTIFIED.decode(body).metadata
 
 
 @raises_decode_error
 def decode_watch_line(line: bytes) -> WatchLine:
-    """A watch line's parts. Raises DecodeError if it is none."""
+    """Decode a watch event without decoding its object. Raises `DecodeError` if it is malformed."""
     return _LINE.decode(line)
 
 
 @raises_decode_error
 def decode_bookmark(body: bytes) -> tuple[str, bool]:
-    """A bookmark's resourceVersion, and whether it ends the initial events (§20.2). Raises DecodeError."""
+    """Return a bookmark's resourceVersion and whether it marks the end of a streaming list's initial events."""
     metadata = _BOOKMARK.decode(body).metadata
     if not metadata.resource_version:
         raise DecodeError("a bookmark without resourceVersion")
@@ -160,7 +166,7 @@ class _Version(msgspec.Struct, rename="camel"):
 
 
 def git_version(body: bytes) -> str:
-    """The server's version as `/version` says it, `unknown` if it does not."""
+    """Return the gitVersion in a `/version` response, or `unknown`."""
     try:
         return msgspec.json.decode(body, type=_Version).git_version
     except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -175,7 +181,7 @@ _CREATION: Final = msgspec.json.Decoder(_Creation)
 
 
 def created_ns(metadata: bytes) -> int | None:
-    """When an object was created, by its metadata, to the second; None if that does not say it."""
+    """Return the creationTimestamp in metadata JSON, or None if it is absent or malformed."""
     try:
         return parse_rfc3339(_CREATION.decode(metadata).creation_timestamp)
     except (msgspec.MsgspecError, ValueError, RecursionError):

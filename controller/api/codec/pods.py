@@ -1,4 +1,4 @@
-"""Pods (v1) reduced to what decisions need, with everything that pods of a template share held once."""
+"""Decode the pod fields that the algorithm uses. Pods of the same template share their labels and requests."""
 
 import sys
 from functools import lru_cache
@@ -64,18 +64,14 @@ _RESOURCES: Final = msgspec.json.Decoder(_Resources | None)
 
 @raises_decode_error
 def decode_pod(body: bytes) -> tuple[str, Pod, str]:
-    """Namespace, pod and resourceVersion of an encoded pod.
-
-    Raises:
-        DecodeError: not a pod.
-    """
-    wire = _DECODER.decode(body)
-    metadata, spec, status = wire.metadata, wire.spec or _Spec(), wire.status or _Status()
+    """Return a pod's namespace, the pod and its resourceVersion. Raises `DecodeError` if it is malformed."""
+    raw = _DECODER.decode(body)
+    metadata, spec, status = raw.metadata, raw.spec or _Spec(), raw.status or _Status()
     pod = Pod(
         name=metadata.name,
         labels=decode_labels(bytes(metadata.labels)),
         phase=sys.intern(status.phase),
-        requests=_requests(
+        requests=_build_requests(
             _signature(spec.containers),
             _signature(spec.init_containers),
             _items(spec.resources.requests if spec.resources is not None else None),
@@ -85,17 +81,17 @@ def decode_pod(body: bytes) -> tuple[str, Pod, str]:
         started_ns=None
         if status.start_time is None
         else convert_field("status.startTime", parse_rfc3339, status.start_time),
-        ready=_ready(status.conditions or ()),
+        ready=_find_readiness(status.conditions or ()),
     )
     return sys.intern(metadata.namespace), pod, metadata.resource_version
 
 
 _Items = tuple[tuple[str, QuantityText], ...]
 _Signature = tuple[tuple[str, bytes, bool], ...]
-"""Name, encoded resources and whether it is restartable, of each container."""
+"""The name, raw `resources` JSON and sidecar flag of each container."""
 
 
-def _ready(conditions: "list[_Condition] | tuple[()]") -> Readiness | None:
+def _find_readiness(conditions: "list[_Condition] | tuple[()]") -> Readiness | None:
     for index, condition in enumerate(conditions):
         if condition.type == "Ready":
             since = condition.last_transition_time
@@ -112,7 +108,7 @@ def _items(quantities: dict[str, QuantityText] | None) -> _Items:
 
 
 def _signature(containers: list[_Container] | None) -> _Signature:
-    """What of the containers matters, as a key: resources as they are encoded, since they need decoding once only."""
+    """Build a cache key, so that each template's resources are decoded only once."""
     if not containers:
         return ()
     return tuple(
@@ -121,30 +117,31 @@ def _signature(containers: list[_Container] | None) -> _Signature:
 
 
 @lru_cache(maxsize=_TEMPLATES_MAX)
-def _requests(containers: _Signature, init_containers: _Signature, pod_level: _Items, overhead: _Items) -> PodRequests:
-    """The requests, one value for all pods of a template."""
+def _build_requests(
+    containers: _Signature, init_containers: _Signature, pod_level: _Items, overhead: _Items
+) -> PodRequests:
     return PodRequests(
-        convert_items("spec.containers", _container, containers),
-        convert_items("spec.initContainers", _container, init_containers),
-        convert_field("spec.resources.requests", _nano, pod_level),
-        convert_field("spec.overhead", _nano, overhead),
+        convert_items("spec.containers", _build_container, containers),
+        convert_items("spec.initContainers", _build_container, init_containers),
+        convert_field("spec.resources.requests", _parse_quantities, pod_level),
+        convert_field("spec.overhead", _parse_quantities, overhead),
     )
 
 
-def _container(signature: tuple[str, bytes, bool]) -> Container:
+def _build_container(signature: tuple[str, bytes, bool]) -> Container:
     name, resources, restartable = signature
-    return Container(sys.intern(name), convert_field("resources", _requested, resources), restartable)
+    return Container(sys.intern(name), convert_field("resources", _decode_requests, resources), restartable)
 
 
 @raises_decode_error
-def _requested(encoded: bytes) -> dict[str, int]:
+def _decode_requests(encoded: bytes) -> dict[str, int]:
     resources = _RESOURCES.decode(encoded)
-    return convert_field("requests", _nano, _items(resources.requests)) if resources is not None else {}
+    return convert_field("requests", _parse_quantities, _items(resources.requests)) if resources is not None else {}
 
 
-def _nano(items: _Items) -> dict[str, int]:
-    return {sys.intern(resource): convert_field(resource, _amount, text) for resource, text in items}
+def _parse_quantities(items: _Items) -> dict[str, int]:
+    return {sys.intern(resource): convert_field(resource, _parse_nano, text) for resource, text in items}
 
 
-def _amount(text: QuantityText) -> int:
+def _parse_nano(text: QuantityText) -> int:
     return parse(str(text)).nano()

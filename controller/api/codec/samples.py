@@ -1,4 +1,4 @@
-"""Answers of the metrics APIs: metrics.k8s.io, custom.metrics.k8s.io, external.metrics.k8s.io (§18)."""
+"""Decode responses of metrics.k8s.io, custom.metrics.k8s.io and external.metrics.k8s.io."""
 
 import sys
 from collections.abc import Container, Iterable
@@ -15,7 +15,7 @@ from controller.util.duration import parse_duration
 from controller.util.timestamps import NANOSECONDS, ZERO_TIME_NS, parse_rfc3339
 
 DEFAULT_WINDOW_NS: Final = 60 * NANOSECONDS
-"""A custom metric's window where the answer does not say (§18.2)."""
+"""The window that upstream assumes for a custom metric without a window."""
 
 
 class _Name(Camel):
@@ -34,12 +34,12 @@ class _Labelled(Camel):
     metadata: _Labels
 
 
-class _Place(_Labels):
+class _NamespacedMetadata(_Labels):
     namespace: str = ""
 
 
-class _Placed(Camel):
-    metadata: _Place
+class _Namespaced(Camel):
+    metadata: _NamespacedMetadata
 
 
 class _ContainerUsage(Camel):
@@ -82,19 +82,14 @@ _POD_METRICS: Final = msgspec.json.Decoder(_PodMetrics)
 _ALL_POD_METRICS: Final = msgspec.json.Decoder(list[_PodMetrics])
 _NAMED: Final = msgspec.json.Decoder(_Named)
 _LABELLED: Final = msgspec.json.Decoder(_Labelled)
-_PLACED: Final = msgspec.json.Decoder(_Placed)
-_ANY_TIME: Final = "1970-01-01T00:00:00Z"
+_NAMESPACED: Final = msgspec.json.Decoder(_Namespaced)
 _METRIC_VALUES: Final = msgspec.json.Decoder(_MetricValueList)
 _EXTERNAL_VALUES: Final = msgspec.json.Decoder(_ExternalValueList)
 
 
 @raises_decode_error
 def extract_raw_labels(items: Iterable[msgspec.Raw]) -> list[bytes]:
-    """The labels of each of the items, a PodMetrics; nothing else of them is looked at.
-
-    Raises:
-        DecodeError: an item has no metadata.
-    """
+    """Return the raw labels JSON of each PodMetrics item. Raises `DecodeError` if an item has no metadata."""
     decode = _LABELLED.decode
     return [bytes(decode(item).metadata.labels) for item in items]
 
@@ -103,116 +98,90 @@ def extract_raw_labels(items: Iterable[msgspec.Raw]) -> list[bytes]:
 def filter_by_namespace(
     namespaces: Container[str], items: Iterable[msgspec.Raw]
 ) -> list[tuple[str, bytes, msgspec.Raw]]:
-    """Of the items, each a PodMetrics, those that are in one of the namespaces, after it and the labels as written.
-
-    The others are hardly looked at, so that they cost little.
+    """Return (namespace, raw labels, item) for each PodMetrics item in `namespaces`, decoding only metadata.
 
     Raises:
-        DecodeError: an item has no namespace.
+        DecodeError: An item has no namespace.
     """
-    placed = []
+    matching = []
     for item in items:
-        metadata = _PLACED.decode(item).metadata
+        metadata = _NAMESPACED.decode(item).metadata
         if metadata.namespace in namespaces:
-            placed.append((metadata.namespace, bytes(metadata.labels), item))
+            matching.append((metadata.namespace, bytes(metadata.labels), item))
         elif not metadata.namespace:
             raise DecodeError("an item has no namespace", "metadata.namespace")
-    return placed
+    return matching
 
 
 def decode_pod_usages(array: bytes | bytearray) -> list[PodUsage]:
-    """What an encoded array of PodMetrics says about usage (§18.1).
-
-    Raises:
-        DecodeError: an item is malformed; it says which pod's.
-    """
+    """Decode a JSON array of PodMetrics. Raises a `DecodeError` that names the pod if an item is malformed."""
     try:
-        return _pod_usages(array)
+        return _decode_all(array)
     except DecodeError:
-        # Once more, one by one: that would be too dear where nothing is wrong.
-        return [_pod_usage_of(item) for item in ARRAY.decode(array)]
+        # Decode the items individually to find the malformed pod.
+        return [_decode_or_name_pod(item) for item in ARRAY.decode(array)]
 
 
-def _of_pod(encoded: msgspec.Raw, error: DecodeError) -> DecodeError:
-    """The error, saying whose metrics they are."""
+def _add_pod_name(encoded: msgspec.Raw, error: DecodeError) -> DecodeError:
+    """Add the pod's name to an error."""
     try:
-        name = _name(encoded)
+        name = _decode_name(encoded)
     except DecodeError as nameless:
         return DecodeError(f"metrics of a pod: {nameless.problem}", nameless.path or "metadata.name")
-    # A pod's name has up to 253 characters; what stands here need not be one.
-    whose = f"pod {name[:253]}" if name else "a pod"
-    return DecodeError(f"metrics of {whose}: {error.problem}", error.path)
+    # Valid pod names have at most 253 characters.
+    subject = f"pod {name[:253]}" if name else "a pod"
+    return DecodeError(f"metrics of {subject}: {error.problem}", error.path)
 
 
 @raises_decode_error
-def _name(encoded: msgspec.Raw) -> str:
+def _decode_name(encoded: msgspec.Raw) -> str:
     name: str = _NAMED.decode(encoded).metadata.name
     return name
 
 
 @raises_decode_error
-def _pod_usages(array: bytes | bytearray) -> list[PodUsage]:
-    return [_pod_usage(item) for item in _ALL_POD_METRICS.decode(array)]
+def _decode_all(array: bytes | bytearray) -> list[PodUsage]:
+    return [_convert_pod(item) for item in _ALL_POD_METRICS.decode(array)]
 
 
-def _pod_usage_of(encoded: msgspec.Raw) -> PodUsage:
+def _decode_or_name_pod(encoded: msgspec.Raw) -> PodUsage:
     try:
-        return _decoded_pod_usage(encoded)
+        return _decode_item(encoded)
     except DecodeError as error:
-        raise _of_pod(encoded, error) from error
+        raise _add_pod_name(encoded, error) from error
 
 
 @raises_decode_error
-def _decoded_pod_usage(encoded: msgspec.Raw) -> PodUsage:
-    return _pod_usage(_POD_METRICS.decode(encoded))
+def _decode_item(encoded: msgspec.Raw) -> PodUsage:
+    return _convert_pod(_POD_METRICS.decode(encoded))
 
 
-def _pod_usage(item: _PodMetrics) -> PodUsage:
+def _convert_pod(item: _PodMetrics) -> PodUsage:
     if not item.metadata.name:
-        raise DecodeError("it has no name", "metadata.name")
+        raise DecodeError("missing name", "metadata.name")
     return PodUsage(
         item.metadata.name,
         ZERO_TIME_NS if item.timestamp is None else parse_rfc3339(item.timestamp),
         parse_duration(item.window),
-        tuple([_used(container) for container in item.containers or ()]),
+        tuple([_convert_container(container) for container in item.containers or ()]),
     )
 
 
-def _used(container: _ContainerUsage) -> ContainerUsage:
-    usage_milli: dict[str, int] = {}
-    # Of all that syncs read this comes most often.
-    for resource, text in (container.usage or {}).items():
-        try:
-            usage_milli[resource] = milli(text if type(text) is str else _text(text))
-        except ValueError:
-            usage_milli[resource] = milli(_text(text))
+def _convert_container(container: _ContainerUsage) -> ContainerUsage:
+    usage_milli = {resource: milli(_quantity_string(value)) for resource, value in (container.usage or {}).items()}
     return ContainerUsage(sys.intern(container.name), usage_milli)
 
 
 @raises_decode_error
 def decode_metric_values(body: bytes) -> list[tuple[str, Sample]]:
-    """Name of the described object and sample of each item of a MetricValueList, v1beta1 or v1beta2 (§18.2).
-
-    Raises:
-        DecodeError: not such a list, or an item is malformed.
-    """
-    items = _METRIC_VALUES.decode(body).items or ()
-    try:
-        return [_named_sample(item) for item in items]
-    except ValueError:
-        # Once more, keeping track of places: that would be too dear where nothing is wrong.
-        return list(convert_items("items", _located_sample, items))
+    """Decode a v1beta1 or v1beta2 MetricValueList into (object name, sample) pairs. Raises `DecodeError`."""
+    return list(convert_items("items", _convert_metric_value, _METRIC_VALUES.decode(body).items or ()))
 
 
-def _named_sample(item: _MetricValue) -> tuple[str, Sample]:
-    timestamp_ns = ZERO_TIME_NS if item.timestamp is None else parse_rfc3339(item.timestamp)
-    return item.described_object.name, Sample(milli(_text(item.value)), timestamp_ns, _window_ns(item))
-
-
-def _located_sample(item: _MetricValue) -> tuple[str, Sample]:
-    convert_field("value", milli, _text(item.value))
-    convert_field("timestamp", parse_rfc3339, _ANY_TIME if item.timestamp is None else item.timestamp)
-    return _named_sample(item)
+def _convert_metric_value(item: _MetricValue) -> tuple[str, Sample]:
+    value_milli = convert_field("value", milli, _quantity_string(item.value))
+    timestamp_ns = ZERO_TIME_NS if item.timestamp is None else convert_field("timestamp", parse_rfc3339, item.timestamp)
+    return item.described_object.name, Sample(value_milli, timestamp_ns, _window_ns(item))
 
 
 def _window_ns(item: _MetricValue) -> int:
@@ -222,14 +191,10 @@ def _window_ns(item: _MetricValue) -> int:
 
 @raises_decode_error
 def decode_external_values(body: bytes) -> ExternalReading:
-    """All series of an ExternalMetricValueList (§18.5).
-
-    Raises:
-        DecodeError: not such a list, or an item is malformed.
-    """
+    """Decode an ExternalMetricValueList. Raises `DecodeError` if it is malformed."""
     items = _EXTERNAL_VALUES.decode(body).items or ()
     times_ns = [at_ns for at_ns in convert_items("items", _external_ns, items) if at_ns is not None]
-    # They are used together, so they are as old as the oldest one.
+    # The series are summed, so the result is as old as the oldest series.
     oldest_ns = min(times_ns) if items and len(times_ns) == len(items) else None
     return ExternalReading(convert_items("items", _external_milli, items), oldest_ns)
 
@@ -239,9 +204,9 @@ def _external_ns(item: _ExternalValue) -> int | None:
 
 
 def _external_milli(item: _ExternalValue) -> int:
-    return convert_field("value", milli, _text(item.value))
+    return convert_field("value", milli, _quantity_string(item.value))
 
 
-def _text(value: QuantityText | None) -> str:
-    """What is absent or null is 0, and white space means nothing, as upstream's decoder has it (§18.6)."""
+def _quantity_string(value: QuantityText | None) -> str:
+    """Treat null as 0 and strip whitespace, as Go's quantity decoder does."""
     return "0" if value is None else str(value).strip()

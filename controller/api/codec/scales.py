@@ -1,4 +1,4 @@
-"""Scales: read from the scale subresource, derived from the objects it stands for, and written (§19.4)."""
+"""Decode and serialize the scale subresource, or derive it from a cached workload."""
 
 import sys
 from typing import Any, Final, Literal
@@ -64,10 +64,10 @@ _SCALE: Final = msgspec.json.Decoder(_Scale)
 _WORKLOAD: Final = msgspec.json.Decoder(_Workload)
 _REPLICATION_CONTROLLER: Final = msgspec.json.Decoder(_ReplicationController)
 
-# The API server stores 1 where a manifest leaves replicas out.
+# The API server's default for `spec.replicas`.
 _REPLICAS_DEFAULT: Final = 1
 
-_OPERATORS_OF_TEXTS: Final = {text: name for name, text in selectors.OPERATORS_OF_OBJECTS.items()}
+_OPERATOR_NAMES: Final = {text: name for name, text in selectors.OPERATORS_OF_OBJECTS.items()}
 
 
 class NamedScale(msgspec.Struct, frozen=True, gc=False):
@@ -80,30 +80,27 @@ class NamedScale(msgspec.Struct, frozen=True, gc=False):
 
 @raises_decode_error
 def decode_scale(body: bytes) -> Scale:
-    """The answer of `GET …/scale`; replicas that are absent are 0.
+    """Decode an autoscaling/v1 Scale. Absent replica counts are 0.
 
     Raises:
-        DecodeError: not a scale, or its selector cannot be parsed or has no form as an object.
+        DecodeError: The body is malformed, or its selector cannot be converted to a LabelSelector.
     """
-    wire = _SCALE.decode(body)
-    spec, status = wire.spec or _ScaleSpec(), wire.status or _ScaleStatus()
+    raw = _SCALE.decode(body)
+    spec, status = raw.spec or _ScaleSpec(), raw.status or _ScaleStatus()
     return Scale(
         replicas=spec.replicas or 0,
         status_replicas=status.replicas or 0,
-        selector=convert_field("status.selector", _read_selector, status.selector) if status.selector else "",
-        uid=wire.metadata.uid,
-        version=wire.metadata.resource_version,
+        selector=convert_field("status.selector", _round_trip_selector, status.selector) if status.selector else "",
+        uid=raw.metadata.uid,
+        version=raw.metadata.resource_version,
     )
 
 
 @raises_decode_error
 def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deployment"]) -> NamedScale:
-    """The scale that an encoded object would answer, without asking for it.
+    """Derive a workload's scale as the API server does. Raises `DecodeError` if the workload is malformed.
 
-    `kind` ReplicationController has a map as its selector; Deployment stands for all kinds with a label selector.
-
-    Raises:
-        DecodeError: not such an object.
+    Pass `Deployment` as `kind` for any workload whose selector is a LabelSelector.
     """
     text: str
     if kind == "ReplicationController":
@@ -111,12 +108,12 @@ def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deploym
         metadata, status = controller.metadata, controller.status
         replicas = None if controller.spec is None else controller.spec.replicas
         labels = {} if controller.spec is None else controller.spec.selector or {}
-        text = convert_field("spec.selector", _text_of, LabelSelector(tuple(sorted(labels.items()))))
+        text = convert_field("spec.selector", _format_selector, LabelSelector(tuple(sorted(labels.items()))))
     else:
         workload = _WORKLOAD.decode(body)
         metadata, status = workload.metadata, workload.status
         replicas = None if workload.spec is None else workload.spec.replicas
-        text = _selector_text(None if workload.spec is None else workload.spec.selector)
+        text = _format_workload_selector(None if workload.spec is None else workload.spec.selector)
     scale = Scale(
         replicas=_REPLICAS_DEFAULT if replicas is None else replicas,
         status_replicas=0 if status is None else status.replicas or 0,
@@ -130,7 +127,7 @@ def decode_workload(body: bytes, kind: Literal["ReplicationController", "Deploym
 def serialize_scale(
     api_version: str, kind: str, namespace: str, name: str, scale: Scale, replicas: int
 ) -> dict[str, Any]:
-    """The body of a scale write: the read scale with other replicas, its uid and version as preconditions (§13.1)."""
+    """Build the body of a scale update, with the uid and resourceVersion of `scale` as preconditions."""
     return {
         "apiVersion": api_version,
         "kind": kind,
@@ -145,33 +142,32 @@ def serialize_scale(
     }
 
 
-def _read_selector(text: str) -> str:
-    """The selector as upstream's scale client hands it on, which makes it an object first (§19.4).
+def _round_trip_selector(text: str) -> str:
+    """Round-trip a selector through a LabelSelector, as client-go's scale client does.
 
-    Custom resources may say what no object can: of two values for a label the last one counts, and white space alone is
-    no selector. What means the same stays as it is written, as caches have it.
+    This matters for custom resources: the last value of a repeated key wins, and a blank selector becomes empty. If
+    the meaning is unchanged, the original string is returned.
     """
-    written = selectors.parse(text)
+    parsed = selectors.parse(text)
     labels: dict[str, str] = {}
     expressions = []
-    for requirement in written.requirements:
+    for requirement in parsed.requirements:
         if requirement.operator == "=":
             labels[requirement.key] = requirement.values[0]
             continue
-        operator = _OPERATORS_OF_TEXTS.get(requirement.operator)
+        operator = _OPERATOR_NAMES.get(requirement.operator)
         if operator is None:
-            raise SelectorError(f"{requirement.operator} has no form in a label selector object")
+            raise SelectorError(f"operator {requirement.operator} is not supported in a scale's selector")
         expressions.append(LabelSelectorRequirement(requirement.key, operator, requirement.values))
-    read = _text_of(LabelSelector(tuple(labels.items()), tuple(expressions)))
-    return text if text.strip() and selectors.parse(read) == written else read
+    converted = _format_selector(LabelSelector(tuple(labels.items()), tuple(expressions)))
+    return text if text.strip() and selectors.parse(converted) == parsed else converted
 
 
-def _selector_text(wire: Selector | None) -> str:
-    """As the API server prints it; no selector matches nothing and prints like an empty one."""
-    if wire is None:
+def _format_workload_selector(raw: Selector | None) -> str:
+    if raw is None:
         return ""
-    return convert_field("spec.selector", _text_of, convert_selector(wire))
+    return convert_field("spec.selector", _format_selector, convert_selector(raw))
 
 
-def _text_of(selector: LabelSelector) -> str:
+def _format_selector(selector: LabelSelector) -> str:
     return selectors.from_object(selector).text

@@ -1,4 +1,4 @@
-"""Shapes that several kinds of objects contain."""
+"""JSON schemas and helpers shared by several decoders."""
 
 import sys
 from collections.abc import Hashable
@@ -22,23 +22,23 @@ SOURCE_KEYS: Final = {
     "Object": "object",
     "External": "external",
 }
-"""Under which key the source of a metric of each type stands."""
+"""The field that holds the source of each metric type."""
 
 Int32 = Annotated[int, msgspec.Meta(ge=-(2**31), le=2**31 - 1)]
-"""A number as the API knows it; larger ones would not survive the double arithmetic of decisions."""
+"""A Go int32. The bounds keep the algorithm's float conversions from overflowing."""
 
 QuantityText = str | int | float
-"""A quantity as JSON allows it: a string, or a bare number."""
+"""A quantity in JSON, where it can be a string or a number."""
 
 
 RAW_NULL: Final = msgspec.Raw(b"null")
-"""What stands for a field that is left encoded and absent."""
+"""The default for an absent field that is decoded lazily."""
 
 _LABELS: Final = msgspec.json.Decoder(dict[str, str] | None)
 
 
 class Camel(msgspec.Struct, rename="camel", gc=False):
-    """Fields in camelCase; unknown ones are passed over."""
+    """Base class for schemas with camelCase fields. Unknown fields are ignored."""
 
 
 class Requirement(Camel):
@@ -56,19 +56,19 @@ class Selector(Camel):
     match_expressions: list[Requirement] | None = None
 
 
-def convert_selector(shape: Selector) -> LabelSelector:
-    """The selector as written, its labels sorted."""
+def convert_selector(selector: Selector) -> LabelSelector:
+    """Convert a label selector without validating it, sorting matchLabels by key."""
     return LabelSelector(
-        tuple(sorted((shape.match_labels or {}).items())),
+        tuple(sorted((selector.match_labels or {}).items())),
         tuple(
             LabelSelectorRequirement(entry.key, entry.operator, entry.values or ())
-            for entry in shape.match_expressions or ()
+            for entry in selector.match_expressions or ()
         ),
     )
 
 
 class Labels(dict[str, str]):
-    """Labels that may be held weakly; not to be changed."""
+    """A label dict that supports weak references. Instances are shared and must not be modified."""
 
     __slots__ = ("__weakref__",)
 
@@ -77,16 +77,12 @@ _LABEL_SETS: Final[WeakValueDictionary[bytes, Labels]] = WeakValueDictionary()
 
 
 def decode_labels(encoded: bytes) -> Labels:
-    """The labels, one value for all objects that have the same in the same order, for as long as there are any.
-
-    Raises:
-        DecodeError: they are none.
-    """
-    known = _LABEL_SETS.get(encoded)
-    if known is not None:
-        return known
-    said = convert_field("metadata.labels", _decode_labels, encoded) or {}
-    labels = Labels((sys.intern(key), sys.intern(value)) for key, value in said.items())
+    """Decode `metadata.labels`. Identical JSON returns the same instance. Raises `DecodeError` if malformed."""
+    cached = _LABEL_SETS.get(encoded)
+    if cached is not None:
+        return cached
+    decoded = convert_field("metadata.labels", _decode_labels, encoded) or {}
+    labels = Labels((sys.intern(key), sys.intern(value)) for key, value in decoded.items())
     _LABEL_SETS[encoded] = labels
     return labels
 
@@ -98,10 +94,10 @@ def _decode_labels(encoded: bytes) -> dict[str, str] | None:
 
 
 def intern_value(value: V) -> V:
-    """The value, as one object for all who say the same: thousands of HPAs do, of their metrics and behavior."""
-    return cast("V", _first_of_its_kind(value))
+    """Return a shared instance equal to `value`, which saves memory when many HPAs have the same configuration."""
+    return cast("V", _intern(value))
 
 
 @lru_cache(maxsize=_VALUES_MAX)
-def _first_of_its_kind(value: Hashable) -> Hashable:
+def _intern(value: Hashable) -> Hashable:
     return value

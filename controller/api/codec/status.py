@@ -1,4 +1,4 @@
-"""The status of an HPA as the JSON that is written to the API server (§6.4, §14)."""
+"""Serialize an HPA's status for the API server."""
 
 from typing import Any
 
@@ -10,10 +10,7 @@ from controller.util.timestamps import ZERO_TIME_NS, format_rfc3339
 
 
 def serialize_status(status: Status) -> dict[str, Any]:
-    """The status as the API server stores it: zero values left out where Go leaves them out, no metrics as null.
-
-    Fields are in its order, too, so that nearly all of what we send comes back to the byte (see echoes).
-    """
+    """Convert a status to a JSON-ready dict, omitting the same empty fields as Go does."""
     body: dict[str, Any] = {}
     if status.observed_generation is not None:
         body["observedGeneration"] = status.observed_generation
@@ -24,11 +21,11 @@ def serialize_status(status: Status) -> dict[str, Any]:
     body["desiredReplicas"] = status.replicas_desired
     body["currentMetrics"] = [serialize_metric_status(metric) for metric in status.metrics] or None
     if status.conditions:
-        body["conditions"] = [_condition_to(condition) for condition in status.conditions]
+        body["conditions"] = [_serialize_condition(condition) for condition in status.conditions]
     return body
 
 
-def _condition_to(condition: Condition) -> dict[str, Any]:
+def _serialize_condition(condition: Condition) -> dict[str, Any]:
     body: dict[str, Any] = {"type": condition.type, "status": condition.status}
     body["lastTransitionTime"] = None if condition.changed_ns == ZERO_TIME_NS else format_rfc3339(condition.changed_ns)
     if condition.reason:
@@ -41,7 +38,7 @@ def _condition_to(condition: Condition) -> dict[str, Any]:
 
 
 def serialize_metric_status(status: MetricStatus) -> dict[str, Any]:
-    """An entry of `status.currentMetrics` as JSON, fields in the API server's order."""
+    """Convert an entry of `status.currentMetrics` to a JSON-ready dict."""
     if status.type not in SOURCE_KEYS:
         return {"type": status.type}
     current: dict[str, Any] = {}
@@ -55,7 +52,7 @@ def serialize_metric_status(status: MetricStatus) -> dict[str, Any]:
     if status.type in ("Resource", "ContainerResource"):
         source["name"] = status.resource
     if status.metric is not None:
-        source["metric"] = _identifier_to(status.metric)
+        source["metric"] = _serialize_identifier(status.metric)
     source["current"] = current
     if status.type == "ContainerResource":
         source["container"] = status.container
@@ -65,21 +62,21 @@ def serialize_metric_status(status: MetricStatus) -> dict[str, Any]:
 
 
 def serialize_reference(reference: Reference) -> dict[str, Any]:
-    """A cross-version object reference as JSON."""
+    """Convert a CrossVersionObjectReference to a JSON-ready dict."""
     body = {"kind": reference.kind, "name": reference.name}
     if reference.api_version:
         body["apiVersion"] = reference.api_version
     return body
 
 
-def _identifier_to(identifier: MetricIdentifier) -> dict[str, Any]:
+def _serialize_identifier(identifier: MetricIdentifier) -> dict[str, Any]:
     body: dict[str, Any] = {"name": identifier.name}
     if identifier.selector is not None:
-        body["selector"] = _selector_to(identifier.selector)
+        body["selector"] = _serialize_selector(identifier.selector)
     return body
 
 
-def _selector_to(selector: LabelSelector) -> dict[str, Any]:
+def _serialize_selector(selector: LabelSelector) -> dict[str, Any]:
     body: dict[str, Any] = {}
     if selector.match_labels:
         body["matchLabels"] = dict(selector.match_labels)

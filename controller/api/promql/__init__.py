@@ -1,1 +1,1 @@
-"""PromQL as written by others: understood, confined to a namespace, and printed anew in one unambiguous form."""
+"""Parse untrusted PromQL and restrict it to one namespace. `queries` is the entry point."""

@@ -1,7 +1,7 @@
-"""String literals and comments of PromQL: taken out before a query is parsed, and written again by ourselves.
+"""Replace PromQL string literals with placeholders before parsing, and quote them again afterwards.
 
-Strings are where parsers disagree: the one that we use reads some escapes differently from Prometheus, prints none, and
-compiles every regular expression, which may take seconds. So it never gets to see the strings.
+promql-parser handles some escapes differently from Prometheus, and it compiles every regular expression, which can
+take seconds. It therefore never sees the real strings.
 """
 
 import re
@@ -11,8 +11,7 @@ import msgspec
 
 TEXT_MAX: Final = 100_000
 TOKENS_MAX: Final = 300
-"""The parser takes time with the square of the length, and nobody writes such queries by hand; strings, which may name
-thousands of pods, are kept from it."""
+"""The token limit, because parse time is quadratic. A string counts as one token, whatever its length."""
 
 _PART: Final = re.compile(
     r"""(?P<blank>\s+|\#[^\n]*)
@@ -23,7 +22,7 @@ _PART: Final = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE: Final = re.compile(r"\\(?:x[0-9A-Fa-f]{2}|u[0-9A-Fa-f]{4}|U[0-9A-Fa-f]{8}|[0-7]{3}|.)", re.DOTALL)
-_PLAIN: Final = {
+_SIMPLE_ESCAPES: Final = {
     "a": "\a",
     "b": "\b",
     "f": "\f",
@@ -41,79 +40,83 @@ _SURROGATES: Final = range(0xD800, 0xE000)
 
 
 class PromqlError(ValueError):
-    """The query is not taken; the message says why and, where that is not plain, what to write instead."""
+    """A query is invalid or unsupported."""
 
 
 class Masked(msgspec.Struct, frozen=True):
-    """A query whose strings are numbers in quotes, and what those strings are."""
+    """A query with numbered placeholders, and the strings that they replace."""
 
     text: str
     strings: tuple[str, ...]
 
-    def string(self, found: str) -> str:
-        """What stands for a number. Raises PromqlError for what is no number of ours."""
-        digits = found.removeprefix("=")
-        if digits == found or not digits.isdigit() or int(digits) >= len(self.strings):
-            raise PromqlError(f"the string {found!r} is out of place")
+    def string(self, token: str) -> str:
+        """Return the string for a placeholder. Raises `PromqlError` if the placeholder is unknown."""
+        digits = token.removeprefix("=")
+        if digits == token or not digits.isdigit() or int(digits) >= len(self.strings):
+            raise PromqlError(f"unexpected string {token!r}")
         return self.strings[int(digits)]
 
 
 def mask(query: str) -> Masked:
-    """The query without its strings and comments. Raises PromqlError where it is no PromQL or far too long."""
+    """Replace strings with placeholders and drop comments. Raises `PromqlError` for bad strings or huge queries."""
     parts: list[str] = []
     strings: list[str] = []
     tokens = position = 0
     while position < len(query):
-        found = _PART.match(query, position)
-        if found is None:
-            raise PromqlError(f"the string that begins with {query[position : position + 20]!r} has no end")
-        position, kind, text = found.end(), found.lastgroup, found[0]
+        token = _PART.match(query, position)
+        if token is None:
+            raise PromqlError(f"unterminated string at {query[position : position + 20]!r}")
+        position, kind, text = token.end(), token.lastgroup, token[0]
         tokens += kind != "blank"
         if kind in ("quoted", "raw"):
-            # An equals sign: no name of a label can be taken for such a text.
+            # The "=" keeps a placeholder from being a valid label name.
             parts.append(f'"={len(strings)}"')
-            strings.append(_unescaped(text[1:-1], text[0]) if kind == "quoted" else text[1:-1])
+            strings.append(_unescape(text[1:-1], text[0]) if kind == "quoted" else text[1:-1])
         else:
             parts.append(" " if kind == "blank" else text)
     if tokens > TOKENS_MAX:
-        raise PromqlError(f"it consists of {tokens} names, numbers and signs, and {TOKENS_MAX} are the most")
+        raise PromqlError(f"query too long: {tokens} tokens, the limit is {TOKENS_MAX}")
     masked = "".join(parts)
     if len(masked) > TEXT_MAX:
-        raise PromqlError(f"it has {len(masked)} characters beside its strings, and {TEXT_MAX} are the most")
+        raise PromqlError(f"query too long: {len(masked)} characters outside strings, the limit is {TEXT_MAX}")
     return Masked(masked, tuple(strings))
 
 
 def needs_no_escape(text: str) -> bool:
-    """Whether it can stand in double quotes as it is; told at once of a text that names thousands of pods."""
+    """Return whether a string can be placed in double quotes unchanged."""
     return text.isprintable() and '"' not in text and "\\" not in text
 
 
 def quote_string(text: str) -> str:
-    """The text as a string literal that every PromQL parser reads as it is meant."""
+    """Format a PromQL string literal, escaping quotes, backslashes and control characters."""
     if needs_no_escape(text):
         return f'"{text}"'
-    written = "".join(
-        f"\\{one}" if one in '"\\' else one if one.isprintable() or ord(one) > _ASCII_MAX else f"\\x{ord(one):02x}"
-        for one in text
+    escaped = "".join(
+        f"\\{char}"
+        if char in '"\\'
+        else char
+        if char.isprintable() or ord(char) > _ASCII_MAX
+        else f"\\x{ord(char):02x}"
+        for char in text
     )
-    return f'"{written}"'
+    return f'"{escaped}"'
 
 
-def _unescaped(text: str, quote: str) -> str:
+def _unescape(text: str, quote: str) -> str:
     if "\\" not in text:
         return text
 
-    def plain(found: re.Match[str]) -> str:
-        escape = found[0][1:]
+    def replace_escape(token: re.Match[str]) -> str:
+        escape = token[0][1:]
         if len(escape) == 1:
             other_quote = escape in "'\"" and escape != quote
-            if escape not in _PLAIN or other_quote:
-                raise PromqlError(f"\\{escape} is no escape; a backslash of a regular expression is written twice")
-            return _PLAIN[escape]
+            if escape not in _SIMPLE_ESCAPES or other_quote:
+                raise PromqlError(f"invalid escape \\{escape}; double each backslash in a regular expression")
+            return _SIMPLE_ESCAPES[escape]
         code = int(escape, 8) if escape.isdigit() else int(escape[1:], 16)
         one_byte = escape[0] not in "uU"
         if code > _UNICODE_MAX or code in _SURROGATES or (one_byte and code > _ASCII_MAX):
-            raise PromqlError(f"\\{escape} stands for no character")
+            raise PromqlError(f"invalid character code \\{escape}")
         return chr(code)
 
-    return _ESCAPE.sub(plain, text)
+    return _ESCAPE.sub(replace_escape, text)

@@ -1,4 +1,4 @@
-"""Queries that are understood: confined to a namespace, and with the selectors by which their samples can be dated."""
+"""Parse PromQL queries and optionally restrict them to a namespace."""
 
 from typing import Final
 
@@ -6,22 +6,22 @@ import msgspec
 import promql_parser
 
 from controller.api.codec.errors import MESSAGE_CHARACTERS_MAX, printable
+from controller.api.parse_cache import cache_by_size
 from controller.api.promql.literals import Masked, PromqlError, mask
 from controller.api.promql.rendering import Renderer, Selector
-from controller.util.lru import Remembered
 
 NAMESPACE: Final = "namespace"
 QUERY_MAX: Final = 8_000
-"""The most characters that a query of an HPA may have."""
+"""The maximum length of a query in an HPA annotation, in characters."""
 
-_KEPT_BYTES_MAX: Final = 64 * 1024 * 1024
+_CACHE_BYTES: Final = 64 * 1024 * 1024
 
 
 class Query(msgspec.Struct, frozen=True):
-    """A query, printed anew.
+    """A normalized query.
 
-    `selectors` are all of its selectors, each of them once, in order; None where they do not tell how old its samples
-    are, since a subquery looks at another time.
+    `selectors` lists its distinct selectors, which are used to find the age of its samples. It is None if a subquery
+    has an `offset` or `@` modifier.
     """
 
     text: str
@@ -29,55 +29,51 @@ class Query(msgspec.Struct, frozen=True):
 
 
 def restrict_to_namespace(query: str, namespace: str) -> Query:
-    """The query with `namespace="…"` in every selector, beside the matchers that it has.
+    """Add a `namespace="…"` matcher to every selector, keeping the existing matchers.
 
-    What it computes afterwards cannot reach further: label_replace and the like change the labels of results, and all
-    of those come from series of the namespace.
+    Functions such as label_replace can relabel results but cannot read series from other namespaces.
 
     Raises:
-        PromqlError: the query cannot be understood, or is of a kind that is not taken.
+        PromqlError: The query is invalid, unsupported or too long.
     """
     if len(query) > QUERY_MAX:
-        raise PromqlError(f"it has {len(query)} characters, and {QUERY_MAX} are the most")
-    return _understood(query, namespace)
+        raise PromqlError(f"query too long: {len(query)} characters, the limit is {QUERY_MAX}")
+    return _normalize(query, namespace)
 
 
 def parse_query(query: str) -> Query:
-    """The query as it is. Raises PromqlError."""
-    return _understood(query, "")
+    """Parse a trusted query without restricting it. Raises `PromqlError` if it is invalid or unsupported."""
+    return _normalize(query, "")
 
 
-def _understood(query: str, namespace: str) -> Query:
-    found = _remembered(query, namespace)
-    if isinstance(found, str):
-        raise PromqlError(found)
-    return found
+def _normalize(query: str, namespace: str) -> Query:
+    result = _try_normalize(query, namespace)
+    if isinstance(result, str):
+        raise PromqlError(result)
+    return result
 
 
-def _tried(query: str, namespace: str) -> Query | str:
-    """The query, or why it is not taken: a value, since refusing one over and over would be too dear as well."""
+@cache_by_size(_CACHE_BYTES)
+def _try_normalize(query: str, namespace: str) -> Query | str:
+    """Return the query or an error message, so that failures are cached too."""
     try:
         masked = mask(query)
         renderer = Renderer(masked, ((NAMESPACE, namespace),) if namespace else ())
-        text = renderer.text(_parsed(masked))
+        text = renderer.text(_parse(masked))
     except PromqlError as error:
         return printable(" ".join(str(error).split()), MESSAGE_CHARACTERS_MAX)
     except (OverflowError, RecursionError, ValueError) as error:
-        return f"it cannot be printed: {error}"
+        return f"cannot normalize the query: {error}"
     except BaseException as error:
-        # A panic of the parser is no Exception, and reading what it has parsed may panic, too; nobody's query may end
-        # the program.
+        # A Rust panic in the parser derives from BaseException. A user's query must not stop the controller.
         if type(error).__name__ != "PanicException":
             raise
-        return "the parser gave up on it, as it does where a time before 1970 stands after @"
+        return "the PromQL parser failed; check for an @ timestamp before 1970"
     return Query(text, None if renderer.shifted else tuple(dict.fromkeys(renderer.selectors)))
 
 
-_remembered: Final = Remembered(_tried, copies=3, bytes_max=_KEPT_BYTES_MAX)
-
-
-def _parsed(masked: Masked) -> promql_parser.Expr:
+def _parse(masked: Masked) -> promql_parser.Expr:
     try:
         return promql_parser.parse(masked.text)
     except ValueError as error:
-        raise PromqlError(f"it is no PromQL that is understood: {error}") from error
+        raise PromqlError(f"invalid PromQL: {error}") from error

@@ -1,7 +1,7 @@
-"""A parsed query as text: fully parenthesized, every string quoted by us, matchers added to every selector.
+"""Render a PromQL syntax tree, adding enforced matchers to every selector.
 
-This is what separates tenants. Whatever the parser has understood, the text says that and nothing else, and one place
-writes all selectors.
+This module enforces tenant isolation. The output is fully parenthesized and quoted again, so Prometheus cannot
+interpret it differently from the local parser.
 """
 
 import math
@@ -16,7 +16,7 @@ import promql_parser as parsed
 from controller.api.promql.literals import Masked, PromqlError, quote_string
 
 Forced = tuple[tuple[str, str], ...]
-"""Labels and the values that they must have."""
+"""The (label, value) matchers to add to every selector."""
 
 _LABEL: Final = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 _METRIC: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
@@ -28,18 +28,18 @@ _MILLISECOND: Final = timedelta(milliseconds=1)
 
 
 class Selector(msgspec.Struct, frozen=True):
-    """An instant selector; `ranged`: it looks back, as a range selector, here without its range, or in a subquery."""
+    """A selector without its range. `ranged` is set if it had a range or is inside a subquery."""
 
     text: str
     ranged: bool
 
 
 class Renderer:
-    """Prints the nodes of one query.
+    """The renderer for one query.
 
     Attributes:
-        selectors: those that were printed, in their order.
-        shifted: whether a subquery looks at another time, so that its selectors alone do not tell when.
+        selectors: The selectors rendered so far.
+        shifted: Whether any subquery has an `offset` or `@` modifier.
     """
 
     def __init__(self, masked: Masked, forced: Forced) -> None:
@@ -50,145 +50,145 @@ class Renderer:
         self._subqueries = 0
 
     def text(self, node: parsed.Expr) -> str:  # noqa: PLR0911 - one case for each kind of node
-        """The node as PromQL. Raises PromqlError for what is not taken."""
+        """Render a node. Raises `PromqlError` for unsupported syntax."""
         match node:
             case parsed.NumberLiteral():
-                return _number(node.val)
+                return _render_number(node.val)
             case parsed.StringLiteral():
                 return quote_string(self._masked.string(node.val))
             case parsed.VectorSelector():
-                return self._selector(node)
+                return self._render_selector(node)
             case parsed.MatrixSelector():
-                return self._matrix(node)
+                return self._render_matrix(node)
             case parsed.SubqueryExpr():
-                return self._subquery(node)
+                return self._render_subquery(node)
             case parsed.ParenExpr():
                 return self.text(node.expr)
             case parsed.UnaryExpr():
                 return f"(-{self.text(node.expr)})"
             case parsed.BinaryExpr():
-                return self._binary(node)
+                return self._render_binary(node)
             case parsed.AggregateExpr():
-                return self._aggregate(node)
+                return self._render_aggregate(node)
             case parsed.Call():
-                return self._call(node)
+                return self._render_call(node)
             case _:
-                raise PromqlError(f"a {type(node).__name__} is not known")
+                raise PromqlError(f"unsupported expression type {type(node).__name__}")
 
-    def _selector(self, node: parsed.VectorSelector) -> str:
-        name, matchers = self._named(node)
-        found = f"{name}{{{','.join((*matchers, *self._forced))}}}{_when(node.at, node.offset)}"
-        self.selectors.append(Selector(found, ranged=self._subqueries > 0))
-        return found
+    def _render_selector(self, node: parsed.VectorSelector) -> str:
+        name, matchers = self._render_name_and_matchers(node)
+        value = f"{name}{{{','.join((*matchers, *self._forced))}}}{_render_time_modifiers(node.at, node.offset)}"
+        self.selectors.append(Selector(value, ranged=self._subqueries > 0))
+        return value
 
-    def _matrix(self, node: parsed.MatrixSelector) -> str:
+    def _render_matrix(self, node: parsed.MatrixSelector) -> str:
         vector = node.vector_selector
-        name, matchers = self._named(vector)
-        when = _when(vector.at, vector.offset)
-        found = f"{name}{{{','.join((*matchers, *self._forced))}}}"
-        self.selectors.append(Selector(f"{found}{when}", ranged=True))
-        return f"{found}[{_duration(node.range)}]{when}"
+        name, matchers = self._render_name_and_matchers(vector)
+        modifiers = _render_time_modifiers(vector.at, vector.offset)
+        value = f"{name}{{{','.join((*matchers, *self._forced))}}}"
+        self.selectors.append(Selector(f"{value}{modifiers}", ranged=True))
+        return f"{value}[{_render_duration(node.range)}]{modifiers}"
 
-    def _named(self, node: parsed.VectorSelector) -> tuple[str, tuple[str, ...]]:
+    def _render_name_and_matchers(self, node: parsed.VectorSelector) -> tuple[str, tuple[str, ...]]:
         if node.matchers.or_matchers:
             raise PromqlError("`or` between matchers is not PromQL")
         if node.name is not None and not _METRIC.fullmatch(node.name):
-            raise PromqlError(f"{node.name!r} is no name of a metric")
-        return node.name or "", tuple(map(self._matcher, node.matchers.matchers))
+            raise PromqlError(f"invalid metric name {node.name!r}")
+        return node.name or "", tuple(map(self._render_matcher, node.matchers.matchers))
 
-    def _matcher(self, matcher: parsed.Matcher) -> str:
+    def _render_matcher(self, matcher: parsed.Matcher) -> str:
         if not _LABEL.fullmatch(matcher.name):
-            raise PromqlError("names of labels in quotes are not taken")
-        return f"{matcher.name}{_MATCH[_member(matcher.op)]}{quote_string(self._masked.string(matcher.value))}"
+            raise PromqlError("quoted label names are not supported")
+        return f"{matcher.name}{_MATCH[_enum_name(matcher.op)]}{quote_string(self._masked.string(matcher.value))}"
 
-    def _subquery(self, node: parsed.SubqueryExpr) -> str:
+    def _render_subquery(self, node: parsed.SubqueryExpr) -> str:
         if node.range is None:
-            raise PromqlError("a subquery without a range")
-        step = "" if node.step is None else _duration(node.step)
-        when = _when(node.at, node.offset)
-        self.shifted |= bool(when)
+            raise PromqlError("a subquery needs a range")
+        step = "" if node.step is None else _render_duration(node.step)
+        modifiers = _render_time_modifiers(node.at, node.offset)
+        self.shifted |= bool(modifiers)
         self._subqueries += 1
         inner = self.text(node.expr)
         self._subqueries -= 1
-        return f"({inner})[{_duration(node.range)}:{step}]{when}"
+        return f"({inner})[{_render_duration(node.range)}:{step}]{modifiers}"
 
-    def _binary(self, node: parsed.BinaryExpr) -> str:
+    def _render_binary(self, node: parsed.BinaryExpr) -> str:
         left, right = self.text(node.lhs), self.text(node.rhs)
-        return f"({' '.join((left, _operator(node.op), *_matching(node.modifier), right))})"
+        return f"({' '.join((left, _render_operator(node.op), *_render_matching(node.modifier), right))})"
 
-    def _aggregate(self, node: parsed.AggregateExpr) -> str:
+    def _render_aggregate(self, node: parsed.AggregateExpr) -> str:
         grouping = ""
         if node.modifier is not None:
             word = "by" if node.modifier.type == parsed.AggModifierType.By else "without"
-            grouping = f" {word} {_labels(node.modifier.labels)} "
+            grouping = f" {word} {_render_labels(node.modifier.labels)} "
         parameter = "" if node.param is None else f"{self.text(node.param)}, "
-        return f"{_operator(node.op)}{grouping}({parameter}{self.text(node.expr)})"
+        return f"{_render_operator(node.op)}{grouping}({parameter}{self.text(node.expr)})"
 
-    def _call(self, node: parsed.Call) -> str:
+    def _render_call(self, node: parsed.Call) -> str:
         function = node.func
         if function.experimental:
-            # One of them, info(), reads series that no selector of the query names.
-            raise PromqlError(f"the function {function.name} is an experimental one; those are not taken")
-        return f"{_operator(function.name)}({', '.join(map(self.text, node.args))})"
+            # For example, info() reads series that no selector names, which would bypass the namespace matcher.
+            raise PromqlError(f"the experimental function {function.name} is not supported")
+        return f"{_render_operator(function.name)}({', '.join(map(self.text, node.args))})"
 
 
-def _member(found: object) -> str:
-    """The name of an enumeration's member; the parser's enumerations cannot be hashed."""
-    return str(found).rpartition(".")[2]
+def _enum_name(value: object) -> str:
+    """Return an enum member's name, because the parser's enums are not hashable."""
+    return str(value).rpartition(".")[2]
 
 
-def _operator(found: object) -> str:
-    text = str(found)
+def _render_operator(value: object) -> str:
+    text = str(value)
     if not _OPERATOR.fullmatch(text):
-        raise PromqlError(f"{text!r} is no operator or function")
+        raise PromqlError(f"invalid operator or function {text!r}")
     return text
 
 
-def _labels(names: list[str]) -> str:
+def _render_labels(names: list[str]) -> str:
     for name in names:
         if not _LABEL.fullmatch(name):
-            raise PromqlError("names of labels in quotes are not taken")
+            raise PromqlError("quoted label names are not supported")
     return f"({', '.join(names)})"
 
 
-def _matching(modifier: parsed.BinModifier | None) -> Iterator[str]:
+def _render_matching(modifier: parsed.BinModifier | None) -> Iterator[str]:
     if modifier is None:
         return
     if modifier.fill_values.lhs is not None or modifier.fill_values.rhs is not None:
-        raise PromqlError("fill is an experimental modifier; those are not taken")
+        raise PromqlError("the experimental fill modifier is not supported")
     if modifier.return_bool:
         yield "bool"
     if modifier.matching is not None:
         on = modifier.matching.type == parsed.LabelModifierType.Include
-        yield f"{'on' if on else 'ignoring'} {_labels(modifier.matching.labels)}"
-    side = _SIDES.get(_member(modifier.card))
+        yield f"{'on' if on else 'ignoring'} {_render_labels(modifier.matching.labels)}"
+    side = _SIDES.get(_enum_name(modifier.card))
     if side is not None:
-        yield f"{side} {_labels(modifier.group_labels or [])}"
+        yield f"{side} {_render_labels(modifier.group_labels or [])}"
 
 
-def _when(at: parsed.AtModifier | None, offset: timedelta | None) -> str:
+def _render_time_modifiers(at: parsed.AtModifier | None, offset: timedelta | None) -> str:
     text = ""
     if at is not None:
         text = " @ start()" if at.type == parsed.AtModifierType.Start else " @ end()"
         if at.type == parsed.AtModifierType.At:
             if at.at is None:
-                raise PromqlError("the time after @ cannot be read")
+                raise PromqlError("invalid timestamp after @")
             text = f" @ {at.at.timestamp():.3f}"
-    return text if offset is None else f"{text} offset {_duration(offset)}"
+    return text if offset is None else f"{text} offset {_render_duration(offset)}"
 
 
-def _duration(found: timedelta) -> str:
-    milliseconds = found // _MILLISECOND
+def _render_duration(value: timedelta) -> str:
+    milliseconds = value // _MILLISECOND
     seconds, rest = divmod(abs(milliseconds), 1000)
     sign = "-" if milliseconds < 0 else ""
     return f"{sign}{abs(milliseconds)}ms" if rest else f"{sign}{seconds}s"
 
 
-def _number(value: float) -> str:
+def _render_number(value: float) -> str:
     if math.isnan(value):
         return "NaN"
     if math.isinf(value):
         return "Inf" if value > 0 else "(-Inf)"
-    # Not by way of an int, which has no -0.
+    # Converting to int would lose -0.
     text = f"{value:.0f}" if value.is_integer() and abs(value) < _EXACT_MAX else repr(value)
     return f"({text})" if text.startswith("-") else text

@@ -1,7 +1,6 @@
-"""Let Kubernetes' own code and ours decide in worlds that nobody has seen, and judge manifests that nobody has written.
+"""Compare this project with upstream Go code on random recordings, manifests and prometheus-adapter rules.
 
-Let Go read what rules of prometheus-adapter are written in, too. It exits 1 where they differ, and keeps what does:
-recordings for `hpa-controller replay`, manifests for its `lint`, texts of rules.
+Exit with status 1 and save the inputs if any result differs.
 """
 
 from __future__ import annotations
@@ -19,10 +18,17 @@ from typing import TYPE_CHECKING
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.lines import find
 from controller.util.flags import count
-from tests.conformance.reference.manifests import known_manifests, manifest
-from tests.conformance.reference.program import ReferenceFailedError, admitted, decided, read, recorded, unlike
-from tests.conformance.reference.rule_texts import rule_text, unlike_rule
-from tests.conformance.reference.worlds import world
+from tests.conformance.reference.manifests import generate_manifest, load_manifests
+from tests.conformance.reference.program import (
+    ReferenceFailedError,
+    diff_admission,
+    load_recordings,
+    run_admission,
+    run_controller,
+    run_rules,
+)
+from tests.conformance.reference.rule_texts import diff_rule, generate_rule
+from tests.conformance.reference.worlds import generate_world
 from tests.support.cluster.programs import ProgramError
 
 if TYPE_CHECKING:
@@ -34,23 +40,20 @@ if TYPE_CHECKING:
 def main() -> int:
     """Run the command line."""
     parser = argparse.ArgumentParser(prog="python -m tests.conformance.reference", description=__doc__)
-    parser.add_argument("--worlds", type=count, default=10_000, metavar="N", help="how many, or 0 (default: 10000)")
-    parser.add_argument("--manifests", type=count, default=10_000, metavar="N", help="how many, or 0 (default: 10000)")
+    for flag, inputs in (("--worlds", "recordings"), ("--manifests", "manifests"), ("--rules", "adapter rules")):
+        parser.add_argument(flag, type=count, default=10_000, metavar="N", help=f"number of {inputs} (default: 10000)")
+    parser.add_argument("--seed", type=int, help="random seed (default: chosen and printed)")
     parser.add_argument(
-        "--rules", type=count, default=10_000, metavar="N", help="texts of rules, or 0 (default: 10000)"
-    )
-    parser.add_argument("--seed", type=int, help="of all (default: another one each time, which is told)")
-    parser.add_argument(
-        "--keep", type=Path, default=Path("differing"), metavar="FOLDER", help="where what differs is kept"
+        "--keep", type=Path, default=Path("differing"), metavar="DIR", help="directory for differing inputs"
     )
     options = parser.parse_args()
-    seed = random.randrange(10**6) if options.seed is None else options.seed  # noqa: S311  # nothing secret
-    _say(f"{options.worlds} worlds, {options.manifests} manifests and {options.rules} texts of rules of seed {seed}")
+    seed = random.randrange(10**6) if options.seed is None else options.seed  # noqa: S311
+    _print(f"seed {seed}: {options.worlds} recordings, {options.manifests} manifests, {options.rules} rules")
     try:
         differing = (
-            _decide(options.worlds, seed, options.keep)
-            + _admit(options.manifests, seed, options.keep)
-            + _read(options.rules, seed, options.keep)
+            _check_decisions(options.worlds, seed, options.keep)
+            + _check_admission(options.manifests, seed, options.keep)
+            + _check_rules(options.rules, seed, options.keep)
         )
     except (ProgramError, ReferenceFailedError) as error:
         sys.stderr.write(f"{error}\n")
@@ -58,76 +61,82 @@ def main() -> int:
     return 1 if differing else 0
 
 
-def _decide(asked: int, seed: int, keep: Path) -> int:
-    if not asked:
+def _check_decisions(total: int, seed: int, keep: Path) -> int:
+    if not total:
         return 0
-    known = recorded()
+    known = load_recordings()
     compared = differing = 0
-    with tempfile.TemporaryDirectory() as folder:
-        for path in find([decided((world(known, seed, number) for number in range(asked)), Path(folder))]):
+    with tempfile.TemporaryDirectory() as directory:
+        for path in find(
+            [run_controller((generate_world(known, seed, number) for number in range(total)), Path(directory))]
+        ):
             try:
                 result = check_file(path)
                 compared += result.compared
                 found = result.lines
-            except Exception as error:  # noqa: BLE001  # whatever it is, the world is what shows it
+            except Exception as error:  # noqa: BLE001  # Save the input that caused the crash.
                 found = [f"  {error!r}"]
             if found:
                 differing += 1
                 keep.mkdir(parents=True, exist_ok=True)
-                _say("\n".join([f"differs: {shutil.copy(path, keep)}", *found]))
-    _say(f"{compared} syncs compared, {differing} of {asked} worlds differ")
+                _print("\n".join([f"differs: {shutil.copy(path, keep)}", *found]))
+    _print(f"{compared} syncs compared, {differing} of {total} recordings differ")
     return differing
 
 
-def _admit(asked: int, seed: int, keep: Path) -> int:
-    if not asked:
+def _check_admission(total: int, seed: int, keep: Path) -> int:
+    if not total:
         return 0
-    known = known_manifests()
-    made = [manifest(known, seed, number) for number in range(asked)]
-    with tempfile.TemporaryDirectory() as folder:
-        outcomes, differing = _compared(made, admitted(made, Path(folder)), unlike, keep / f"manifest-{seed}")
-    _say(
-        f"{outcomes['refused']} manifests refused, {outcomes['errors']} with errors, {outcomes['stored']} stored; "
+    known = load_manifests()
+    generated = [generate_manifest(known, seed, number) for number in range(total)]
+    with tempfile.TemporaryDirectory() as directory:
+        outcomes, differing = _compare(
+            generated, run_admission(generated, Path(directory)), diff_admission, keep / f"manifest-{seed}"
+        )
+    _print(
+        f"{outcomes['refused']} manifests undecodable, {outcomes['errors']} invalid, {outcomes['stored']} stored; "
         f"{differing} differ"
     )
     return differing
 
 
-def _read(asked: int, seed: int, keep: Path) -> int:
-    if not asked:
+def _check_rules(total: int, seed: int, keep: Path) -> int:
+    if not total:
         return 0
-    made = [rule_text(seed, number) for number in range(asked)]
-    with tempfile.TemporaryDirectory() as folder:
-        outcomes, differing = _compared(made, read(made, Path(folder)), unlike_rule, keep / f"rule-{seed}")
-    _say(
-        f"{outcomes['refused']} texts of rules refused, {outcomes['failed']} failed, {outcomes['named']} named, "
-        f"{outcomes['filled']} filled; {differing} differ"
+    generated = [generate_rule(seed, number) for number in range(total)]
+    with tempfile.TemporaryDirectory() as directory:
+        outcomes, differing = _compare(
+            generated, run_rules(generated, Path(directory)), diff_rule, keep / f"rule-{seed}"
+        )
+    _print(
+        f"{outcomes['refused']} rules unparsable, {outcomes['failed']} failed, {outcomes['named']} matched, "
+        f"{outcomes['filled']} rendered; {differing} differ"
     )
     return differing
 
 
-def _compared(
-    made: list[Json], answers: Iterator[Json], unlike: Callable[[Json, Json], str | None], keep: Path
+def _compare(
+    generated: list[Json], responses: Iterator[Json], diff: Callable[[Json, Json], str | None], keep: Path
 ) -> tuple[Counter[str], int]:
-    """How often the original came to what, and how often we do otherwise; that is kept, its number behind `keep`."""
+    """Count upstream's result types and the differences. Save each differing input under the prefix `keep`."""
     outcomes: Counter[str] = Counter()
     differing = 0
-    for number, (one, theirs) in enumerate(zip(made, answers, strict=True)):
-        outcomes.update(theirs.keys())
+    for number, (item, upstream) in enumerate(zip(generated, responses, strict=True)):
+        outcomes.update(upstream.keys())
         try:
-            difference = unlike(one, theirs)
-        except Exception as error:  # noqa: BLE001  # whatever it is, what was asked is what shows it
+            difference = diff(item, upstream)
+        except Exception as error:  # noqa: BLE001  # Save the input that caused the crash.
             difference = repr(error)
         if difference:
             differing += 1
             keep.parent.mkdir(parents=True, exist_ok=True)
-            kept = keep.with_name(f"{keep.name}-{number}.json")
-            kept.write_text(json.dumps(one, indent=2) + "\n")
-            _say(f"differs: {kept}\n  {difference}")
+            saved = keep.with_name(f"{keep.name}-{number}.json")
+            saved.write_text(json.dumps(item, indent=2) + "\n")
+            _print(f"differs: {saved}\n  {difference}")
     return outcomes, differing
 
 
-def _say(text: str) -> None:
+def _print(text: str) -> None:
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 

@@ -1,4 +1,4 @@
-"""Manifests that nobody has written, right and wrong ones, bred from those in tests/data."""
+"""Generate valid and invalid manifests by mutating the manifests in tests/data."""
 
 from __future__ import annotations
 
@@ -39,27 +39,24 @@ _OPERATORS: Final = ["In", "NotIn", "Exists", "DoesNotExist", "in", ""]
 _ANNOTATIONS: Final = ["", "null", "{}", "[]", "[{}]", "[1]", "x"]
 
 
-def known_manifests() -> list[Json]:
-    """Those in tests/data."""
+def load_manifests() -> list[Json]:
+    """Load the seed manifests."""
     return [json.loads(line)["manifest"] for line in (FOLDER.parent / "manifests.jsonl").read_text().splitlines()]
 
 
-def manifest(known: Sequence[Json], seed: int, number: int) -> Json:
-    """A manifest in one or several places unlike a known one, the same for the same seed and number.
-
-    A third of them are in autoscaling/v1, most of these with annotations.
-    """
-    dice = random.Random(f"{seed} {number}")  # noqa: S311  # nothing secret
-    made = copy.deepcopy(dice.choice(known))
-    if dice.random() < 0.35:
-        _annotate(made, dice.choice(known), dice)
-    for _ in range(dice.choice([1, 1, 1, 1, 2, 2, 3, 5])):
-        _spoil(made, known, dice)
-    return made
+def generate_manifest(known: Sequence[Json], seed: int, number: int) -> Json:
+    """Mutate a seed manifest deterministically. About a third are converted to autoscaling/v1."""
+    rng = random.Random(f"{seed} {number}")  # noqa: S311
+    generated = copy.deepcopy(rng.choice(known))
+    if rng.random() < 0.35:
+        _annotate(generated, rng.choice(known), rng)
+    for _ in range(rng.choice([1, 1, 1, 1, 2, 2, 3, 5])):
+        _mutate(generated, known, rng)
+    return generated
 
 
 def _paths(tree: Any, path: Path = ()) -> Iterator[Path]:
-    """Where something is, the root itself left out."""
+    """Yield the path of every node below the root."""
     children: Any = tree.items() if isinstance(tree, dict) else enumerate(tree) if isinstance(tree, list) else ()
     for key, child in children:
         yield (*path, key)
@@ -72,98 +69,101 @@ def _at(tree: Any, path: Path) -> Any:
     return tree
 
 
-def _spoil(tree: Json, known: Sequence[Json], dice: random.Random) -> None:
-    """Take something away, put something else in its place or beside it, or repeat it."""
+def _mutate(tree: Json, known: Sequence[Json], rng: random.Random) -> None:
+    """Delete, add, duplicate or replace one node."""
     paths = list(_paths(tree))
-    path = dice.choice([one for one in paths if one[0] == "spec"] or paths if dice.random() < 0.7 else paths)
+    path = rng.choice([item for item in paths if item[0] == "spec"] or paths if rng.random() < 0.7 else paths)
     parent: Any = _at(tree, path[:-1])
     key: Any = path[-1]
-    drawn = dice.random()
+    drawn = rng.random()
     if drawn < 0.2:
         del parent[key]
     elif drawn < 0.3 and isinstance(parent, dict):
-        parent[dice.choice(_FIELDS)] = _anything(dice)
+        parent[rng.choice(_FIELDS)] = _draw_any(rng)
     elif drawn < 0.35 and isinstance(parent, list):
         parent.append(copy.deepcopy(parent[key]))
     elif drawn < 0.45:
-        other = dice.choice(known)
-        alike = [one for one in _paths(other) if one[-1] == path[-1]]
-        parent[key] = copy.deepcopy(_at(other, dice.choice(alike))) if alike else _anything(dice)
+        other = rng.choice(known)
+        alike = [item for item in _paths(other) if item[-1] == path[-1]]
+        parent[key] = copy.deepcopy(_at(other, rng.choice(alike))) if alike else _draw_any(rng)
     elif key == "metric" and isinstance(parent[key], dict):
-        parent[key]["selector"] = _selector(dice)
+        parent[key]["selector"] = _selector(rng)
     else:
-        parent[key] = _like(parent[key], dice)
+        parent[key] = _draw_similar(parent[key], rng)
 
 
-def _anything(dice: random.Random) -> Any:
+def _draw_any(rng: random.Random) -> Any:
     kinds: list[list[Any]] = [_NUMBERS, _NAMES, _QUANTITIES, _OTHERS]
-    return copy.deepcopy(dice.choice(dice.choice(kinds)))
+    return copy.deepcopy(rng.choice(rng.choice(kinds)))
 
 
-def _like(value: Any, dice: random.Random) -> Any:
-    """Mostly something of the same type, so that it can be decoded."""
-    if dice.random() < 0.15:
-        return _anything(dice)
+def _draw_similar(value: Any, rng: random.Random) -> Any:
+    """Draw a replacement, usually of the same type so that the manifest still decodes."""
+    if rng.random() < 0.15:
+        return _draw_any(rng)
     if isinstance(value, bool | list | dict) or value is None:
-        return copy.deepcopy(dice.choice(_OTHERS))
+        return copy.deepcopy(rng.choice(_OTHERS))
     if isinstance(value, int | float):
-        return dice.choice(_NUMBERS)
-    return dice.choice(dice.choice([_NAMES, _QUANTITIES]))
+        return rng.choice(_NUMBERS)
+    return rng.choice(rng.choice([_NAMES, _QUANTITIES]))
 
 
-def _selector(dice: random.Random) -> Json:
+def _selector(rng: random.Random) -> Json:
     keys, values = ["app", "x/y", "-bad", "a b", ""], ["web", "", "bad value", "-x", "x" * 64]
     drawn: Json = {}
-    if dice.random() < 0.5:
-        drawn["matchLabels"] = {dice.choice(keys): dice.choice(values)}
-    if dice.random() < 0.7:
-        expression: Json = {"key": dice.choice(keys), "operator": dice.choice(_OPERATORS)}
-        if dice.random() < 0.7:
-            expression["values"] = dice.sample(values, dice.randint(0, 2))
+    if rng.random() < 0.5:
+        drawn["matchLabels"] = {rng.choice(keys): rng.choice(values)}
+    if rng.random() < 0.7:
+        expression: Json = {"key": rng.choice(keys), "operator": rng.choice(_OPERATORS)}
+        if rng.random() < 0.7:
+            expression["values"] = rng.sample(values, rng.randint(0, 2))
         drawn["matchExpressions"] = [expression]
     return drawn
 
 
-def _annotate(made: Json, other: Json, dice: random.Random) -> None:
-    """Make it one of autoscaling/v1, with what another one says in annotations, now and then spoilt."""
-    made["apiVersion"] = "autoscaling/v1"
-    made["spec"].pop("metrics", None)
-    made["spec"].pop("behavior", None)
-    annotations = made["metadata"].setdefault("annotations", {})
-    said: Json = {"metrics": [_as_in_v1(one) for one in other["spec"].get("metrics", ())]}
-    said["behavior"] = other["spec"].get("behavior", {"scaleUp": {}})
-    for _ in range(dice.choice([0, 0, 1, 2])):
-        _spoil(said, [other], dice)
+def _annotate(generated: Json, other: Json, rng: random.Random) -> None:
+    """Convert to autoscaling/v1, with the metrics and behavior of `other` in possibly mutated annotations."""
+    generated["apiVersion"] = "autoscaling/v1"
+    generated["spec"].pop("metrics", None)
+    generated["spec"].pop("behavior", None)
+    annotations = generated["metadata"].setdefault("annotations", {})
+    values: Json = {"metrics": [_convert_to_v1(item) for item in other["spec"].get("metrics", ())]}
+    values["behavior"] = other["spec"].get("behavior", {"scaleUp": {}})
+    for _ in range(rng.choice([0, 0, 1, 2])):
+        _mutate(values, [other], rng)
     for name, field in ((METRICS_ANNOTATION, "metrics"), (BEHAVIOR_ANNOTATION, "behavior")):
-        if dice.random() < 0.7:
-            text = json.dumps(_capitalised(said.get(field), dice) if field == "behavior" else said.get(field))
-            annotations[name] = dice.choice(_ANNOTATIONS) if dice.random() < 0.1 else text
+        if rng.random() < 0.7:
+            text = json.dumps(_capitalize_keys(values.get(field), rng) if field == "behavior" else values.get(field))
+            annotations[name] = rng.choice(_ANNOTATIONS) if rng.random() < 0.1 else text
 
 
-def _capitalised(tree: Any, dice: random.Random) -> Any:
-    """The same with some fields in capitals, as Go writes and reads them."""
+def _capitalize_keys(tree: Any, rng: random.Random) -> Any:
+    """Capitalize random keys, which Go's JSON decoder accepts."""
     if isinstance(tree, list):
-        return [_capitalised(one, dice) for one in tree]
+        return [_capitalize_keys(item, rng) for item in tree]
     if not isinstance(tree, dict):
         return tree
     return {
-        key[:1].upper() + key[1:] if dice.random() < 0.5 else key: _capitalised(one, dice) for key, one in tree.items()
+        key[:1].upper() + key[1:] if rng.random() < 0.5 else key: _capitalize_keys(item, rng)
+        for key, item in tree.items()
     }
 
 
-def _as_in_v1(metric: Json) -> Json:
-    """A metric as the annotation has it (§22.1)."""
-    [(source, described)] = [(key, one) for key, one in metric.items() if key != "type"]
+def _convert_to_v1(metric: Json) -> Json:
+    """Convert a v2 MetricSpec to its form in the v1 annotation."""
+    [(source, described)] = [(key, item) for key, item in metric.items() if key != "type"]
     target, named = described.get("target", {}), described.get("metric", {})
-    made = {key: one for key, one in described.items() if key in ("name", "container")}
+    generated = {key: item for key, item in described.items() if key in ("name", "container")}
     if named:
-        made["metricName"] = named.get("name")
+        generated["metricName"] = named.get("name")
         if "selector" in named:
-            made["metricSelector" if source == "external" else "selector"] = named["selector"]
+            generated["metricSelector" if source == "external" else "selector"] = named["selector"]
     if source == "object":
-        made["target"] = described.get("describedObject")
-        made |= {
-            to: target[one] for one, to in (("value", "targetValue"), ("averageValue", "averageValue")) if one in target
+        generated["target"] = described.get("describedObject")
+        generated |= {
+            to: target[item]
+            for item, to in (("value", "targetValue"), ("averageValue", "averageValue"))
+            if item in target
         }
     else:
         fields = {
@@ -171,5 +171,5 @@ def _as_in_v1(metric: Json) -> Json:
             "averageValue": "targetAverageValue",
             "averageUtilization": "targetAverageUtilization",
         }
-        made |= {to: target[one] for one, to in fields.items() if one in target}
-    return {"type": metric.get("type"), source: made}
+        generated |= {to: target[item] for item, to in fields.items() if item in target}
+    return {"type": metric.get("type"), source: generated}

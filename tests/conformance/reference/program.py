@@ -1,4 +1,7 @@
-"""The original's code on recordings, manifests and texts of rules: what it makes of them, and whether we do too."""
+"""Run the hpa-reference binary, which wraps upstream's Go code.
+
+The `run_*` functions raise `ProgramError` if the binary is not built, and `ReferenceFailedError` if it fails.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from controller.analysis.lint.admission import Admission, admit
 from controller.analysis.lint.load import Document, parse_documents
 from controller.analysis.lint.tree import format_path
 from controller.analysis.recording.lines import read_lines
-from controller.api.spec import Gates
+from controller.api.gates import resolve_gates
 from tests.support.cluster.programs import find_program
 from tests.unit.analysis.lint.manifests import without_empty
 from tests.unit.analysis.recording.recorded import paths
@@ -27,86 +30,76 @@ _NO_STATUS: Final = {"desiredReplicas": 0, "currentMetrics": None}
 
 
 class ReferenceFailedError(Exception):
-    """The program failed; the message has what it said."""
+    """The reference binary failed. The message includes its output."""
 
 
-def recorded() -> list[list[Json]]:
-    """The lines of all recordings in tests/data."""
-    return [lines_of(path) for path in paths()]
+def load_recordings() -> list[list[Json]]:
+    """Load the recordings of all Kubernetes versions in tests/data."""
+    return [load_lines(path) for path in paths()]
 
 
-def lines_of(path: Path) -> list[Json]:
-    """A recording: its header, and its ticks."""
+def load_lines(path: Path) -> list[Json]:
+    """Load a recording's header and ticks as JSON."""
     return [json.loads(line) for _, line in read_lines(path)]
 
 
-def decided(worlds: Iterable[Sequence[Json]], folder: Path) -> Path:
-    """A folder, made within another one, with a recording of each world by its name: what the original decides.
-
-    Raises ProgramError when the program is not built, ReferenceFailedError when it fails.
-    """
-    given, recordings = folder / "worlds", folder / "recordings"
-    given.mkdir()
+def run_controller(worlds: Iterable[Sequence[Json]], directory: Path) -> Path:
+    """Run upstream's controller on recordings without outcomes, and return the directory of completed recordings."""
+    source, recordings = directory / "worlds", directory / "recordings"
+    source.mkdir()
     recordings.mkdir()
     for lines in worlds:
-        (given / f"{lines[0]['name']}.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
-    _run("TestDecisions", f"-worlds={given}", f"-recordings={recordings}")
+        (source / f"{lines[0]['name']}.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
+    _run("TestDecisions", f"-worlds={source}", f"-recordings={recordings}")
     return recordings
 
 
-def admitted(manifests: Iterable[Json], folder: Path) -> Iterator[Json]:
-    """What the API server makes of manifests, one after the other: `refused`, `errors` or the `stored` object.
-
-    Raises ProgramError when the program is not built, ReferenceFailedError when it fails.
-    """
-    return _answers("TestAdmission", "manifests", manifests, "admissions", folder)
+def run_admission(manifests: Iterable[Json], directory: Path) -> Iterator[Json]:
+    """Yield the API server's result for each manifest: `refused`, `errors` or `stored`."""
+    return _run_lines("TestAdmission", "manifests", manifests, "admissions", directory)
 
 
-def read(rule_texts: Iterable[Json], folder: Path) -> Iterator[Json]:
-    """What Go makes of texts of rules, one after the other (`rule_texts.rule_text`).
-
-    Of an expression: `refused`, or what it has `named`; of a template: `refused`, `failed` or `filled`.
-
-    Raises ProgramError when the program is not built, ReferenceFailedError when it fails.
-    """
-    return _answers("TestRules", "rule-texts", rule_texts, "rule-says", folder)
+def run_rules(rule_texts: Iterable[Json], directory: Path) -> Iterator[Json]:
+    """Yield Go's result for each regex (`refused`, `named`) or template (`refused`, `failed`, `filled`)."""
+    return _run_lines("TestRules", "rule-texts", rule_texts, "rule-results", directory)
 
 
-def unlike(manifest: Json, theirs: Json) -> str | None:
-    """How we see a manifest otherwise than the API server does; None where both say the same of it.
-
-    Of what cannot be decoded no more is compared than that: texts are our own.
-    """
+def diff_admission(manifest: Json, upstream: Json) -> str | None:
+    """Describe how lint's result differs from the API server's, ignoring messages. Return None if they agree."""
     (document,) = parse_documents("manifest", json.dumps(manifest).encode())
-    ours = admit(document, Gates()) if isinstance(document, Document) else document
-    if not isinstance(ours, Admission):
-        return None if "refused" in theirs else f"we refuse it, {ours}"
-    if "refused" in theirs:
-        return f"it is refused, {theirs['refused']}"
-    found = sorted([format_path(problem.path), problem.kind] for problem in ours.errors)
-    if found != sorted(theirs.get("errors", [])):
-        return f"we find {found}, the API server {theirs.get('errors')}"
+    local = admit(document, resolve_gates()) if isinstance(document, Document) else document
+    if not isinstance(local, Admission):
+        return None if "refused" in upstream else f"only lint fails to decode: {local}"
+    if "refused" in upstream:
+        return f"only upstream fails to decode: {upstream['refused']}"
+    found = sorted([format_path(problem.path), problem.kind] for problem in local.errors)
+    if found != sorted(upstream.get("errors", [])):
+        return f"errors differ: lint {found}, upstream {upstream.get('errors')}"
     if found:
         return None
-    their_object = {name: field for name, field in theirs["stored"].items() if (name, field) != ("status", _NO_STATUS)}
-    stored, their_stored = (json.dumps(without_empty(one), sort_keys=True) for one in (ours.stored, their_object))
-    return None if stored == their_stored else f"we store {stored}, the API server {their_stored}"
+    upstream_object = {
+        name: field for name, field in upstream["stored"].items() if (name, field) != ("status", _NO_STATUS)
+    }
+    stored, upstream_stored = (
+        json.dumps(without_empty(item), sort_keys=True) for item in (local.stored, upstream_object)
+    )
+    return None if stored == upstream_stored else f"objects differ: lint {stored}, upstream {upstream_stored}"
 
 
-def _answers(test: str, what: str, asked: Iterable[Json], into: str, folder: Path) -> Iterator[Json]:
-    given, answers = folder / f"{what}.jsonl", folder / f"{into}.jsonl"
-    given.write_text("".join(json.dumps(one) + "\n" for one in asked))
-    _run(test, f"-{what}={given}", f"-{into}={answers}")
-    return (json.loads(line) for line in answers.read_text().splitlines())
+def _run_lines(test: str, input_flag: str, inputs: Iterable[Json], output_flag: str, directory: Path) -> Iterator[Json]:
+    source, responses = directory / f"{input_flag}.jsonl", directory / f"{output_flag}.jsonl"
+    source.write_text("".join(json.dumps(item) + "\n" for item in inputs))
+    _run(test, f"-{input_flag}={source}", f"-{output_flag}={responses}")
+    return (json.loads(line) for line in responses.read_text().splitlines())
 
 
 def _run(test: str, *arguments: str) -> None:
     command = [str(find_program(PROGRAM)), f"-test.run=^{test}$", *arguments]
     try:
-        ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)  # noqa: S603
+        process = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)  # noqa: S603
     except subprocess.TimeoutExpired as error:
-        raise ReferenceFailedError(f"{PROGRAM}: not done after {_TIMEOUT_S:.0f} s; ask for fewer") from error
-    if ended.returncode != 0:
-        # The last lines of the one say for whom, the first ones of the other what has happened.
-        told = [*ended.stdout.splitlines()[-5:], *ended.stderr.splitlines()[:15]]
-        raise ReferenceFailedError("\n".join([f"{PROGRAM} ended with status {ended.returncode}:", *told]))
+        raise ReferenceFailedError(f"{PROGRAM} timed out after {_TIMEOUT_S:.0f} s; use fewer inputs") from error
+    if process.returncode != 0:
+        # The end of stdout names the input, and the start of stderr has the panic.
+        output = [*process.stdout.splitlines()[-5:], *process.stderr.splitlines()[:15]]
+        raise ReferenceFailedError("\n".join([f"{PROGRAM} ended with status {process.returncode}:", *output]))

@@ -1,4 +1,4 @@
-"""What prometheus-adapter's rules are written in, at random: Go's regular expressions, and its templates."""
+"""Generate random Go regular expressions and templates, and compare their evaluation with Go's."""
 
 from __future__ import annotations
 
@@ -54,12 +54,12 @@ _EXPANSIONS: Final = [
     *("$1", "${1}_x", "$0", "$n", "$01", "${g1}$g2$g3", "${k}$2", "$$", "$1x", "$", "${", "${1", "${a b}"),
     *("$10", "$é", "$-1", "a"),
 ]
-_OTHERWISE: Final = [
+_UNSUPPORTED: Final = [
     *("is not supported", "are not supported", "is invalid syntax", "cannot be read", "the root data"),
     *("is not known here", "is not set", "must be a function", "verbs than values", "are supported, found"),
     *("cannot format", "cannot iterate over", "it takes"),
 ]
-"""Why we refuse what Go may take: what it knows and we do not, what it prints as wrong, or never comes to."""
+"""Errors for templates that Go accepts but this project deliberately rejects."""
 
 _OPERANDS: Final = [
     *(".Series", ".LabelMatchers", ".GroupBy", ".LabelValuesByName", ".GroupBySlice", "$.Series", "$.GroupBySlice"),
@@ -73,98 +73,95 @@ _FORMATS: Final = ['"%s"', '"%d"', '"%v"', '"%q"', '"%%"', '"%s-%s"', '"a"', "1"
 _BETWEEN: Final = [" text ", "a\n ", "sum(", "{", "} by (", ")", "\t", ">", "<", " >> ", '"', "`"]
 
 
-def rule_text(seed: int, number: int) -> Json:
-    """An expression with names and a text for its groups, or a template; the same for the same seed and number."""
-    dice = random.Random(f"{seed} {number}")  # noqa: S311  # nothing secret
-    if dice.random() < 0.5:
-        expression = "".join([dice.choice(["", "", "^"]), _expression(dice, 0), dice.choice(["", "", "$"])])
-        return {"expression": expression, "names": dice.sample(NAMES, 8), "as": dice.choice(_EXPANSIONS)}
-    return {"template": _template(dice, 0) or ".", "values": VALUES}
+def generate_rule(seed: int, number: int) -> Json:
+    """Generate a regular expression or a template, deterministically for a seed and number."""
+    rng = random.Random(f"{seed} {number}")  # noqa: S311
+    if rng.random() < 0.5:
+        expression = "".join([rng.choice(["", "", "^"]), _expression(rng, 0), rng.choice(["", "", "$"])])
+        return {"expression": expression, "names": rng.sample(NAMES, 8), "as": rng.choice(_EXPANSIONS)}
+    return {"template": _template(rng, 0) or ".", "values": VALUES}
 
 
-def filled(text: Json) -> str:
-    """What we fill a template to. Raises TemplateError."""
+def render_template(text: Json) -> str:
+    """Render a template. Raises `TemplateError` if it is invalid."""
     return Template(text["template"], QUERY_FIELDS).render(text["values"])
 
 
-def unlike_rule(text: Json, theirs: Json) -> str | None:
-    """How we read what a rule is written in otherwise than Go does; None where both read it alike.
-
-    Go knows more functions, verbs of printf and literals, and prints what is wrong where we refuse it.
-    """
+def diff_rule(text: Json, upstream: Json) -> str | None:
+    """Describe how the local result differs from Go's. Return None if they agree or the syntax is unsupported."""
     if "expression" in text:
-        return _unlike_expression(text, theirs)
+        return _diff_expression(text, upstream)
     try:
-        ours = filled(text)
+        local = render_template(text)
     except TemplateError as error:
-        understood = "filled" not in theirs or any(reason in str(error) for reason in _OTHERWISE)
-        return None if understood else f"we refuse it, {error}, Go: {theirs}"
-    if ours == theirs.get("filled"):
+        understood = "filled" not in upstream or any(reason in str(error) for reason in _UNSUPPORTED)
+        return None if understood else f"rejected locally: {error}, Go: {upstream}"
+    if local == upstream.get("filled"):
         return None
-    return f"we fill it, {ours!r}, Go: {theirs}"
+    return f"rendered locally: {local!r}, Go: {upstream}"
 
 
-def _unlike_expression(text: Json, theirs: Json) -> str | None:
+def _diff_expression(text: Json, upstream: Json) -> str | None:
     try:
         expression = GoRegex(text["expression"])
     except RegexError as error:
-        return None if "refused" in theirs or "is there twice" in str(error) else f"we refuse it, {error}"
-    ours = [expression.expand(text["as"], name) for name in text["names"]]
-    if ours == theirs.get("named"):
+        return None if "refused" in upstream or "is there twice" in str(error) else f"rejected locally: {error}"
+    local = [expression.expand(text["as"], name) for name in text["names"]]
+    if local == upstream.get("named"):
         return None
-    return f"we make {ours}, Go: {theirs}"
+    return f"expanded locally: {local}, Go: {upstream}"
 
 
-def _expression(dice: random.Random, depth: int) -> str:
-    return "".join(_piece(dice, depth) for _ in range(dice.randint(1, 5)))
+def _expression(rng: random.Random, depth: int) -> str:
+    return "".join(_piece(rng, depth) for _ in range(rng.randint(1, 5)))
 
 
-def _piece(dice: random.Random, depth: int) -> str:
-    if depth < 2 and dice.random() < 0.15:
-        piece = f"({dice.choice(['', '?:', f'?P<g{dice.randint(1, 3)}>'])}{_expression(dice, depth + 1)})"
+def _piece(rng: random.Random, depth: int) -> str:
+    if depth < 2 and rng.random() < 0.15:
+        piece = f"({rng.choice(['', '?:', f'?P<g{rng.randint(1, 3)}>'])}{_expression(rng, depth + 1)})"
     else:
-        # Half of them plain, or hardly any expression would be a valid one.
-        piece = dice.choice("abx_0") if dice.random() < 0.5 else dice.choice(_ATOMS)
-    return piece + dice.choice(_TIMES) if dice.random() < 0.2 else piece
+        # Half are literals, or few expressions would be valid.
+        piece = rng.choice("abx_0") if rng.random() < 0.5 else rng.choice(_ATOMS)
+    return piece + rng.choice(_TIMES) if rng.random() < 0.2 else piece
 
 
-def _template(dice: random.Random, depth: int) -> str:
-    return "".join(_item(dice, depth) for _ in range(dice.randint(0 if depth else 1, 3)))
+def _template(rng: random.Random, depth: int) -> str:
+    return "".join(_item(rng, depth) for _ in range(rng.randint(0 if depth else 1, 3)))
 
 
-def _item(dice: random.Random, depth: int) -> str:
-    kind = dice.random()
+def _item(rng: random.Random, depth: int) -> str:
+    kind = rng.random()
     if kind < 0.35:
-        return dice.choice(_BETWEEN)
+        return rng.choice(_BETWEEN)
     if kind < 0.65 or depth > 1:
-        return _action(dice, _pipeline(dice))
+        return _action(rng, _pipeline(rng))
     if kind < 0.72:
-        return _action(dice, f"{dice.choice(['$x', '$i', '$v'])} := {dice.choice(['.', '$', *[_pipeline(dice)] * 4])}")
+        return _action(rng, f"{rng.choice(['$x', '$i', '$v'])} := {rng.choice(['.', '$', *[_pipeline(rng)] * 4])}")
     if kind < 0.74:
-        return dice.choice(['<</* >> " */>>', "<<end>>", "<<else>>", "<<break>>", "<<>>", "<<", "<<print(1)>>"])
-    keyword = dice.choice(["if", "range", "with"])
-    two = keyword == "range" or dice.random() < 0.1
-    head = dice.choice(["", "", "$x := ", "$i, $v := " if two else "$v := "])
-    over = dice.choice([".GroupBySlice", ".LabelValuesByName" if keyword == "range" else ".", *[_pipeline(dice)] * 3])
-    space = dice.choice([" ", " ", "\n", "\t"])
-    block = _action(dice, f"{keyword}{space}{head}{over}") + _template(dice, depth + 1)
-    if dice.random() < 0.4:
-        otherwise = f"else if {_pipeline(dice)}" if keyword == "if" and dice.random() < 0.5 else "else"
-        block += _action(dice, otherwise) + _template(dice, depth + 1)
-    return block + _action(dice, "end")
+        return rng.choice(['<</* >> " */>>', "<<end>>", "<<else>>", "<<break>>", "<<>>", "<<", "<<print(1)>>"])
+    keyword = rng.choice(["if", "range", "with"])
+    two = keyword == "range" or rng.random() < 0.1
+    head = rng.choice(["", "", "$x := ", "$i, $v := " if two else "$v := "])
+    over = rng.choice([".GroupBySlice", ".LabelValuesByName" if keyword == "range" else ".", *[_pipeline(rng)] * 3])
+    space = rng.choice([" ", " ", "\n", "\t"])
+    block = _action(rng, f"{keyword}{space}{head}{over}") + _template(rng, depth + 1)
+    if rng.random() < 0.4:
+        otherwise = f"else if {_pipeline(rng)}" if keyword == "if" and rng.random() < 0.5 else "else"
+        block += _action(rng, otherwise) + _template(rng, depth + 1)
+    return block + _action(rng, "end")
 
 
-def _action(dice: random.Random, body: str) -> str:
-    return dice.choice(["<<", "<<", "<< ", "<<- "]) + body + dice.choice([">>", ">>", " >>", " ->>"])
+def _action(rng: random.Random, body: str) -> str:
+    return rng.choice(["<<", "<<", "<< ", "<<- "]) + body + rng.choice([">>", ">>", " >>", " ->>"])
 
 
-def _pipeline(dice: random.Random) -> str:
-    return " | ".join(_command(dice) for _ in range(dice.choice([1, 1, 1, 1, 2])))
+def _pipeline(rng: random.Random) -> str:
+    return " | ".join(_command(rng) for _ in range(rng.choice([1, 1, 1, 1, 2])))
 
 
-def _command(dice: random.Random) -> str:
-    if dice.random() < 0.5:
-        return dice.choice(_OPERANDS)
-    function = dice.choice(_FUNCTIONS)
-    arguments = [dice.choice(_OPERANDS) for _ in range(dice.choice([0, 1, 1, 2, 2, 3]))]
-    return " ".join([function, *([dice.choice(_FORMATS)] if function == "printf" else []), *arguments])
+def _command(rng: random.Random) -> str:
+    if rng.random() < 0.5:
+        return rng.choice(_OPERANDS)
+    function = rng.choice(_FUNCTIONS)
+    arguments = [rng.choice(_OPERANDS) for _ in range(rng.choice([0, 1, 1, 2, 2, 3]))]
+    return " ".join([function, *([rng.choice(_FORMATS)] if function == "printf" else []), *arguments])

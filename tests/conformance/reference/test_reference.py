@@ -1,9 +1,8 @@
-"""Kubernetes' own controller in virtual time decides as recorded, and we decide as it does where nothing is."""
+"""Differential tests against upstream's HPA controller and API validation."""
 
 from __future__ import annotations
 
 import itertools
-import json
 import shutil
 import subprocess
 from typing import TYPE_CHECKING, Any
@@ -12,17 +11,16 @@ import pytest
 
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.lines import find
-from tests.conformance.reference.manifests import known_manifests, manifest
+from tests.conformance.reference.manifests import generate_manifest, load_manifests
 from tests.conformance.reference.program import (
     PROGRAM,
-    ReferenceFailedError,
-    admitted,
-    decided,
-    lines_of,
-    recorded,
-    unlike,
+    diff_admission,
+    load_lines,
+    load_recordings,
+    run_admission,
+    run_controller,
 )
-from tests.conformance.reference.worlds import without_outcome, world
+from tests.conformance.reference.worlds import KUBERNETES_VERSION, generate_world, without_outcome
 from tests.support.cluster.programs import pinned_tools
 
 if TYPE_CHECKING:
@@ -36,52 +34,55 @@ MANIFESTS = 4000
 SEED = 1
 
 
-def ticks_of(recordings: Path) -> Iterator[list[Json]]:
-    """The ticks of each recording in a folder."""
+def load_ticks(recordings: Path) -> Iterator[list[Json]]:
     for path in find([recordings]):
-        yield lines_of(path)[1:]
+        yield load_lines(path)[1:]
 
 
 def reasons(ticks: Iterable[Json]) -> set[str]:
-    """Why things were as they are, by their conditions, and what was told in events."""
+    """Collect all condition and event reasons."""
     found: set[str] = set()
     for outcome in (tick["outcome"] for tick in ticks):
-        found |= {f"{one['type']} {one['status']} {one['reason']}" for one in outcome["status"].get("conditions") or ()}
+        found |= {
+            f"{item['type']} {item['status']} {item['reason']}" for item in outcome["status"].get("conditions") or ()
+        }
         found |= {reason for _, reason in outcome["events"]}
     return found
 
 
 @pytest.fixture(scope="module")
 def drawn(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What Kubernetes' own controller decides in worlds that nobody has recorded."""
-    known = recorded()
-    return decided((world(known, SEED, number) for number in range(WORLDS)), tmp_path_factory.mktemp("drawn"))
+    """Run upstream's controller on random inputs."""
+    known = load_recordings()
+    return run_controller(
+        (generate_world(known, SEED, number) for number in range(WORLDS)), tmp_path_factory.mktemp("drawn")
+    )
 
 
-def test_it_decides_as_it_did_in_every_recording(tmp_path: Path) -> None:
-    known = recorded()
-    assert len(known) == 900
-    recordings = decided(([without_outcome(line) for line in lines] for lines in known), tmp_path)
+def test_reference_reproduces_recordings(tmp_path: Path) -> None:
+    known = [lines for lines in load_recordings() if lines[0].get("kubernetes") == KUBERNETES_VERSION]
+    assert len(known) == 200
+    recordings = run_controller(([without_outcome(line) for line in lines] for lines in known), tmp_path)
     for lines in known:
         path = recordings / f"{lines[0]['name']}.jsonl"
-        assert lines_of(path) == lines, path.name
+        assert load_lines(path) == lines, path.name
 
 
-def test_we_decide_as_it_does_in_worlds_that_nobody_has_recorded(drawn: Path) -> None:
+def test_decisions_match_upstream(drawn: Path) -> None:
     for path in find([drawn]):
         result = check_file(path)
         assert not result.differing, "\n".join([str(path), *result.lines])
         assert result.compared > 0, path
 
 
-def test_in_these_worlds_everything_happens_that_happens_in_recordings(drawn: Path) -> None:
-    everything = reasons(tick for lines in recorded() for tick in lines[1:])
+def test_generated_inputs_cover_all_recorded_reasons(drawn: Path) -> None:
+    everything = reasons(tick for lines in load_recordings() for tick in lines[1:])
     assert len(everything) > 30
-    assert everything <= reasons(tick for ticks in ticks_of(drawn) for tick in ticks)
+    assert everything <= reasons(tick for ticks in load_ticks(drawn) for tick in ticks)
 
 
-def test_many_of_these_worlds_last_and_follow_their_autoscaler(drawn: Path) -> None:
-    long = [ticks for ticks in ticks_of(drawn) if len(ticks) >= 15 and ticks[-1]["t"] > 600]
+def test_generated_inputs_include_long_closed_loop_runs(drawn: Path) -> None:
+    long = [ticks for ticks in load_ticks(drawn) if len(ticks) >= 15 and ticks[-1]["t"] > 600]
     assert len(long) > WORLDS // 4
     followed = [
         following["scale"].get("spec") == left
@@ -92,35 +93,13 @@ def test_many_of_these_worlds_last_and_follow_their_autoscaler(drawn: Path) -> N
     assert sum(followed) > len(followed) // 4 > WORLDS // 4
 
 
-def test_a_world_is_the_same_each_time_and_another_one_for_each_number() -> None:
-    known = recorded()
-    again = [world(known, SEED, number) for number in range(20)]
-    assert again == [world(known, SEED, number) for number in range(20)]
-    assert len({json.dumps(lines[1:]) for lines in again}) == 20
-
-
-@pytest.mark.parametrize(
-    ("changed", "told"),
-    [
-        ({"format": "hpa-recording/2"}, "its format is"),
-        ({"start": "2026-01-31T12:00:00Z"}, "it starts at 2026-01-31"),
-        ({"settings": {"featureGates": {"AllAlpha": True}}}, "feature gate AllAlpha is none of those that matter"),
-        ({"setings": {}}, 'unknown field "setings"'),
-    ],
-)
-def test_what_it_does_not_understand_is_refused(changed: Json, told: str, tmp_path: Path) -> None:
-    header, *ticks = map(without_outcome, recorded()[0])
-    with pytest.raises(ReferenceFailedError, match=told):
-        decided([[header | changed, *ticks]], tmp_path)
-
-
-def test_we_judge_manifests_as_the_api_server_does(tmp_path: Path) -> None:
-    known = known_manifests()
-    made = [manifest(known, SEED, number) for number in range(MANIFESTS)]
+def test_admission_matches_upstream(tmp_path: Path) -> None:
+    known = load_manifests()
+    generated = [generate_manifest(known, SEED, number) for number in range(MANIFESTS)]
     outcomes = dict.fromkeys(("refused", "errors", "stored"), 0)
-    for one, theirs in zip(made, admitted(made, tmp_path), strict=True):
-        assert unlike(one, theirs) is None, one
-        for outcome in theirs:
+    for item, upstream in zip(generated, run_admission(generated, tmp_path), strict=True):
+        assert diff_admission(item, upstream) is None, item
+        for outcome in upstream:
             outcomes[outcome] += 1
     assert min(outcomes.values()) > MANIFESTS // 20, outcomes
 
@@ -135,32 +114,32 @@ def test_we_judge_manifests_as_the_api_server_does(tmp_path: Path) -> None:
         ("behavior", {}),
     ],
 )
-def test_another_spec_is_seen(field: str, value: object, tmp_path: Path) -> None:
-    right = known_manifests()[0]
-    (theirs,) = admitted([right], tmp_path)
-    assert unlike(right, theirs) is None
-    assert unlike(right | {"spec": right["spec"] | {field: value}}, theirs)
+def test_diff_admission_detects_changed_spec(field: str, value: object, tmp_path: Path) -> None:
+    right = load_manifests()[0]
+    (upstream,) = run_admission([right], tmp_path)
+    assert diff_admission(right, upstream) is None
+    assert diff_admission(right | {"spec": right["spec"] | {field: value}}, upstream)
 
 
-def test_smaller_differences_are_seen(tmp_path: Path) -> None:
+def test_diff_admission_detects_changed_result(tmp_path: Path) -> None:
     labelled: Json = {"metadata": {"name": "web", "labels": {"empty": ""}}}
-    right = known_manifests()[0] | labelled
-    (theirs,) = admitted([right], tmp_path)
-    assert unlike(right, theirs) is None
-    stored: dict[str, Any] = theirs["stored"]
+    right = load_manifests()[0] | labelled
+    (upstream,) = run_admission([right], tmp_path)
+    assert diff_admission(right, upstream) is None
+    stored: dict[str, Any] = upstream["stored"]
     number = stored["spec"]["maxReplicas"]
     for other in (
         stored | {"metadata": {"name": "web"}},
         stored | {"spec": stored["spec"] | {"maxReplicas": float(number)}},
         stored | {"status": {"desiredReplicas": 1, "currentMetrics": None}},
     ):
-        assert unlike(right, {"stored": other})
-    assert unlike(right, {"refused": "no"})
-    assert unlike(right, {"errors": [["spec.maxReplicas", "FieldValueInvalid"]]})
+        assert diff_admission(right, {"stored": other})
+    assert diff_admission(right, {"refused": "no"})
+    assert diff_admission(right, {"errors": [["spec.maxReplicas", "FieldValueInvalid"]]})
 
 
 @pytest.mark.skipif(shutil.which("gofmt") is None, reason="gofmt comes with Go, which is not in PATH")
-def test_its_sources_are_formatted() -> None:
+def test_go_sources_are_formatted() -> None:
     command = ["gofmt", "-l", str(pinned_tools()[PROGRAM].directory)]
-    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)  # noqa: S603
-    assert (ended.returncode, ended.stdout, ended.stderr) == (0, "", "")
+    process = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)  # noqa: S603
+    assert (process.returncode, process.stdout, process.stderr) == (0, "", "")

@@ -1,4 +1,4 @@
-"""We read what rules of prometheus-adapter are written in as Go does."""
+"""Differential tests against Go's regexp and text/template, which prometheus-adapter rules use."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from controller.metrics.prometheus.template_lexer import TemplateError
-from tests.conformance.reference.program import read
-from tests.conformance.reference.rule_texts import VALUES, filled, rule_text, unlike_rule
+from tests.conformance.reference.program import run_rules
+from tests.conformance.reference.rule_texts import VALUES, diff_rule, generate_rule, render_template
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,18 +21,18 @@ TEXTS = 20_000
 SEED = 1
 
 
-def test_we_read_expressions_and_templates_as_go_does(tmp_path: Path) -> None:
-    made = [rule_text(SEED, number) for number in range(TEXTS)]
+def test_regexes_and_templates_match_go(tmp_path: Path) -> None:
+    generated = [generate_rule(SEED, number) for number in range(TEXTS)]
     outcomes: Counter[str] = Counter()
-    ours = 0
-    for one, theirs in zip(made, read(made, tmp_path), strict=True):
-        assert unlike_rule(one, theirs) is None, one
-        outcomes.update(theirs.keys())
-        if "filled" in theirs:
+    local = 0
+    for item, upstream in zip(generated, run_rules(generated, tmp_path), strict=True):
+        assert diff_rule(item, upstream) is None, item
+        outcomes.update(upstream.keys())
+        if "filled" in upstream:
             with suppress(TemplateError):
-                ours += filled(one) == theirs["filled"]
+                local += render_template(item) == upstream["filled"]
     assert min(outcomes[outcome] for outcome in ("refused", "named", "failed", "filled")) > TEXTS // 20, outcomes
-    assert ours > 0.85 * outcomes["filled"]
+    assert local > 0.85 * outcomes["filled"]
 
 
 @pytest.mark.parametrize(
@@ -47,8 +47,8 @@ def test_we_read_expressions_and_templates_as_go_does(tmp_path: Path) -> None:
         ({"expression": "(a", "as": "$1"}, {"expression": "(a)", "as": "$1"}),
     ],
 )
-def test_another_reading_is_seen(right: Json, wrong: Json, tmp_path: Path) -> None:
-    given: Json = {"values": VALUES} if "template" in right else {"names": ["abc", ""]}
-    said, otherwise = read([right | given, wrong | given], tmp_path)
-    assert unlike_rule(right | given, said) is None
-    assert unlike_rule(right | given, otherwise)
+def test_diff_rule_detects_differences(right: Json, wrong: Json, tmp_path: Path) -> None:
+    source: Json = {"values": VALUES} if "template" in right else {"names": ["abc", ""]}
+    values, otherwise = run_rules([right | source, wrong | source], tmp_path)
+    assert diff_rule(right | source, values) is None
+    assert diff_rule(right | source, otherwise)

@@ -1,4 +1,4 @@
-"""Orderly worlds for Hypothesis: specs that the API server stores, and metrics that ask for a drawn replica count."""
+"""Hypothesis strategies for valid HPAs whose metrics propose a chosen replica count."""
 
 from typing import Final
 
@@ -23,7 +23,7 @@ from tests.support.builders import (
 )
 from tests.unit.algorithm.strategies import World
 
-REPLICAS_MOST: Final = 40
+REPLICAS_LIMIT: Final = 40
 _AGES_S: Final = st.integers(1, 900)
 
 _POLICIES: Final = st.builds(
@@ -61,14 +61,14 @@ _EVENTS: Final = st.lists(
 
 HISTORIES: Final[st.SearchStrategy[History]] = st.builds(
     lambda past, ups, downs: history(*((replicas, -age_s) for replicas, age_s in past), ups=ups, downs=downs),
-    st.lists(st.tuples(st.integers(0, REPLICAS_MOST), _AGES_S), max_size=4),
+    st.lists(st.tuples(st.integers(0, REPLICAS_LIMIT), _AGES_S), max_size=4),
     _EVENTS,
     _EVENTS,
 )
 
 
-def asking(wanted: tuple[int | None, ...], replicas: int, *, zeroed: bool = True) -> Observation:
-    """What a sync sees whose External metrics m0, m1, … ask for so many replicas; None is one that fails."""
+def observation_proposing(wanted: tuple[int | None, ...], replicas: int, *, zeroed: bool = True) -> Observation:
+    """Build an observation whose External metrics propose the `wanted` counts. None is a failed metric."""
     readings: list[Reading] = [series() if count is None else series(count * 1000) for count in wanted]
     stored = status(condition("ScaledToZero", "True" if zeroed else "False"))
     return observation(scale(replicas), *readings, status=stored)
@@ -77,13 +77,14 @@ def asking(wanted: tuple[int | None, ...], replicas: int, *, zeroed: bool = True
 @st.composite
 def orderly_worlds(
     draw: st.DrawFn,
-    behaviors: st.SearchStrategy[Behavior | None] = st.none() | BEHAVIORS,  # noqa: B008 - strategies are values
-    failures: bool = True,  # noqa: FBT001, FBT002 - by keyword, but Hypothesis' signature hides that
+    behaviors: st.SearchStrategy[Behavior | None] = st.none() | BEHAVIORS,  # noqa: B008  # Strategies are immutable.
+    *,
+    failures: bool = True,
 ) -> World:
-    """An autoscaler within its bounds or not, at any size, with any past; its metrics ask for any size."""
+    """Draw a valid HPA with arbitrary replicas, proposals and history."""
     replicas_min = draw(st.none() | st.integers(0, 6))
-    replicas_max = max(replicas_min or 1, 1) + draw(st.integers(0, REPLICAS_MOST))
-    counts: st.SearchStrategy[int | None] = st.integers(0, 2 * REPLICAS_MOST)
+    replicas_max = max(replicas_min or 1, 1) + draw(st.integers(0, REPLICAS_LIMIT))
+    counts: st.SearchStrategy[int | None] = st.integers(0, 2 * REPLICAS_LIMIT)
     wanted = tuple(draw(st.lists(st.none() | counts if failures else counts, min_size=1, max_size=3)))
     autoscaler = hpa(
         *(external_metric(average_milli=1000, name=f"m{index}") for index, _ in enumerate(wanted)),
@@ -92,5 +93,5 @@ def orderly_worlds(
         behavior=draw(behaviors),
         settings=settings(scale_to_zero=draw(st.booleans()), downscale_stabilization_s=draw(st.sampled_from((0, 300)))),
     )
-    seen = asking(wanted, draw(st.integers(0, replicas_max + 2)), zeroed=draw(st.booleans()))
-    return World(autoscaler, seen, draw(HISTORIES))
+    observed = observation_proposing(wanted, draw(st.integers(0, replicas_max + 2)), zeroed=draw(st.booleans()))
+    return World(autoscaler, observed, draw(HISTORIES))

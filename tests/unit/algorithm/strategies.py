@@ -1,4 +1,4 @@
-"""Wild worlds for Hypothesis: values that no API server would store, shaped so that every path of a sync is reached."""
+"""Hypothesis strategies for arbitrary inputs, including values that the API server would reject."""
 
 from typing import Final, TypeVar
 
@@ -19,7 +19,7 @@ from tests.support.builders import monotonic_ns, wall_ns
 
 
 def profile(examples: int) -> hypothesis.settings:
-    """The same examples in every run, and no clock that could fail one."""
+    """Return deterministic Hypothesis settings without deadlines."""
     return hypothesis.settings(
         max_examples=examples,
         derandomize=True,
@@ -30,7 +30,7 @@ def profile(examples: int) -> hypothesis.settings:
 
 
 class World(Struct, frozen=True):
-    """Everything that a decision is made from."""
+    """The inputs of `decide`."""
 
     autoscaler: Autoscaler
     observation: Observation
@@ -41,7 +41,7 @@ T = TypeVar("T")
 
 
 def _mostly(common: st.SearchStrategy[T], rare: st.SearchStrategy[T]) -> st.SearchStrategy[T]:
-    """The common in five of six cases; one_of would give both the same weight."""
+    """Draw from `common` five times out of six."""
     return st.integers(0, 5).flatmap(lambda drawn: common if drawn else rare)
 
 
@@ -145,7 +145,7 @@ _FITTING: Final[st.SearchStrategy[tuple[MetricSpec, Reading]]] = st.one_of(
     st.tuples(st.builds(spec.ObjectMetric, _IDENTIFIERS, _REFERENCES, _TARGETS), _OBJECT_READINGS),
     st.tuples(st.builds(spec.ExternalMetric, _IDENTIFIERS, _TARGETS), _EXTERNAL_READINGS),
 )
-_ASKED_AND_ANSWERED: Final = _mostly(_FITTING, st.tuples(st.builds(spec.UnknownMetric, _TEXTS), _READINGS))
+_METRICS_WITH_READINGS: Final = _mostly(_FITTING, st.tuples(st.builds(spec.UnknownMetric, _TEXTS), _READINGS))
 _WILD_RULES: Final = st.builds(
     Rules,
     window_s=st.none() | _INTEGERS,
@@ -206,17 +206,17 @@ _OVERLAPS: Final = _mostly(st.just(("default/web",)), st.sampled_from(((), ("def
 
 @st.composite
 def wild_worlds(draw: st.DrawFn) -> World:
-    """Any spec, observation and history; most readings are of their metric's kind, some of another, or too few."""
-    asked = draw(st.lists(_ASKED_AND_ANSWERED, min_size=draw(st.sampled_from((0, 1, 1, 1))), max_size=3))
-    readings = tuple(reading for _, reading in asked)
+    """Draw arbitrary inputs, occasionally with missing or mismatched readings."""
+    pairs = draw(st.lists(_METRICS_WITH_READINGS, min_size=draw(st.sampled_from((0, 1, 1, 1))), max_size=3))
+    readings = tuple(reading for _, reading in pairs)
     if draw(st.integers(0, 4)) == 0:
         readings = tuple(draw(st.lists(_READINGS, max_size=4)))
     replicas_min, replicas_max = draw(_BOUNDS)
-    asked_for = spec.Spec(
+    hpa_spec = spec.Spec(
         target=draw(_REFERENCES),
         replicas_max=replicas_max,
         replicas_min=replicas_min,
-        metrics=tuple(metric for metric, _ in asked),
+        metrics=tuple(metric for metric, _ in pairs),
         behavior=draw(st.none() | st.builds(Behavior, _WILD_RULES, _WILD_RULES)),
     )
     observation = Observation(
@@ -226,9 +226,8 @@ def wild_worlds(draw: st.DrawFn) -> World:
         readings=readings,
         overlapping=draw(_OVERLAPS),
     )
-    autoscaler = Autoscaler(draw(_TEXTS), draw(_TEXTS), asked_for, draw(_SETTINGS))
+    autoscaler = Autoscaler(draw(_TEXTS), draw(_TEXTS), hpa_spec, draw(_SETTINGS))
     return World(autoscaler, observation, draw(_WILD_HISTORIES))
 
 
 WRITES: Final[st.SearchStrategy[Write]] = st.one_of(st.just(Written()), st.builds(WriteFailed, _TEXTS))
-"""What a scale write may come to."""

@@ -1,4 +1,4 @@
-"""What one metric proposes, and what one whole sync comes to, at the moment of `builders.now()`."""
+"""Run one metric calculation or one whole sync at `builders.now()`."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -13,28 +13,28 @@ from controller.api.spec import Autoscaler, MetricSpec, Settings, Tolerance
 from controller.api.status import Status
 from tests.support.builders import history, now, pods, scale, settings
 
-UPSTREAM: Final = settings(cpu_initialization_period_s=120, initial_readiness_delay_s=10)
-"""The settings of upstream's suites (§25)."""
+SHORT_STARTUP: Final = settings(cpu_initialization_period_s=120, initial_readiness_delay_s=10)
+"""Short startup periods that differ from the defaults."""
 
 DEFAULT_TOLERANCE: Final = (0.1, 0.1)
-NEVER: Final = history()
+EMPTY_HISTORY: Final = history()
 
 
-def proposed(
+def evaluate_metric(
     metric: MetricSpec,
     reading: Reading | None,
     *,
     replicas: int = 3,
     status_replicas: int | None = None,
-    listed: tuple[Pod, ...] | None = None,
+    pod_list: tuple[Pod, ...] | None = None,
     tolerance: tuple[float, float] = DEFAULT_TOLERANCE,
-    settings: Settings = UPSTREAM,
+    settings: Settings = SHORT_STARTUP,
 ) -> Proposal | MetricFailure:
-    """What one metric asks for; `tolerance` is (down, up), and all pods are ready if none are listed."""
-    listed = pods(replicas) if listed is None else listed
-    seen = scale(replicas, status=status_replicas)
+    """Evaluate one metric. `tolerance` is (down, up). The default is one ready pod per replica."""
+    pod_list = pods(replicas) if pod_list is None else pod_list
+    observed = scale(replicas, status=status_replicas)
     return compute_replicas_for_metric(
-        metric, reading, MetricContext("default", seen, listed, settings, Tolerance(*tolerance), now())
+        metric, reading, MetricContext("default", observed, pod_list, settings, Tolerance(*tolerance), now())
     )
 
 
@@ -44,17 +44,17 @@ def proposal(
     *,
     replicas: int = 3,
     status_replicas: int | None = None,
-    listed: tuple[Pod, ...] | None = None,
+    pod_list: tuple[Pod, ...] | None = None,
     tolerance: tuple[float, float] = DEFAULT_TOLERANCE,
-    settings: Settings = UPSTREAM,
+    settings: Settings = SHORT_STARTUP,
 ) -> Proposal:
-    """The same where the metric has to give a proposal."""
-    result = proposed(
+    """Evaluate a metric that must succeed."""
+    result = evaluate_metric(
         metric,
         reading,
         replicas=replicas,
         status_replicas=status_replicas,
-        listed=listed,
+        pod_list=pod_list,
         tolerance=tolerance,
         settings=settings,
     )
@@ -67,18 +67,18 @@ def failure(
     reading: Reading | None,
     *,
     replicas: int = 3,
-    listed: tuple[Pod, ...] | None = None,
-    settings: Settings = UPSTREAM,
+    pod_list: tuple[Pod, ...] | None = None,
+    settings: Settings = SHORT_STARTUP,
 ) -> MetricFailure:
-    """The same where the metric has to fail."""
-    result = proposed(metric, reading, replicas=replicas, listed=listed, settings=settings)
+    """Evaluate a metric that must fail."""
+    result = evaluate_metric(metric, reading, replicas=replicas, pod_list=pod_list, settings=settings)
     assert isinstance(result, MetricFailure), result
     return result
 
 
 @dataclass(frozen=True)
 class Sync:
-    """A decision and what it came to."""
+    """The results of `decide` and `conclude`."""
 
     decision: Decision
     conclusion: SyncResult
@@ -88,18 +88,18 @@ class Sync:
         return self.conclusion.status
 
     def reasons(self) -> dict[str, tuple[str, str]]:
-        """(status, reason) of every condition by type, in their order."""
+        """Return each condition's (status, reason) by type."""
         return {entry.type: (entry.status, entry.reason) for entry in self.status.conditions}
 
     def events(self) -> list[str]:
-        """The reasons of all events, in their order."""
+        """Return the event reasons in order."""
         return [event.reason for event in (*self.conclusion.events, *self.conclusion.events_after_status)]
 
 
 def sync(
-    autoscaler: Autoscaler, observation: Observation, past: History = NEVER, *, write: Write | None = None
+    autoscaler: Autoscaler, observation: Observation, past: History = EMPTY_HISTORY, *, write: Write | None = None
 ) -> Sync:
-    """One sync from its inputs to what it leaves behind; a scale write succeeds if nothing else is said."""
+    """Run `decide` and `conclude`. The scale write succeeds by default."""
     decision = decide(autoscaler, observation, past, now())
-    answer = (write or Written()) if decision.rescales else None
-    return Sync(decision, conclude(autoscaler, observation.status, decision, answer, now()))
+    write_result = (write or Written()) if decision.rescales else None
+    return Sync(decision, conclude(autoscaler, observation.status, decision, write_result, now()))

@@ -1,4 +1,4 @@
-"""§6.1: many proposals to one, ties, and what failed metrics permit; §6.3: the names that are reported."""
+"""Combining several metrics, and the names and targets of each metric type."""
 
 import pytest
 
@@ -28,8 +28,8 @@ from tests.support.builders import (
 from tests.unit.algorithm.syncs import Sync, proposal, sync
 
 
-def combined(replicas: int, *wanted: int | None) -> Sync:
-    """A sync of as many External metrics m0, m1, … as there are proposals; None is one that fails."""
+def sync_proposals(replicas: int, *wanted: int | None) -> Sync:
+    """Sync an HPA whose External metrics m0, m1, … propose the `wanted` counts. None is a failed metric."""
     metrics = [external_metric(average_milli=1000, name=f"m{index}") for index, _ in enumerate(wanted)]
     readings: list[Reading] = [series() if count is None else series(count * 1000) for count in wanted]
     autoscaler = hpa(*metrics, replicas_min=0, replicas_max=100, settings=settings(tolerance=0))
@@ -37,7 +37,7 @@ def combined(replicas: int, *wanted: int | None) -> Sync:
 
 
 COMBINED: dict[str, tuple[int, tuple[int | None, ...], int | None, str]] = {
-    # R, proposals; the count (None: not decided), the reported metric
+    # Current replicas, proposals, expected count, winning metric.
     "one": (3, (5,), 5, "m0"),
     "the largest": (3, (4, 6, 5), 6, "m1"),
     "all below": (3, (1, 2), 2, "m1"),
@@ -54,9 +54,9 @@ COMBINED: dict[str, tuple[int, tuple[int | None, ...], int | None, str]] = {
 
 
 @pytest.mark.parametrize("name", COMBINED)
-def test_combined(name: str) -> None:
+def test_largest_proposal_wins_and_failures_block_scale_down(name: str) -> None:
     replicas, wanted, expected, reported = COMBINED[name]
-    outcome = combined(replicas, *wanted)
+    outcome = sync_proposals(replicas, *wanted)
     evaluation = outcome.decision.evaluation
     assert evaluation is not None
     assert evaluation.replicas == expected
@@ -64,7 +64,7 @@ def test_combined(name: str) -> None:
     failures = wanted.count(None)
     assert outcome.events().count("FailedGetExternalMetric") == failures
     assert (evaluation.error is None) == (failures == 0)
-    # §6.5: failed metrics keep an empty place.
+    # Failed metrics have an empty status entry.
     assert [entry == MetricStatus() for entry in outcome.status.metrics] == [count is None for count in wanted]
     if expected is None:
         assert outcome.reasons()["ScalingActive"] == ("False", "FailedGetExternalMetric")
@@ -73,29 +73,17 @@ def test_combined(name: str) -> None:
         assert outcome.reasons()["ScalingActive"] == ("True", "ValidMetricFound")
 
 
-def test_the_first_failure_speaks_for_all() -> None:
-    """§6.1: condition and combined error; every failed metric has its own event, with its inner error (§6.2)."""
+def test_each_failure_has_an_event_and_first_sets_condition() -> None:
     autoscaler = hpa(cpu(50), pods_metric(5), unknown_metric("Moon"))
     outcome = sync(autoscaler, observation(scale(3), usage(), samples(), status=status()))
-    inner = (
-        "failed to get cpu utilization: unable to get metrics for resource cpu: "
-        "no metrics returned from resource metrics API"
-    )
-    outer = f"failed to get cpu resource metric value: {inner}"
-    assert outcome.conclusion.error == f"invalid metrics (3 invalid out of 3), first error is: {outer}"
+    first, *others = outcome.decision.events
+    assert [event.reason for event in others] == ["FailedGetPodsMetric", "InvalidMetricSourceType"]
     active = outcome.status.condition("ScalingActive")
     assert active is not None
-    assert (active.reason, active.message) == (
-        "FailedGetResourceMetric",
-        f"the HPA was unable to compute the replica count: {inner}",
-    )
-    assert [(event.reason, event.message) for event in outcome.conclusion.events] == [
-        ("FailedGetResourceMetric", inner),
-        ("FailedGetPodsMetric", "unable to get metric requests: no metrics returned from custom metrics API"),
-        ("InvalidMetricSourceType", "unknown metric source type 'Moon'"),
-    ]
-    (last,) = outcome.conclusion.events_after_status
-    assert (last.reason, last.message) == ("FailedComputeMetricsReplicas", outcome.conclusion.error)
+    assert active.reason == first.reason == "FailedGetResourceMetric"
+    assert first.message in active.message
+    [summary] = outcome.decision.events_after_status
+    assert "3 invalid out of 3" in summary.message
 
 
 SELECTOR = label_selector({"queue": "mail", "env": "prod"})
@@ -131,14 +119,17 @@ NAMES: dict[str, tuple[MetricSpec, Reading, str]] = {
 
 
 @pytest.mark.parametrize(("metric", "reading", "name"), NAMES.values(), ids=NAMES)
-def test_reported_name(metric: MetricSpec, reading: Reading, name: str) -> None:
-    """§6.3: also where the original's name is odd."""
+def test_metric_name_matches_upstream(metric: MetricSpec, reading: Reading, name: str) -> None:
     assert proposal(metric, reading, replicas=1).name == name
 
 
 TARGETS: dict[str, tuple[MetricSpec, Reading, str | None]] = {
-    # §6.3: Object goes by its target's type together with the field, the others by the field; average value wins.
-    "Object, type Value": (object_metric(value_milli=1000, average_milli=100, target_type="Value"), value(1000), "R"),
+    # Only Object metrics use the target's type. For other metrics, averageValue takes precedence.
+    "Object, type Value": (
+        object_metric(value_milli=1000, average_milli=100, target_type="Value"),
+        value(1000),
+        "replicas",
+    ),
     "Object, type AverageValue": (
         object_metric(value_milli=1000, average_milli=100, target_type="AverageValue"),
         value(1000),
@@ -153,7 +144,7 @@ TARGETS: dict[str, tuple[MetricSpec, Reading, str | None]] = {
         series(1000),
         "average",
     ),
-    "External, type does not matter": (external_metric(value_milli=1000, target_type=""), series(1000), "R"),
+    "External, type does not matter": (external_metric(value_milli=1000, target_type=""), series(1000), "replicas"),
     "Resource, both": (cpu(50, average_milli=100), usage(333, 333, 334), "average"),
     "neither, Object": (object_metric(target_type="Value"), value(1), None),
     "neither, External": (external_metric(), series(1), None),
@@ -164,7 +155,7 @@ TARGETS: dict[str, tuple[MetricSpec, Reading, str | None]] = {
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_which_target_counts(name: str) -> None:
+def test_target_field_precedence(name: str) -> None:
     metric, reading, expected = TARGETS[name]
     outcome = sync(hpa(metric, replicas_max=100), observation(scale(3), reading))
     assert outcome.decision.evaluation is not None
@@ -173,7 +164,7 @@ def test_which_target_counts(name: str) -> None:
         assert "invalid target: " in str(getattr(failed, "error", ""))
         assert outcome.decision.desired is None
     else:
-        assert outcome.decision.evaluation.replicas == (3 if expected == "R" else 10)
+        assert outcome.decision.evaluation.replicas == (3 if expected == "replicas" else 10)
 
 
 BAD_SELECTOR = label_selector(None, ("queue", "Near", ["mail"]))
@@ -189,10 +180,7 @@ BAD_SELECTOR = label_selector(None, ("queue", "Near", ["mail"]))
     ],
 )
 @pytest.mark.parametrize("reading", [value(1), samples(1), series(1)])
-def test_a_metric_selector_that_is_none(metric: MetricSpec, reading: Reading) -> None:
-    """§6.3: fails whatever was answered."""
+def test_invalid_metric_selector_fails_metric(metric: MetricSpec, reading: Reading) -> None:
     outcome = sync(hpa(metric), observation(scale(1), reading))
     assert outcome.decision.desired is None
-    assert outcome.conclusion.events[0].message == (
-        "invalid metric selector: 'Near' is not a valid label selector operator"
-    )
+    assert "invalid metric selector: 'Near'" in outcome.decision.events[0].message

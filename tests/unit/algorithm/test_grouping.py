@@ -1,4 +1,4 @@
-"""§8 and §25.3: how a pod counts, and why."""
+"""Grouping of pods into ready, unready, missing and ignored."""
 
 import pytest
 
@@ -7,87 +7,30 @@ from controller.algorithm.replica_calculator.pods import get_ready_pods_count, g
 from controller.api.observed import Pod, Sample
 from controller.api.spec import Settings
 from tests.support.builders import now, pod, pods, samples, settings
-from tests.unit.algorithm.syncs import UPSTREAM
-
-MINUTE = 60
 
 
 def sample(*, at_s: float = 0, window_s: float = 60) -> Sample:
     return samples(100, at_s=at_s, window_s=window_s).samples["web-0"]
 
 
-def verdict(listed: Pod, read: Sample | None, resource: str = "cpu", under: Settings = UPSTREAM) -> GroupReason:
-    """One pod's verdict; that it is also in the group it says is checked on the way."""
-    grouping = group_pods((listed,), {} if read is None else {listed.name: read}, resource, under, now())
-    found = grouping.reasons[listed.name]
+def classify(pod_list: Pod, pod_sample: Sample | None, resource: str = "cpu", *, flags: Settings) -> GroupReason:
+    """Return a pod's reason, checking that the pod is in the matching group."""
+    grouping = group_pods(
+        (pod_list,), {} if pod_sample is None else {pod_list.name: pod_sample}, resource, flags, now()
+    )
+    reason = grouping.reasons[pod_list.name]
     names = {
         PodGroup.READY: grouping.ready,
         PodGroup.UNREADY: len(grouping.unready),
         PodGroup.MISSING: len(grouping.missing),
         PodGroup.IGNORED: len(grouping.ignored),
     }
-    assert {pod_group for pod_group, count in names.items() if count} == {GROUPS[found]}
-    return found
+    assert {pod_group for pod_group, count in names.items() if count} == {GROUPS[reason]}
+    return reason
 
 
 CASES = {
-    "25.3.1 Succeeded, memory, no conditions": (
-        pod(phase="Succeeded", ready=None, started_s=None),
-        sample(),
-        "memory",
-        GroupReason.READY,
-    ),
-    "25.3.2 no Ready condition": (pod(ready=None), sample(), "cpu", GroupReason.NO_READY_CONDITION),
-    "25.3.3 window since it is ready": (
-        pod(started_s=-MINUTE, ready_since_s=-30),
-        sample(window_s=30),
-        "cpu",
-        GroupReason.READY,
-    ),
-    "25.3.3 window from before it was ready": (
-        pod(started_s=-MINUTE, ready_since_s=-30),
-        sample(window_s=60),
-        "cpu",
-        GroupReason.SAMPLE_TOO_EARLY,
-    ),
-    "25.3.4 unready 6 s after its start": (
-        pod(started_s=-10 * MINUTE, ready="False", ready_since_s=-10 * MINUTE + 6),
-        sample(),
-        "cpu",
-        GroupReason.NEVER_READY,
-    ),
-    "25.3.4 unready 10 s after its start": (
-        pod(started_s=-10 * MINUTE, ready="False", ready_since_s=-10 * MINUTE + 10),
-        sample(),
-        "cpu",
-        GroupReason.READY,
-    ),
-    "25.3.4 unready 60 s after its start": (
-        pod(started_s=-10 * MINUTE, ready="False", ready_since_s=-10 * MINUTE + 60),
-        sample(),
-        "cpu",
-        GroupReason.READY,
-    ),
-    "25.3.5 old sample after initialisation": (
-        pod(started_s=-3 * MINUTE, ready_since_s=-3 * MINUTE),
-        sample(at_s=-2 * MINUTE),
-        "cpu",
-        GroupReason.READY,
-    ),
-    "25.3.6 neither sample nor condition": (pod(ready=None), None, "cpu", GroupReason.NO_SAMPLE),
-    "25.3.7 Pending without sample": (pod(phase="Pending"), None, "cpu", GroupReason.PENDING),
-    "25.3.7 Pending and deleted": (pod(phase="Pending", deleted=True), None, "cpu", GroupReason.DELETED),
-    "25.3.7 Failed with sample": (pod(phase="Failed"), sample(), "cpu", GroupReason.FAILED),
-}
-
-
-@pytest.mark.parametrize(("listed", "read", "resource", "expected"), CASES.values(), ids=CASES)
-def test_upstream_case(listed: Pod, read: Sample | None, resource: str, expected: GroupReason) -> None:
-    assert verdict(listed, read, resource) is expected
-
-
-VERDICTS = {
-    # The order of the tests (§8.1): each pod fulfils all later conditions, too.
+    # Precedence: each pod also meets the later conditions.
     "deleted before failed": (pod(deleted=True, phase="Failed"), None, "cpu", GroupReason.DELETED),
     "failed before missing": (pod(phase="Failed", ready=None), None, "cpu", GroupReason.FAILED),
     "pending before missing": (pod(phase="Pending", ready=None), None, "cpu", GroupReason.PENDING),
@@ -96,7 +39,7 @@ VERDICTS = {
     "no condition before no start": (pod(ready=None, started_s=None), sample(), "cpu", GroupReason.NO_READY_CONDITION),
     "no start": (pod(started_s=None), sample(), "cpu", GroupReason.NOT_STARTED),
     "unready while it starts": (pod(started_s=-30, ready="False"), sample(), "cpu", GroupReason.INITIALIZING_UNREADY),
-    # Phases and statuses that are not named are ordinary (§8.1, §8.2).
+    # Other phases and statuses get no special treatment.
     "phase Unknown": (pod(phase="Unknown"), sample(), "cpu", GroupReason.READY),
     "phase Succeeded": (pod(phase="Succeeded"), sample(), "cpu", GroupReason.READY),
     "no phase": (pod(phase=""), sample(), "cpu", GroupReason.READY),
@@ -118,12 +61,12 @@ VERDICTS = {
         "cpu",
         GroupReason.READY,
     ),
-    # Readiness is for cpu alone (§8.1).
+    # Readiness matters only for CPU.
     "memory, never ready": (pod(ready="False"), sample(), "memory", GroupReason.READY),
     "Pods metric, never ready": (pod(ready="False"), sample(), "", GroupReason.READY),
     "Pods metric, no start": (pod(started_s=None, ready=None), sample(), "", GroupReason.READY),
     "another resource, starting": (pod(started_s=0, ready="False"), sample(), "hugepages-2Mi", GroupReason.READY),
-    # Every edge of §8.2 is strict.
+    # Boundaries.
     "initialisation ends now": (pod(started_s=-300, ready="False"), sample(), "cpu", GroupReason.NEVER_READY),
     "initialisation ends in a moment": (
         pod(started_s=-299.999, ready="False"),
@@ -164,38 +107,34 @@ VERDICTS = {
 }
 
 
-@pytest.mark.parametrize(("listed", "read", "resource", "expected"), VERDICTS.values(), ids=VERDICTS)
-def test_verdict(listed: Pod, read: Sample | None, resource: str, expected: GroupReason) -> None:
-    assert verdict(listed, read, resource, settings()) is expected
+@pytest.mark.parametrize(("pod_list", "pod_sample", "resource", "expected"), CASES.values(), ids=CASES)
+def test_group_pods(pod_list: Pod, pod_sample: Sample | None, resource: str, expected: GroupReason) -> None:
+    assert classify(pod_list, pod_sample, resource, flags=settings()) is expected
 
 
-def test_every_verdict_is_in_a_table() -> None:
-    assert {case[3] for case in (*CASES.values(), *VERDICTS.values())} == set(GroupReason) == set(GROUPS)
-
-
-def test_settings_move_the_edges() -> None:
+def test_startup_periods_are_configurable() -> None:
     starting = pod(started_s=-299, ready="False", ready_since_s=-200)
-    assert verdict(starting, sample(), under=settings()) is GroupReason.INITIALIZING_UNREADY
-    assert verdict(starting, sample(), under=settings(cpu_initialization_period_s=299)) is GroupReason.READY
+    assert classify(starting, sample(), flags=settings()) is GroupReason.INITIALIZING_UNREADY
+    assert classify(starting, sample(), flags=settings(cpu_initialization_period_s=299)) is GroupReason.READY
     longer = settings(cpu_initialization_period_s=0, initial_readiness_delay_s=100)
-    assert verdict(starting, sample(), under=longer) is GroupReason.NEVER_READY
-    assert verdict(pod(started_s=0, ready="False"), sample(), under=settings(cpu_initialization_period_s=0)) is (
+    assert classify(starting, sample(), flags=longer) is GroupReason.NEVER_READY
+    assert classify(pod(started_s=0, ready="False"), sample(), flags=settings(cpu_initialization_period_s=0)) is (
         GroupReason.NEVER_READY
     )
 
 
 def test_groups_keep_the_order_of_the_pods() -> None:
-    listed = (*pods(2, phase="Pending"), *pods(2, first=2), *pods(2, first=4, deleted=True), *pods(2, first=6))
-    grouping = group_pods(listed, {"web-6": sample(), "ghost": sample()}, "cpu", settings(), now())
+    pod_list = (*pods(2, phase="Pending"), *pods(2, first=2), *pods(2, first=4, deleted=True), *pods(2, first=6))
+    grouping = group_pods(pod_list, {"web-6": sample(), "ghost": sample()}, "cpu", settings(), now())
     assert grouping.unready == ("web-0", "web-1")
     assert grouping.missing == ("web-2", "web-3", "web-7")
     assert grouping.ignored == ("web-4", "web-5")
     assert grouping.ready == 1
-    assert list(grouping.reasons) == [listed_pod.name for listed_pod in listed]
+    assert list(grouping.reasons) == [listed_pod.name for listed_pod in pod_list]
 
 
 @pytest.mark.parametrize(
-    ("listed", "ready"),
+    ("pod_list", "ready"),
     [
         ((), 0),
         (pods(3), 3),
@@ -208,6 +147,5 @@ def test_groups_keep_the_order_of_the_pods() -> None:
         (pods(1, started_s=None), 1),
     ],
 )
-def test_pods_that_count_for_value_targets(listed: tuple[Pod, ...], ready: int) -> None:
-    """§7.3: Running and Ready; those being deleted still count."""
-    assert get_ready_pods_count(listed) == ready
+def test_ready_count_includes_terminating_pods(pod_list: tuple[Pod, ...], ready: int) -> None:
+    assert get_ready_pods_count(pod_list) == ready

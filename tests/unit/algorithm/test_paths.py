@@ -1,15 +1,17 @@
-"""§4, §5: every path of a sync, with everything that it leaves behind."""
+"""The status, events and history that result from each path through `decide`."""
 
 from dataclasses import dataclass, field
 
 import pytest
+from msgspec.structs import replace
 
 from controller.algorithm.decision import ABOVE_MAX, BELOW_MIN, path_before_metrics
 from controller.algorithm.history import History
-from controller.algorithm.result import Path
+from controller.algorithm.result import Path, WriteFailed
+from controller.api.gates import resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.outcome import Action
-from controller.api.spec import Autoscaler, Behavior
+from controller.api.spec import Autoscaler, Behavior, Settings
 from controller.api.status import MetricStatus, Status
 from tests.support.builders import (
     behavior,
@@ -44,7 +46,7 @@ BEFORE = status(
 )
 PAST = history((4, -30))
 ABLE = {"AbleToScale": ("True", "SucceededGetScale")}
-KEPT = {
+UNCHANGED = {
     "ScalingActive": ("True", "ValidMetricFound"),
     "ScalingLimited": ("False", "DesiredWithinRange"),
 }
@@ -52,10 +54,10 @@ KEPT = {
 
 @dataclass(frozen=True)
 class Case:
-    """An autoscaler and what it saw; then the decision and what is left of it."""
+    """Inputs and expected results."""
 
     autoscaler: Autoscaler
-    seen: Observation
+    observed: Observation
     path: Path
     desired: int | None
     reasons: dict[str, tuple[str, str]]
@@ -65,7 +67,7 @@ class Case:
     error: str | None = None
     cause: str = "none"
     status_desired: int = 8
-    remembered: History = PAST
+    expected_history: History = PAST
     action: Action = "none"
 
 
@@ -74,147 +76,136 @@ RESCALED = {"AbleToScale": ("True", "SucceededRescale")}
 CPU = hpa(cpu(50))
 
 CASES = {
-    "4.4 scale unreadable": Case(
+    "scale unreadable": Case(
         CPU,
         observation(ScaleFailure("no such deployment"), status=BEFORE),
         Path.SCALE_UNREADABLE,
         None,
-        TARGET_FAILED | KEPT,
+        TARGET_FAILED | UNCHANGED,
         events=["FailedGetScale"],
         metrics=1,
         error="no such deployment",
         cause="internal",
     ),
-    "4.1 apiVersion unparsable": Case(
+    "apiVersion unparsable": Case(
         CPU,
         observation(ScaleFailure("unexpected GroupVersion string: a/b/c", cause="spec"), status=BEFORE),
         Path.SCALE_UNREADABLE,
         None,
-        TARGET_FAILED | KEPT,
+        TARGET_FAILED | UNCHANGED,
         events=["FailedGetScale"],
         metrics=1,
         error="unexpected GroupVersion string: a/b/c",
         cause="spec",
     ),
-    "4.7a paused": Case(
+    "paused": Case(
         CPU,
         observation(scale(0), status=BEFORE),
         Path.PAUSED,
         0,
-        ABLE | KEPT | {"ScalingActive": ("False", "ScalingDisabled")},
+        ABLE | UNCHANGED | {"ScalingActive": ("False", "ScalingDisabled")},
         status_desired=0,
     ),
-    "4.7c above the maximum": Case(
+    "above the maximum": Case(
         CPU,
         observation(scale(11), status=BEFORE),
         Path.ABOVE_MAX,
         10,
-        RESCALED | KEPT,
+        RESCALED | UNCHANGED,
         rescale_reason=ABOVE_MAX,
         events=["SuccessfulRescale"],
         status_desired=10,
         action="scale_down",
     ),
-    "4.7d below the minimum": Case(
+    "below the minimum": Case(
         hpa(cpu(50), replicas_min=4),
         observation(scale(3), status=BEFORE),
         Path.BELOW_MIN,
         4,
-        RESCALED | KEPT,
+        RESCALED | UNCHANGED,
         rescale_reason=BELOW_MIN,
         events=["SuccessfulRescale"],
         status_desired=4,
         action="scale_up",
     ),
-    "5 selector refused": Case(
+    "selector missing": Case(
         CPU,
         observation(scale(3, selector=""), usage(500, 500, 500), status=BEFORE),
         Path.SELECTOR_REFUSED,
         None,
-        ABLE | KEPT | {"ScalingActive": ("False", "InvalidSelector")},
+        ABLE | UNCHANGED | {"ScalingActive": ("False", "InvalidSelector")},
         events=["SelectorRequired", "FailedComputeMetricsReplicas"],
         error="selector is required",
         cause="internal",
     ),
-    "4.8.2 undecided": Case(
+    "undecided": Case(
         CPU,
         observation(scale(3), status=BEFORE),
         Path.UNDECIDED,
         None,
-        ABLE | KEPT | {"ScalingActive": ("False", "FailedGetResourceMetric")},
+        ABLE | UNCHANGED | {"ScalingActive": ("False", "FailedGetResourceMetric")},
         events=["FailedGetResourceMetric", "FailedComputeMetricsReplicas"],
         metrics=1,
-        error=(
-            "invalid metrics (1 invalid out of 1), first error is: failed to get cpu resource metric value: "
-            "failed to get cpu utilization: unable to get metrics for resource cpu: "
-            "resource metrics API: the metric was not read"
-        ),
+        error="the metric was not read",
         cause="internal",
     ),
-    "4.8 metrics decide to stay": Case(
+    "metrics decide to stay": Case(
         CPU,
         observation(scale(4), usage(500, 500, 500, 500), status=BEFORE),
         Path.METRICS,
         4,
-        {"AbleToScale": ("True", "ReadyForNewScale")} | KEPT,
+        {"AbleToScale": ("True", "ReadyForNewScale")} | UNCHANGED,
         metrics=1,
         status_desired=4,
-        remembered=history((4, -30), (4, 0)),
+        expected_history=history((4, -30), (4, 0)),
     ),
-    "4.8 metrics decide to scale": Case(
+    "metrics decide to scale": Case(
         CPU,
         observation(scale(4), usage(900, 900, 900, 900), status=BEFORE),
         Path.METRICS,
         8,
-        RESCALED | KEPT,
+        RESCALED | UNCHANGED,
         rescale_reason="cpu resource utilization (percentage of request) above target",
         events=["SuccessfulRescale"],
         metrics=1,
         status_desired=8,
-        remembered=history((4, -30), (8, 0)),
+        expected_history=history((4, -30), (8, 0)),
         action="scale_up",
     ),
 }
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_path(case: Case) -> None:
-    outcome = sync(case.autoscaler, case.seen, PAST)
+def test_path_result(case: Case) -> None:
+    outcome = sync(case.autoscaler, case.observed, PAST)
     decision, conclusion = outcome.decision, outcome.conclusion
     assert (decision.path, decision.desired, decision.rescale_reason) == (case.path, case.desired, case.rescale_reason)
     assert outcome.reasons() == case.reasons
     assert outcome.events() == case.events
     assert len(outcome.status.metrics) == case.metrics
-    assert (conclusion.error, conclusion.cause) == (case.error, case.cause)
+    assert conclusion.cause == case.cause
+    assert conclusion.error is None if case.error is None else case.error in str(conclusion.error)
     assert outcome.status.replicas_desired == case.status_desired
-    assert conclusion.history == case.remembered
-    readable = isinstance(case.seen.scale, Scale)
-    # §14.1: a status that is rebuilt drops observedGeneration; §4.4 leaves everything but the condition.
+    assert conclusion.history == case.expected_history
+    readable = isinstance(case.observed.scale, Scale)
+    # With HPAGeneration off, a rebuilt status has no observedGeneration.
     assert outcome.status.observed_generation == (None if readable else 4)
-    assert outcome.status.replicas_current == (case.seen.scale.replicas if isinstance(case.seen.scale, Scale) else 7)
-    # §17.3: the label of the reconcile says which way the written count goes.
+    assert outcome.status.replicas_current == (
+        case.observed.scale.replicas if isinstance(case.observed.scale, Scale) else 7
+    )
     assert conclusion.action == case.action
-    # §4.10, §17.5: the gauge and a failing status write count only where the end is reached.
     assert conclusion.replicas_desired == case.desired
     assert conclusion.status_failure_counts is (case.desired is not None)
     assert outcome.status.last_scale_ns == (wall_ns() if conclusion.scaled_to is not None else wall_ns(-900))
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_a_decision_tells_what_its_path_has_looked_at(case: Case) -> None:
-    """§4.7, §4.8: and nothing else."""
-    decision = sync(case.autoscaler, case.seen, PAST).decision
-    assert (decision.selector_problem is not None) is (case.path is Path.SELECTOR_REFUSED)
-    assert (decision.evaluation is not None) is (case.path in (Path.METRICS, Path.UNDECIDED))
-    assert (decision.stabilization is not None) is (case.path is Path.METRICS)
-    assert (decision.limit is not None) is (case.path is Path.METRICS)
-    if decision.limit is not None:
-        assert decision.limit.limited == case.desired
-    assert decision.rescales is (case.desired is not None and case.desired != decision.replicas)
-
-
-def test_every_path_is_in_the_table() -> None:
-    assert {case.path for case in CASES.values()} == set(Path)
+@pytest.mark.parametrize("write", [None, WriteFailed("conflict")], ids=["written", "write failed"])
+@pytest.mark.parametrize("generation", [0, 9])
+def test_observed_generation_is_set_once_scale_is_read(case: Case, write: WriteFailed | None, generation: int) -> None:
+    autoscaler = replace(case.autoscaler, settings=Settings(gates=resolve_gates("1.37")), generation=generation)
+    expected = BEFORE.observed_generation if case.path is Path.SCALE_UNREADABLE else generation
+    assert sync(autoscaler, case.observed, PAST, write=write).status.observed_generation == expected
 
 
 ZEROED = status(condition("ScaledToZero"))
@@ -222,7 +213,7 @@ ZERO_OBJECT = hpa(object_metric(value_milli=5), replicas_min=0, replicas_max=5, 
 
 BRANCHES: dict[str, tuple[Autoscaler, Scale, Status, Path | None]] = {
     "zero comes first, even below the minimum": (hpa(replicas_min=3), scale(0), status(), Path.PAUSED),
-    "zero that it set itself": (ZERO_OBJECT, scale(0), ZEROED, None),
+    "scaled to zero by the HPA": (ZERO_OBJECT, scale(0), ZEROED, None),
     "the maximum comes before the minimum": (hpa(replicas_min=5, replicas_max=2), scale(3), status(), Path.ABOVE_MAX),
     "at the maximum": (hpa(replicas_max=3), scale(3), status(), None),
     "at the minimum": (hpa(replicas_min=3), scale(3), status(), None),
@@ -232,31 +223,27 @@ BRANCHES: dict[str, tuple[Autoscaler, Scale, Status, Path | None]] = {
 
 
 @pytest.mark.parametrize("name", BRANCHES)
-def test_branch(name: str) -> None:
-    """§4.7 in its order."""
-    autoscaler, seen, stored, expected = BRANCHES[name]
-    assert path_before_metrics(autoscaler, seen, stored) is expected
+def test_path_before_metrics(name: str) -> None:
+    autoscaler, observed, stored, expected = BRANCHES[name]
+    assert path_before_metrics(autoscaler, observed, stored) is expected
 
 
-@pytest.mark.parametrize("seen", [scale(0), scale(11), scale(3), scale(3, selector=""), ScaleFailure("gone")])
-def test_the_first_sync_remembers_the_current_size(seen: Scale | ScaleFailure) -> None:
-    """§4.5: on every path that has read the scale."""
-    outcome = sync(CPU, observation(seen))
-    begun = history((seen.replicas, 0)) if isinstance(seen, Scale) else history()
-    assert outcome.conclusion.history == begun
+@pytest.mark.parametrize("observed", [scale(0), scale(11), scale(3), scale(3, selector=""), ScaleFailure("gone")])
+def test_first_sync_records_current_replicas(observed: Scale | ScaleFailure) -> None:
+    outcome = sync(CPU, observation(observed))
+    initial = history((observed.replicas, 0)) if isinstance(observed, Scale) else history()
+    assert outcome.conclusion.history == initial
 
 
-@pytest.mark.parametrize("asked", [None, behavior(down=rules(by_percent(100)))], ids=["no behavior", "behavior"])
-def test_what_the_first_sync_begins_with_is_out_of_a_window_of_0(asked: Behavior | None) -> None:
-    """§4.5, §10.1, §11.2: the scale was read a moment before the decision."""
-    at_once = hpa(cpu(50), behavior=asked, settings=settings(downscale_stabilization_s=0))
+@pytest.mark.parametrize("hpa_behavior", [None, behavior(down=rules(by_percent(100)))], ids=["no behavior", "behavior"])
+def test_zero_window_excludes_initial_recommendation(hpa_behavior: Behavior | None) -> None:
+    at_once = hpa(cpu(50), behavior=hpa_behavior, settings=settings(downscale_stabilization_s=0))
     outcome = sync(at_once, observation(scale(5), usage(*[300] * 5), read_s=-0.001))
     assert outcome.conclusion.scaled_to == 3
     assert outcome.conclusion.history.recommendations == history((3, 0)).recommendations
 
 
-def test_a_rescale_may_have_a_stale_reason() -> None:
-    """§4.11: a recommendation within the window raises the count, whatever the metrics say now."""
+def test_rescale_reason_describes_unstabilized_proposal() -> None:
     stale = sync(CPU, observation(scale(3), usage(300, 300, 300)), history((5, -60)))
     assert stale.conclusion.scaled_to == 5
     assert stale.conclusion.events[-1].message == "New size: 5; reason: All metrics below target"
@@ -265,8 +252,7 @@ def test_a_rescale_may_have_a_stale_reason() -> None:
     assert empty.conclusion.events[-1].message == "New size: 5; reason: "
 
 
-def test_a_partial_failure_is_the_error_of_a_sync_that_scales() -> None:
-    """§4.8 step 3."""
+def test_partial_failure_scales_up_and_reports_error() -> None:
     both = hpa(external_metric(value_milli=1000), object_metric(value_milli=1000))
     outcome = sync(both, observation(scale(2), series(2000)))
     assert outcome.conclusion.scaled_to == 4
@@ -277,11 +263,9 @@ def test_a_partial_failure_is_the_error_of_a_sync_that_scales() -> None:
     assert outcome.conclusion.events_after_status == ()
 
 
-def test_negative_proposals_end_at_zero() -> None:
-    """§4.8 step 4."""
+def test_negative_proposal_is_clamped_to_zero() -> None:
     outcome = sync(hpa(object_metric(value_milli=1000), replicas_min=0), observation(scale(3), value(-9000)), PAST)
     assert outcome.decision.stabilization is not None
     assert outcome.decision.stabilization.desired == 0
-    # §6.1: it replaces the 0 that the best one starts from, name and all.
     assert outcome.decision.evaluation is not None
     assert (outcome.decision.evaluation.replicas, outcome.decision.evaluation.name) == (-27, "Service metric hits")

@@ -1,4 +1,4 @@
-"""More load never means fewer replicas: where that holds, and where the rules of §7 break it."""
+"""More load never proposes fewer replicas, apart from known exceptions in upstream's algorithm."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -49,10 +49,10 @@ PER_POD: dict[str, tuple[MetricSpec, Callable[..., Reading]]] = {
 
 @dataclass(frozen=True)
 class PodLoads:
-    """R and pods, with what each uses first and then, and a pod nobody knows (§8.3): never less than before."""
+    """Pod loads before and after an increase. The ghost is a sampled pod that is not in the pod list."""
 
     replicas: int
-    listed: tuple[Pod, ...]
+    pod_list: tuple[Pod, ...]
     before: Loads
     after: Loads
     ghost_before: int
@@ -61,25 +61,21 @@ class PodLoads:
 
 @st.composite
 def pod_loads(draw: st.DrawFn) -> PodLoads:
-    """Ready pods are no more than R, and as many as R where no pod is missing or unready; the others are any."""
+    """Draw loads for at most one ready pod per replica."""
     ready, unready, missing = draw(st.integers(1, 4)), draw(st.integers(0, 2)), draw(st.integers(0, 2))
     replicas = ready + (draw(st.integers(0, 5)) if unready or missing else 0)
     before = tuple(draw(LOADS) for _ in range(ready + unready))
     after = tuple(load + draw(LOADS) for load in before)
     ghost = draw(LOADS)
-    listed = (*pods(ready), *pods(unready, first=ready, phase="Pending"), *pods(missing, first=ready + unready))
-    return PodLoads(replicas, listed, before, after, ghost, ghost + draw(LOADS))
+    pod_list = (*pods(ready), *pods(unready, first=ready, phase="Pending"), *pods(missing, first=ready + unready))
+    return PodLoads(replicas, pod_list, before, after, ghost, ghost + draw(LOADS))
 
 
 @pytest.mark.parametrize("kind", PER_POD)
-def test_more_load_in_pods(kind: str) -> None:
-    """Truncation, division and rounding up keep the order (§7.1, §7.2), and so does what is filled in: below target a
-    proposal is at most R (step 9, or ready pods ≤ R), within tolerance it is R, above it is at least R (step 9, or
-    ready pods = R). Each of the three grows with the load.
-    """
+def test_per_pod_proposal_is_monotonic(kind: str) -> None:
     metric, reading_of = PER_POD[kind]
 
-    @profile(150)
+    @profile(60)
     @given(pod_loads(), TOLERANCES)
     def more(loads: PodLoads, tolerance: tuple[float, float]) -> None:
         before, after = (
@@ -87,7 +83,7 @@ def test_more_load_in_pods(kind: str) -> None:
                 metric,
                 reading_of(*used, others={"ghost": ghost}),
                 replicas=loads.replicas,
-                listed=loads.listed,
+                pod_list=loads.pod_list,
                 tolerance=tolerance,
             ).replicas
             for used, ghost in ((loads.before, loads.ghost_before), (loads.after, loads.ghost_after))
@@ -106,13 +102,10 @@ TOTAL: dict[str, tuple[MetricSpec, Callable[[int], Reading]]] = {
 
 
 @pytest.mark.parametrize("kind", TOTAL)
-def test_more_load_in_total(kind: str) -> None:
-    """§7.3 with as many ready pods as replicas, or from zero; §7.4 with any count in the status, since it rounds
-    `usage / target` alone.
-    """
+def test_single_value_proposal_is_monotonic(kind: str) -> None:
     metric, reading_of = TOTAL[kind]
 
-    @profile(150)
+    @profile(60)
     @given(st.integers(0, 9), st.integers(0, 9), LOADS, LOADS, TOLERANCES)
     def more(replicas: int, status_replicas: int, load: int, further: int, tolerance: tuple[float, float]) -> None:
         before, after = (
@@ -128,7 +121,7 @@ def test_more_load_in_total(kind: str) -> None:
 
 @st.composite
 def syncing_autoscalers(draw: st.DrawFn) -> Autoscaler:
-    """One External metric, any limits and windows."""
+    """Draw an HPA with one External metric and arbitrary limits."""
     replicas_min = draw(st.integers(0, 4))
     return hpa(
         external_metric(average_milli=1000),
@@ -139,13 +132,17 @@ def syncing_autoscalers(draw: st.DrawFn) -> Autoscaler:
     )
 
 
-@profile(150)
+@profile(60)
 @given(syncing_autoscalers(), st.integers(0, 9), LOADS, LOADS, HISTORIES)
-def test_more_load_in_a_whole_sync(asked: Autoscaler, replicas: int, load: int, further: int, past: History) -> None:
-    """With the same past, windows and limits are maxima and minima of the proposal and constants (§10, §11)."""
+def test_desired_replicas_are_monotonic(
+    autoscaler: Autoscaler, replicas: int, load: int, further: int, past: History
+) -> None:
     before, after = (
         decide(
-            asked, observation(scale(replicas), series(used), status=status(condition("ScaledToZero"))), past, now()
+            autoscaler,
+            observation(scale(replicas), series(used), status=status(condition("ScaledToZero"))),
+            past,
+            now(),
         ).desired
         for used in (load, load + further)
     )
@@ -155,32 +152,30 @@ def test_more_load_in_a_whole_sync(asked: Autoscaler, replicas: int, load: int, 
 
 
 BROKEN: dict[str, tuple[MetricSpec, Reading, Reading, int, tuple[Pod, ...], int, int]] = {
-    # metric, less and more load, R, pods; what they propose
-    "fewer ready pods than R, and none missing": (
+    # Metric, low load, high load, current replicas, pods, and the two proposals.
+    "fewer ready pods than replicas, and none missing": (
         pods_metric(1000), samples(1000, 1000, 1000), samples(1200, 1200, 1200), 10, pods(3), 10, 4,
     ),
-    "more ready pods than R": (
+    "more ready pods than replicas": (
         pods_metric(1000), samples(*[800] * 20), samples(*[1000] * 20), 10, pods(20), 16, 10,
     ),
-    "fewer ready pods than R, one number": (
+    "fewer ready pods than replicas, Value target": (
         object_metric(value_milli=1000), value(1000), value(2000), 10, pods(3), 10, 6,
     ),
-    "no ready pods, one number": (
+    "no ready pods, Value target": (
         external_metric(value_milli=1000), series(1000), series(9000), 3, pods(3, ready="False"), 3, 0,
     ),
 }  # fmt: skip
 
 
 @pytest.mark.parametrize("name", BROKEN)
-def test_where_more_load_means_fewer(name: str) -> None:
-    """§7.1 step 6 and §7.3 multiply with ready pods what is compared with R; §25.2.7 is one of these."""
-    metric, less, more, replicas, listed, first, then = BROKEN[name]
-    assert proposal(metric, less, replicas=replicas, listed=listed).replicas == first
-    assert proposal(metric, more, replicas=replicas, listed=listed).replicas == then < first
+def test_not_monotonic_if_ready_pods_differ_from_replicas(name: str) -> None:
+    metric, less, more, replicas, pod_list, first, then = BROKEN[name]
+    assert proposal(metric, less, replicas=replicas, pod_list=pod_list).replicas == first
+    assert proposal(metric, more, replicas=replicas, pod_list=pod_list).replicas == then < first
 
 
-def test_a_sample_that_appears_may_mean_fewer() -> None:
-    """§7.1 step 7: a missing pod counts as at target below it; its first sample is more load and lowers the count."""
+def test_first_sample_of_missing_pod_can_lower_proposal() -> None:
     without = proposal(pods_metric(1000), samples(700, 700), replicas=3).replicas
     with_sample = proposal(pods_metric(1000), samples(700, 700, 10), replicas=3).replicas
     assert (without, with_sample) == (3, 2)

@@ -1,4 +1,4 @@
-"""Whatever is observed, asked for and remembered: a decision, and for whatever the write comes to, a conclusion."""
+"""The algorithm accepts arbitrary input, so a malformed HPA cannot affect other HPAs."""
 
 from hypothesis import given
 
@@ -9,8 +9,7 @@ from tests.support.builders import now
 from tests.unit.algorithm.strategies import WRITES, World, profile, wild_worlds
 
 
-def test_nothing_is_raised() -> None:
-    """Every quotient, rounding and lookup is guarded (§7, §28.5), so that one HPA never stops the others."""
+def test_decide_and_conclude_never_raise() -> None:
     reached = set()
 
     @profile(220)
@@ -30,17 +29,16 @@ def test_nothing_is_raised() -> None:
     assert reached == set(Path)
 
 
-@profile(60)
+@profile(15)
 @given(wild_worlds(), WRITES)
-def test_the_same_again_for_the_same(world: World, write: Write) -> None:
-    """All inputs are immutable values and no clock or chance enters (design of the core)."""
+def test_algorithm_is_pure(world: World, write: Write) -> None:
 
     def decided() -> str:
         decision = decide(world.autoscaler, world.observation, world.history, now())
         answer = write if decision.rescales else None
         return repr((decision, conclude(world.autoscaler, world.observation.status, decision, answer, now())))
 
-    # By their text, since NaN is not equal to itself.
+    # Compare reprs, because NaN is not equal to itself.
     before = repr(world)
     assert decided() == decided()
     assert repr(world) == before

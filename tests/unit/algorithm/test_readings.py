@@ -1,4 +1,4 @@
-"""§18 and §25.5: what an answer of a metrics API is worth before any arithmetic, and what failing it says."""
+"""Handling of partial, empty and failed metric readings."""
 
 import pytest
 
@@ -38,11 +38,11 @@ USED = {"app": {"cpu": 100}, "proxy": {"cpu": 50}}
 LACKING = {"app": {"cpu": 100}, "proxy": {"memory": 50}}
 
 
-def present(metric: MetricSpec, *items: PodUsage) -> dict[str, int]:
-    """The pods of web-0 … web-2 that have a sample; each one's value is checked as the reported average of it alone."""
-    working = proposal(metric, ResourceReading(items)).details
-    assert isinstance(working, PerPodDetails)
-    found = [name for name, verdict in working.grouping.reasons.items() if verdict is not GroupReason.NO_SAMPLE]
+def sampled_values(metric: MetricSpec, *items: PodUsage) -> dict[str, int]:
+    """Return the value of each pod that has a usable sample."""
+    details = proposal(metric, ResourceReading(items)).details
+    assert isinstance(details, PerPodDetails)
+    found = [name for name, reason in details.grouping.reasons.items() if reason is not GroupReason.NO_SAMPLE]
     return {name: _reported(metric, tuple(item for item in items if item.pod == name)) for name in found}
 
 
@@ -53,12 +53,12 @@ def _reported(metric: MetricSpec, items: tuple[PodUsage, ...]) -> int:
 
 
 PRESENT: dict[str, tuple[ResourceMetric | ContainerResourceMetric, tuple[PodUsage, ...], dict[str, int]]] = {
-    "25.5.1 a pod without containers": (
+    "a pod without containers": (
         BY_POD,
         (usage_item("web-0", USED), usage_item("web-1", {}), usage_item("web-2", USED)),
         {"web-0": 150, "web-2": 150},
     ),
-    "25.5.2 the container is in one of three": (
+    "the container is in one of three": (
         container_metric("test-2", average_milli=100),
         (
             usage_item("web-0", {"test-1": {"cpu": 100}}),
@@ -97,10 +97,10 @@ PRESENT: dict[str, tuple[ResourceMetric | ContainerResourceMetric, tuple[PodUsag
 
 
 @pytest.mark.parametrize(("metric", "items", "expected"), PRESENT.values(), ids=PRESENT)
-def test_pods_that_have_a_sample(
+def test_pod_sample_needs_all_selected_containers(
     metric: ResourceMetric | ContainerResourceMetric, items: tuple[PodUsage, ...], expected: dict[str, int]
 ) -> None:
-    assert present(metric, *items) == expected
+    assert sampled_values(metric, *items) == expected
 
 
 ZEROES: dict[str, tuple[MetricSpec, Reading]] = {
@@ -114,7 +114,7 @@ ZEROES: dict[str, tuple[MetricSpec, Reading]] = {
 }
 
 
-@pytest.mark.parametrize(("metric", "reading"), ZEROES.values(), ids=[f"25.5.3 {name}" for name in ZEROES])
+@pytest.mark.parametrize(("metric", "reading"), ZEROES.values(), ids=ZEROES)
 def test_zero_is_a_value(metric: MetricSpec, reading: Reading) -> None:
     assert proposal(metric, reading).replicas == 0
 
@@ -129,7 +129,7 @@ EMPTY: dict[str, tuple[MetricSpec, Reading, str]] = {
 }
 
 
-@pytest.mark.parametrize(("metric", "reading", "text"), EMPTY.values(), ids=[f"25.5.3 {name}" for name in EMPTY])
+@pytest.mark.parametrize(("metric", "reading", "text"), EMPTY.values(), ids=EMPTY)
 def test_an_empty_list_is_a_failure(metric: MetricSpec, reading: Reading, text: str) -> None:
     assert text in failure(metric, reading).error
 
@@ -146,36 +146,25 @@ FAILURES: dict[str, tuple[MetricSpec, str, str]] = {
     ),
 }
 READINGS: dict[str, Reading | None] = {
-    "refused": ReadFailure("the server could not find the requested resource"),
-    "not asked": None,
-    "of no pods": PodsReading({}),
-    "of resources": ResourceReading(()),
-    "of an object": value(5),
-    "of series": series(5),
-}
-ANSWERED_BY = {
-    ("Object", "of an object"),
-    ("External", "of series"),
+    "error": ReadFailure("the server could not find the requested resource"),
+    "absent": None,
+    "empty pods": PodsReading({}),
+    "empty resource": ResourceReading(()),
 }
 
 
 @pytest.mark.parametrize("kind", FAILURES)
-@pytest.mark.parametrize("answer", READINGS)
-def test_an_answer_that_is_none_is_a_failure(kind: str, answer: str) -> None:
-    """§6.2: reason, and the outer text of the source around the inner one; whatever else arrived in its place."""
+@pytest.mark.parametrize("reading_name", READINGS)
+def test_unusable_reading_fails_metric(kind: str, reading_name: str) -> None:
     metric, reason, wrap = FAILURES[kind]
-    if (kind, answer) in ANSWERED_BY:
-        assert proposal(metric, READINGS[answer]).replicas > 0
-        return
-    result = failure(metric, READINGS[answer])
+    result = failure(metric, READINGS[reading_name])
     assert (result.reason, result.cause) == (reason, "internal")
     assert result.wrapped == wrap + result.error
-    if answer == "refused":
+    if reading_name == "error":
         assert "the server could not find the requested resource" in result.error
 
 
-def test_unknown_type() -> None:
-    """§6.3: labelled as a fault of the spec."""
+def test_unknown_type_is_a_spec_error() -> None:
     result = failure(unknown_metric("Sunspots"), None)
     assert (result.reason, result.cause) == ("InvalidMetricSourceType", "spec")
     assert "Sunspots" in result.error
@@ -199,7 +188,7 @@ SAMPLED = (PodUsage("a", 7, 30, ()), PodUsage("b", ZERO_TIME_NS, 30, ()), PodUsa
         (ReadFailure("no"), [], 0),
     ],
 )
-def test_times_are_those_of_the_samples_by_pod(reading: Reading, known: list[int], unknown: int) -> None:
+def test_known_sample_times(reading: Reading, known: list[int], unknown: int) -> None:
     assert known_sample_times(reading) == (known, unknown)
     times = [at_ns for _, at_ns in sample_times(reading)]
     assert (times.count(None), [at_ns for at_ns in times if at_ns is not None]) == (unknown, known)

@@ -10,10 +10,12 @@ CPU_100, CPU_50 = container("a", {"cpu": 100}), container("b", {"cpu": 50})
 BARE, BARE_SIDECAR = container("bare", {}), container("bare", {}, restartable=True)
 
 
-def requested(asked: PodRequests, resource: str = "cpu", named: str = "", *, gate: bool = True) -> int | str:
+def get_request(
+    pod_requests: PodRequests, resource: str = "cpu", container_name: str = "", *, gate: bool = True
+) -> int | str:
     """Return one pod's request in milli-units, or the error message."""
     try:
-        return calculate_requests((pod(requests=asked),), resource, named, pod_level=gate)["web-0"]
+        return calculate_requests((pod(requests=pod_requests),), resource, container_name, pod_level=gate)["web-0"]
     except MetricError as error:
         return str(error)
 
@@ -25,32 +27,32 @@ def _nano_container() -> Container:
 POD_LEVEL = requests(CPU_100, CPU_50, pod_level_milli={"cpu": 800})
 
 CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
-    "25.4.2 pod level, gate on": (POD_LEVEL, "cpu", "", True, 800),
-    "25.4.2 pod level, gate off": (POD_LEVEL, "cpu", "", False, 150),
-    "25.4.2 pod level, container named": (POD_LEVEL, "cpu", "b", True, 50),
-    "25.4.3 no request, pod level": (requests(BARE, pod_level_milli={"cpu": 800}), "cpu", "", True, 800),
-    "25.4.3 no request, gate off": (
+    "pod level, gate on": (POD_LEVEL, "cpu", "", True, 800),
+    "pod level, gate off": (POD_LEVEL, "cpu", "", False, 150),
+    "pod level, container named": (POD_LEVEL, "cpu", "b", True, 50),
+    "no request, pod level": (requests(BARE, pod_level_milli={"cpu": 800}), "cpu", "", True, 800),
+    "no request, gate off": (
         requests(BARE, pod_level_milli={"cpu": 800}),
         "cpu",
         "",
         False,
         "missing request for cpu in container bare of Pod web-0",
     ),
-    "25.4.3 no request": (
+    "no request": (
         requests(CPU_100, BARE),
         "cpu",
         "",
         True,
         "missing request for cpu in container bare of Pod web-0",
     ),
-    "25.4.4 init and sidecar": (
+    "init and sidecar": (
         requests(CPU_100, init=(container("i", {"cpu": 20}), container("s", {"cpu": 50}, restartable=True))),
         "cpu",
         "",
         True,
         150,
     ),
-    "25.4.5 unknown container": (requests(), "cpu", "ghost", True, "container ghost not found in Pod web-0"),
+    "unknown container": (requests(), "cpu", "ghost", True, "container ghost not found in Pod web-0"),
     # Without pod-level requests.
     "explicit 0 is a request": (requests(container("z", {"cpu": 0})), "cpu", "", True, 0),
     "ordinary init never counts": (requests(CPU_100, init=(container("i", {"cpu": 9000}),)), "cpu", "", True, 100),
@@ -122,14 +124,14 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         True,
         100,
     ),
-    "pod level of another resource: nobody names it": (
+    "pod level of another resource: no request": (
         requests(BARE, pod_level_milli={"memory": 800}),
         "cpu",
         "",
         True,
         "missing pod-level request for cpu in Pod web-0",
     ),
-    "pod level of another resource: overhead names it": (
+    "pod level of another resource: only overhead": (
         requests(BARE, pod_level_milli={"memory": 800}, overhead_milli={"cpu": 7}),
         "cpu",
         "",
@@ -185,7 +187,7 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         True,
         160,
     ),
-    "only an ordinary init names it": (
+    "request only in an init container": (
         requests(BARE, init=(container("i", {"cpu": 30}),), pod_level_milli={"memory": 800}),
         "cpu",
         "",
@@ -199,7 +201,7 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         True,
         9,
     ),
-    "unsupported pod-level resource alone is none": (
+    "unsupported pod-level resource is ignored": (
         requests(CPU_100, BARE, pod_level_milli={"ephemeral-storage": 800}),
         "cpu",
         "",
@@ -216,26 +218,28 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
 }
 
 
-@pytest.mark.parametrize(("asked", "resource", "named", "gate", "expected"), CASES.values(), ids=CASES)
-def test_calculate_requests(asked: PodRequests, resource: str, named: str, *, gate: bool, expected: int | str) -> None:
-    assert requested(asked, resource, named, gate=gate) == expected
+@pytest.mark.parametrize(("pod_requests", "resource", "container_name", "gate", "expected"), CASES.values(), ids=CASES)
+def test_calculate_requests(
+    pod_requests: PodRequests, resource: str, container_name: str, *, gate: bool, expected: int | str
+) -> None:
+    assert get_request(pod_requests, resource, container_name, gate=gate) == expected
 
 
 def test_ignored_pods_also_need_requests() -> None:
     bare = requests(BARE)
-    listed = (
+    pod_list = (
         *pods(1),
         *pods(1, first=1, phase="Failed", requests=bare),
         *pods(1, first=2, deleted=True, requests=bare),
     )
     with pytest.raises(MetricError, match="Pod web-1"):
-        calculate_requests(listed, "cpu", "", pod_level=True)
+        calculate_requests(pod_list, "cpu", "", pod_level=True)
     with pytest.raises(MetricError, match="Pod web-2"):
-        calculate_requests(listed[::2], "cpu", "", pod_level=True)
+        calculate_requests(pod_list[::2], "cpu", "", pod_level=True)
 
 
 @pytest.mark.parametrize(
-    ("asked", "expected"),
+    ("pod_requests", "expected"),
     [
         # Container requests are rounded up individually.
         (PodRequests((_nano_container(), _nano_container())), 2),
@@ -250,5 +254,5 @@ def test_ignored_pods_also_need_requests() -> None:
         (PodRequests((), (BARE_SIDECAR, Container("i", {"cpu": 1_000_001})), pod_level_nano={"memory": 1}), 2),
     ],
 )
-def test_requests_round_up_to_milli_units(asked: PodRequests, expected: int) -> None:
-    assert requested(asked) == expected
+def test_requests_round_up_to_milli_units(pod_requests: PodRequests, expected: int) -> None:
+    assert get_request(pod_requests) == expected

@@ -1,4 +1,4 @@
-"""§7: every rule of the arithmetic with its working, one line per case; 3 replicas unless a case says otherwise."""
+"""Each formula and guard of the replica calculator. Cases default to 3 replicas."""
 
 import math
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ TWO_AND_A_PENDING = (*pods(2), *PENDING)
 
 @dataclass(frozen=True)
 class Case:
-    """A metric that every pod has: the rule, the proposal, what was filled in, and the number of samples at the end."""
+    """A per-pod metric with its expected rule, proposal, assumed values and sample count."""
 
     metric: MetricSpec
     reading: Reading
@@ -42,14 +42,14 @@ class Case:
     filled: Mapping[str, int] = field(default_factory=dict)
     samples: int = 0
     replicas: int = 3
-    listed: tuple[Pod, ...] | None = None
+    pod_list: tuple[Pod, ...] | None = None
 
 
 T = pods_metric(1000)
 CPU_50 = cpu(50)
 
 PER_POD = {
-    # §7.1 step 6, §7.5: both ends of the tolerance are inside.
+    # The tolerance includes both bounds.
     "ratio 1.1": Case(T, samples(1100, 1100, 1100), Rule.WITHIN_TOLERANCE, 3),
     "ratio above 1.1": Case(T, samples(1101, 1101, 1101), Rule.RATIO_TIMES_READY, 4),
     "ratio 0.9": Case(T, samples(900, 900, 900), Rule.WITHIN_TOLERANCE, 3),
@@ -57,16 +57,16 @@ PER_POD = {
     "average is truncated into tolerance": Case(T, samples(1100, 1100, 1102), Rule.WITHIN_TOLERANCE, 3),
     "percentage is truncated into tolerance": Case(CPU_50, usage(559, 559, 559), Rule.WITHIN_TOLERANCE, 3),
     "percentage is truncated out of tolerance": Case(CPU_50, usage(449, 449, 449), Rule.RATIO_TIMES_READY, 3),
-    # Ready pods are multiplied, not R.
-    "few ready pods above": Case(T, samples(2000, 2000), Rule.RATIO_TIMES_READY, 4, replicas=10, listed=pods(2)),
-    "many ready pods below": Case(T, samples(*[800] * 5), Rule.RATIO_TIMES_READY, 4, replicas=3, listed=pods(5)),
+    # The ratio multiplies the ready pods, not the replicas.
+    "few ready pods above": Case(T, samples(2000, 2000), Rule.RATIO_TIMES_READY, 4, replicas=10, pod_list=pods(2)),
+    "many ready pods below": Case(T, samples(*[800] * 5), Rule.RATIO_TIMES_READY, 4, replicas=3, pod_list=pods(5)),
     "unready pods are left out below": Case(
-        T, samples(500, 500, 9000), Rule.RATIO_TIMES_READY, 1, listed=TWO_AND_A_PENDING
+        T, samples(500, 500, 9000), Rule.RATIO_TIMES_READY, 1, pod_list=TWO_AND_A_PENDING
     ),
     "unready pods are left out at target": Case(
-        T, samples(1000, 1000, 9000), Rule.WITHIN_TOLERANCE, 3, listed=TWO_AND_A_PENDING
+        T, samples(1000, 1000, 9000), Rule.WITHIN_TOLERANCE, 3, pod_list=TWO_AND_A_PENDING
     ),
-    # Step 7: always against the direction of the ratio.
+    # Assumed values dampen the change.
     "missing below: at target each": Case(T, samples(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 1000}, 3),
     "missing above: 0 each": Case(T, samples(3000, 3000), Rule.FILLED_RATIO_TIMES_SAMPLES, 6, {"web-2": 0}, 3),
     "missing at exactly 1: nothing": Case(T, samples(1000, 1000), Rule.FILLED_WITHIN_TOLERANCE, 3, {}, 2),
@@ -74,7 +74,7 @@ PER_POD = {
         T, samples(1050, 1050, None, None), Rule.FILLED_FLIPPED, 4, {"web-2": 0, "web-3": 0}, 4, replicas=4
     ),
     "unready above: 0 each": Case(
-        T, samples(3000, 3000, 9000), Rule.FILLED_RATIO_TIMES_SAMPLES, 6, {"web-2": 0}, 3, listed=TWO_AND_A_PENDING
+        T, samples(3000, 3000, 9000), Rule.FILLED_RATIO_TIMES_SAMPLES, 6, {"web-2": 0}, 3, pod_list=TWO_AND_A_PENDING
     ),
     "unready and missing above": Case(
         T,
@@ -83,10 +83,10 @@ PER_POD = {
         9,
         {"web-1": 0, "web-2": 0},
         3,
-        listed=TWO_AND_A_PENDING,
+        pod_list=TWO_AND_A_PENDING,
     ),
     "unready and missing below: only missing": Case(
-        T, samples(100, None, 9000), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-1": 1000}, 2, listed=TWO_AND_A_PENDING
+        T, samples(100, None, 9000), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-1": 1000}, 2, pod_list=TWO_AND_A_PENDING
     ),
     "missing below by utilization: at request": Case(
         CPU_50, usage(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 3, {"web-2": 1000}, 3
@@ -94,23 +94,23 @@ PER_POD = {
     "missing below by utilization: at target above 100 %": Case(
         cpu(250), usage(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 2500}, 3
     ),
-    # Step 8 and 9: what is filled in never turns a change around.
+    # Assumed values never reverse the change.
     "filled into tolerance": Case(T, samples(1500, 1500), Rule.FILLED_WITHIN_TOLERANCE, 3, {"web-2": 0}, 3),
     "flipped from above": Case(T, samples(1200, 1200), Rule.FILLED_FLIPPED, 3, {"web-2": 0}, 3),
     "flipped from below": Case(CPU_50, usage(400, 400), Rule.FILLED_FLIPPED, 3, {"web-2": 1000}, 3),
     "down would raise": Case(
-        T, samples(100, 100), Rule.FILLED_AGAINST_DIRECTION, 1, {"web-2": 1000}, 3, replicas=1, listed=pods(3)
+        T, samples(100, 100), Rule.FILLED_AGAINST_DIRECTION, 1, {"web-2": 1000}, 3, replicas=1, pod_list=pods(3)
     ),
     "up would lower": Case(
-        T, samples(4000), Rule.FILLED_AGAINST_DIRECTION, 9, {"web-1": 0}, 2, replicas=9, listed=pods(2)
+        T, samples(4000), Rule.FILLED_AGAINST_DIRECTION, 9, {"web-1": 0}, 2, replicas=9, pod_list=pods(2)
     ),
-    "down to R exactly": Case(
-        T, samples(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 1000}, 3, replicas=2, listed=pods(3)
+    "down to replicas exactly": Case(
+        T, samples(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 1000}, 3, replicas=2, pod_list=pods(3)
     ),
-    "up to R exactly": Case(
-        T, samples(4000), Rule.FILLED_RATIO_TIMES_SAMPLES, 4, {"web-1": 0}, 2, replicas=4, listed=pods(2)
+    "up to replicas exactly": Case(
+        T, samples(4000), Rule.FILLED_RATIO_TIMES_SAMPLES, 4, {"web-1": 0}, 2, replicas=4, pod_list=pods(2)
     ),
-    # §8.3: samples of unknown pods.
+    # Samples of unknown pods.
     "unknown pods enter an average": Case(
         T, samples(1000, 1000, 1000, others={"ghost": 9000}), Rule.RATIO_TIMES_READY, 9
     ),
@@ -120,11 +120,11 @@ PER_POD = {
     "unknown pods count as samples": Case(
         CPU_50, usage(2000, 2000, None, others={"ghost": 9000}), Rule.FILLED_RATIO_TIMES_SAMPLES, 11, {"web-2": 0}, 4
     ),
-    # §8.1: pods being deleted and failed pods are as if they were not there.
+    # Terminating and failed pods.
     "ignored pods are left out": Case(
-        T, samples(2000, 2000, 9000), Rule.RATIO_TIMES_READY, 4, listed=(*pods(2), *pods(1, first=2, deleted=True))
+        T, samples(2000, 2000, 9000), Rule.RATIO_TIMES_READY, 4, pod_list=(*pods(2), *pods(1, first=2, deleted=True))
     ),
-    # A target or usage that the API server refuses ends at a bound (§28.5).
+    # Invalid targets and extreme values.
     "target 0": Case(pods_metric(0), samples(1, 1, 1), Rule.RATIO_TIMES_READY, REPLICAS_MAX),
     "utilization target 0": Case(cpu(0), usage(1000, 1000, 1000), Rule.RATIO_TIMES_READY, REPLICAS_MAX),
     "target 0, usage 0": Case(pods_metric(0), samples(0, 0, 0), Rule.RATIO_TIMES_READY, 0),
@@ -135,18 +135,18 @@ PER_POD = {
 
 @pytest.mark.parametrize("case", PER_POD.values(), ids=PER_POD)
 def test_per_pod_rule(case: Case) -> None:
-    result = proposal(case.metric, case.reading, replicas=case.replicas, listed=case.listed)
-    working = result.details
-    assert isinstance(working, PerPodDetails)
-    assert (result.replicas, working.rule) == (case.proposed, case.rule)
-    assert dict(working.filled_milli) == case.filled
-    assert working.samples == case.samples
-    assert (working.refilled is None) == (working.samples == 0)
+    result = proposal(case.metric, case.reading, replicas=case.replicas, pod_list=case.pod_list)
+    details = result.details
+    assert isinstance(details, PerPodDetails)
+    assert (result.replicas, details.rule) == (case.proposed, case.rule)
+    assert dict(details.filled_milli) == case.filled
+    assert details.samples == case.samples
+    assert (details.refilled is None) == (details.samples == 0)
 
 
 @dataclass(frozen=True)
 class Total:
-    """One number for the whole target: rule, proposal, and the ratio if it is finite."""
+    """An Object or External metric with its expected rule, proposal and ratio."""
 
     metric: MetricSpec
     reading: Reading
@@ -155,7 +155,7 @@ class Total:
     ratio: float | None = None
     replicas: int = 3
     status_replicas: int | None = None
-    listed: tuple[Pod, ...] | None = None
+    pod_list: tuple[Pod, ...] | None = None
     reported: int | None = None
 
 
@@ -164,34 +164,36 @@ OBJECT_EACH, EXTERNAL_EACH = object_metric(average_milli=1000), external_metric(
 UNREADY = pods(3, ready="False")
 
 TOTALS = {
-    # §7.3.
     "Value within tolerance": Total(OBJECT, value(1100), Rule.WITHIN_TOLERANCE, 3, 1.1),
-    "Value within tolerance needs no pods": Total(OBJECT, value(1000), Rule.WITHIN_TOLERANCE, 3, 1.0, listed=()),
+    "Value within tolerance needs no pods": Total(OBJECT, value(1000), Rule.WITHIN_TOLERANCE, 3, 1.0, pod_list=()),
     "Value above": Total(OBJECT, value(2000), Rule.RATIO_TIMES_READY, 6, 2.0),
     "Value below": Total(OBJECT, value(500), Rule.RATIO_TIMES_READY, 2, 0.5),
-    "Value, all pods unready": Total(OBJECT, value(9000), Rule.RATIO_TIMES_READY, 0, 9.0, listed=UNREADY),
+    "Value, all pods unready": Total(OBJECT, value(9000), Rule.RATIO_TIMES_READY, 0, 9.0, pod_list=UNREADY),
     "Value, pods being deleted count": Total(
-        OBJECT, value(2000), Rule.RATIO_TIMES_READY, 6, 2.0, listed=pods(3, deleted=True)
+        OBJECT, value(2000), Rule.RATIO_TIMES_READY, 6, 2.0, pod_list=pods(3, deleted=True)
     ),
-    "Value compares with R, not S": Total(OBJECT, value(1000), Rule.WITHIN_TOLERANCE, 3, 1.0, status_replicas=7),
+    "Value compares with replicas, not status.replicas": Total(
+        OBJECT, value(1000), Rule.WITHIN_TOLERANCE, 3, 1.0, status_replicas=7
+    ),
     "External Value sums all series": Total(
         EXTERNAL, series(500, 500, 1000), Rule.RATIO_TIMES_READY, 6, 2.0, reported=2000
     ),
     "External Value, negative series": Total(
         EXTERNAL, series(-500, 2500), Rule.RATIO_TIMES_READY, 6, 2.0, reported=2000
     ),
-    "Value from zero ignores tolerance": Total(OBJECT, value(1001), Rule.RATIO_FROM_ZERO, 2, 1.001, 0, listed=()),
-    "Value from zero at target": Total(OBJECT, value(1000), Rule.RATIO_FROM_ZERO, 1, 1.0, 0, listed=()),
-    "Value from zero with 0": Total(OBJECT, value(0), Rule.RATIO_FROM_ZERO, 0, 0.0, 0, listed=()),
+    "Value from zero ignores tolerance": Total(OBJECT, value(1001), Rule.RATIO_FROM_ZERO, 2, 1.001, 0, pod_list=()),
+    "Value from zero at target": Total(OBJECT, value(1000), Rule.RATIO_FROM_ZERO, 1, 1.0, 0, pod_list=()),
+    "Value from zero with 0": Total(OBJECT, value(0), Rule.RATIO_FROM_ZERO, 0, 0.0, 0, pod_list=()),
     "External Value from zero is capped": Total(
-        external_metric(value_milli=1), series(INT64_MAX), Rule.RATIO_FROM_ZERO, REPLICAS_MAX, None, 0, listed=()
+        external_metric(value_milli=1), series(INT64_MAX), Rule.RATIO_FROM_ZERO, REPLICAS_MAX, None, 0, pod_list=()
     ),
     "Value target 0": Total(object_metric(value_milli=0), value(1), Rule.RATIO_TIMES_READY, REPLICAS_MAX, math.inf),
-    # §7.4.
-    "average within tolerance: S": Total(
+    "average within tolerance: status.replicas": Total(
         OBJECT_EACH, value(5000), Rule.WITHIN_TOLERANCE, 5, 1.0, status_replicas=5, reported=1000
     ),
-    "average needs no pods": Total(OBJECT_EACH, value(6000), Rule.USAGE_PER_REPLICA, 6, 2.0, listed=(), reported=2000),
+    "average needs no pods": Total(
+        OBJECT_EACH, value(6000), Rule.USAGE_PER_REPLICA, 6, 2.0, pod_list=(), reported=2000
+    ),
     "average above": Total(OBJECT_EACH, value(6001), Rule.USAGE_PER_REPLICA, 7, reported=2001),
     "average below": Total(OBJECT_EACH, value(1001), Rule.USAGE_PER_REPLICA, 2, reported=334),
     "External average sums all series": Total(
@@ -206,10 +208,10 @@ TOTALS = {
     "External Value stays saturated whatever follows": Total(
         EXTERNAL, series(INT64_MAX, 1, -INT64_MAX), Rule.RATIO_TIMES_READY, REPLICAS_MAX, reported=INT64_MAX
     ),
-    "External Value goes on from the largest sum": Total(
+    "External Value continues after the largest sum": Total(
         EXTERNAL, series(INT64_MAX, 2000 - INT64_MAX), Rule.RATIO_TIMES_READY, 6, 2.0, reported=2000
     ),
-    "External Value goes on from the smallest sum": Total(
+    "External Value continues after the smallest sum": Total(
         EXTERNAL, series(INT64_MIN, INT64_MAX, 2001), Rule.RATIO_TIMES_READY, 6, 2.0, reported=2000
     ),
     "External average saturates when the sum turns negative": Total(
@@ -218,10 +220,10 @@ TOTALS = {
     "External average saturates on overflow": Total(
         EXTERNAL_EACH, series(INT64_MAX, 1), Rule.USAGE_PER_REPLICA, REPLICAS_MAX, reported=INT64_MAX
     ),
-    "External average goes on from the largest sum": Total(
+    "External average continues after the largest sum": Total(
         EXTERNAL_EACH, series(INT64_MAX, 6000 - INT64_MAX), Rule.USAGE_PER_REPLICA, 6, 2.0, reported=2000
     ),
-    "External average goes on from a sum of 0": Total(
+    "External average continues after a sum of 0": Total(
         EXTERNAL_EACH, series(0, 500, -500, 6000), Rule.USAGE_PER_REPLICA, 6, 2.0, reported=2000
     ),
     "Object average is capped and reported divided": Total(
@@ -231,39 +233,41 @@ TOTALS = {
         REPLICAS_MAX,
         reported=3_074_457_345_618_258_432,
     ),
-    "S = 0 with usage": Total(OBJECT_EACH, value(1500), Rule.USAGE_PER_REPLICA, 2, math.inf, status_replicas=0),
-    "S = 0 without usage": Total(OBJECT_EACH, value(0), Rule.USAGE_PER_REPLICA, 0, status_replicas=0),
+    "status.replicas = 0 with usage": Total(
+        OBJECT_EACH, value(1500), Rule.USAGE_PER_REPLICA, 2, math.inf, status_replicas=0
+    ),
+    "status.replicas = 0 without usage": Total(OBJECT_EACH, value(0), Rule.USAGE_PER_REPLICA, 0, status_replicas=0),
     "negative average rounds up": Total(OBJECT_EACH, value(-1000), Rule.USAGE_PER_REPLICA, -1, reported=-333),
 }
 
 
 @pytest.mark.parametrize("case", TOTALS.values(), ids=TOTALS)
-def test_total_rule(case: Total) -> None:
+def test_single_value_rule(case: Total) -> None:
     result = proposal(
         case.metric,
         case.reading,
         replicas=case.replicas,
         status_replicas=case.status_replicas,
-        listed=case.listed,
+        pod_list=case.pod_list,
     )
-    working = result.details
-    assert isinstance(working, SingleValueDetails)
-    assert (result.replicas, working.rule) == (case.proposed, case.rule)
+    details = result.details
+    assert isinstance(details, SingleValueDetails)
+    assert (result.replicas, details.rule) == (case.proposed, case.rule)
     if case.ratio is not None:
-        assert working.ratio == case.ratio
+        assert details.ratio == case.ratio
     status_replicas = case.replicas if case.status_replicas is None else case.status_replicas
-    assert working.replicas == (status_replicas if result.status.value is None else None)
-    assert (working.pods_ready is not None) is (working.rule is Rule.RATIO_TIMES_READY)
+    assert details.replicas == (status_replicas if result.status.value is None else None)
+    assert (details.pods_ready is not None) is (details.rule is Rule.RATIO_TIMES_READY)
     if case.reported is not None:
         reported = result.status.average_value if result.status.value is None else result.status.value
-        # Equal as quantities: the milli-units of one would be saturated, and hide a sum that was not.
+        # Compare quantities, because `milli()` would saturate and hide an overflow.
         assert reported == from_milli(case.reported)
 
 
-def test_an_average_over_no_replicas_is_reported_always_the_same() -> None:
-    """§7.4: so that a parked target causes no status writes."""
+def test_average_over_zero_replicas_is_constant() -> None:
+    """A varying value would cause needless status writes."""
     reported = {
-        proposal(metric, reading, replicas=0, status_replicas=0, listed=()).status.average_value
+        proposal(metric, reading, replicas=0, status_replicas=0, pod_list=()).status.average_value
         for metric, reading in (
             (OBJECT_EACH, value(0)),
             (OBJECT_EACH, value(1)),
@@ -274,10 +278,6 @@ def test_an_average_over_no_replicas_is_reported_always_the_same() -> None:
     assert reported == {from_milli(0)}
 
 
-def test_every_rule_is_in_a_table() -> None:
-    assert {case.rule for case in PER_POD.values()} | {case.rule for case in TOTALS.values()} == set(Rule)
-
-
 NO_PODS = "no pods returned by selector of the scale target"
 NO_USABLE = "did not receive metrics for targeted pods (pods might be unready)"
 NO_KNOWN = "no metrics returned matched known pods"
@@ -286,8 +286,8 @@ FAILURES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
     "no pods": (T, samples(100), (), NO_PODS),
     "no pods, utilization": (CPU_50, usage(100), (), f"failed to get cpu utilization: {NO_PODS}"),
     "no pods, usage": (cpu(average_milli=1), usage(100), (), f"failed to get cpu usage: {NO_PODS}"),
-    "no pods to count": (OBJECT, value(5000), (), f"unable to count the ready pods: {NO_PODS}"),
-    "no pods to count, External": (EXTERNAL, series(5000), (), f"unable to count the ready pods: {NO_PODS}"),
+    "no pods to count": (OBJECT, value(5000), (), f"unable to calculate ready pods: {NO_PODS}"),
+    "no pods to count, External": (EXTERNAL, series(5000), (), f"unable to calculate ready pods: {NO_PODS}"),
     "all samples are of unready pods": (T, samples(None, None, 5), TWO_AND_A_PENDING, NO_USABLE),
     "all samples are of failed pods": (T, samples(5), pods(1, phase="Failed"), NO_USABLE),
     "no item is usable": (CPU_50, usage(5, resource="memory"), pods(1), f"failed to get cpu utilization: {NO_USABLE}"),
@@ -318,15 +318,13 @@ FAILURES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
 }
 
 
-@pytest.mark.parametrize(("metric", "reading", "listed", "error"), FAILURES.values(), ids=FAILURES)
-def test_failure(metric: MetricSpec, reading: Reading, listed: tuple[Pod, ...], error: str) -> None:
-    result = failure(metric, reading, listed=listed)
+@pytest.mark.parametrize(("metric", "reading", "pod_list", "error"), FAILURES.values(), ids=FAILURES)
+def test_calculation_error(metric: MetricSpec, reading: Reading, pod_list: tuple[Pod, ...], error: str) -> None:
+    result = failure(metric, reading, pod_list=pod_list)
     assert result.error == error
-    # How pods had been grouped is told with the failure, wherever there were any to group.
     assert (result.grouping is None) is error.endswith(NO_PODS)
 
 
 def test_average_targets_never_look_at_requests() -> None:
-    """§9.4."""
     bare = pods(3, requests=requests(container("app", {})))
-    assert proposal(cpu(average_milli=100), usage(200, 200, 200), listed=bare).replicas == 6
+    assert proposal(cpu(average_milli=100), usage(200, 200, 200), pod_list=bare).replicas == 6

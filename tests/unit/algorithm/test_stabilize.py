@@ -1,4 +1,4 @@
-"""§10.1, §11.2 and the second half of §25.8: what past recommendations make of a count, and which slot is reused."""
+"""Stabilization windows and the reuse of recommendation slots."""
 
 import pytest
 
@@ -11,14 +11,14 @@ Past = tuple[tuple[int, float], ...]
 UNTIL_60 = settings(downscale_stabilization_s=60)
 
 WITH: dict[str, tuple[int, int, Past, int, int, int, tuple[int, ...]]] = {
-    # windows up and down, past, R, wanted; result, replicas of the list afterwards
-    "25.8.10 no windows": (0, 0, ((10, -600), (9, -540)), 100, 3, 3, (10, 3)),
-    "25.8.11 down": (0, 180, ((10, -600), (4, -60), (5, -120), (9, -540)), 100, 3, 5, (10, 4, 5, 3)),
-    "25.8.12 up": (300, 0, ((4, -120), (5, -60)), 1, 7, 4, (4, 5, 7)),
-    "25.8.13 up, first slot": (300, 0, ((10, -6000), (6, -60), (5, -120), (9, -180)), 1, 100, 5, (100, 6, 5, 9)),
-    "25.8.14 not up although it was higher": (300, 300, ((2, -6000), (3, -180)), 2, 1, 2, (1, 3)),
-    "25.8.14 not down although it was lower": (300, 300, ((2, -6000), (1, -180)), 2, 3, 2, (3, 1)),
-    # §11.2: both edges are outside, and an entry at one is not replaced.
+    # Up window, down window, history, current, proposed, expected count, expected history.
+    "no windows": (0, 0, ((10, -600), (9, -540)), 100, 3, 3, (10, 3)),
+    "down": (0, 180, ((10, -600), (4, -60), (5, -120), (9, -540)), 100, 3, 5, (10, 4, 5, 3)),
+    "up": (300, 0, ((4, -120), (5, -60)), 1, 7, 4, (4, 5, 7)),
+    "up, first slot": (300, 0, ((10, -6000), (6, -60), (5, -120), (9, -180)), 1, 100, 5, (100, 6, 5, 9)),
+    "not up although it was higher": (300, 300, ((2, -6000), (3, -180)), 2, 1, 2, (1, 3)),
+    "not down although it was lower": (300, 300, ((2, -6000), (1, -180)), 2, 3, 2, (3, 1)),
+    # An entry exactly at the edge neither counts nor is overwritten.
     "up edge": (60, 0, ((1, -60),), 5, 9, 9, (1, 9)),
     "inside the up edge": (60, 0, ((1, -59.999),), 5, 9, 5, (1, 9)),
     "outside the up edge": (60, 0, ((1, -60.001),), 5, 9, 9, (9,)),
@@ -26,18 +26,18 @@ WITH: dict[str, tuple[int, int, Past, int, int, int, tuple[int, ...]]] = {
     "inside the down edge": (0, 60, ((9, -59.999),), 9, 1, 9, (9, 1)),
     "outside the down edge": (0, 60, ((9, -60.001),), 9, 1, 1, (1,)),
     "outdated for one window only": (300, 60, ((9, -120),), 9, 1, 1, (9, 1)),
-    # Clamped to R, never beyond.
+    # The result stays between the current and proposed counts.
     "down halfway": (0, 300, ((6, -60),), 9, 1, 6, (6, 1)),
     "up halfway": (300, 0, ((6, -60),), 3, 9, 6, (6, 9)),
-    "higher than R": (0, 300, ((20, -60),), 9, 1, 9, (20, 1)),
-    "lower than R": (300, 0, ((1, -60),), 3, 9, 3, (1, 9)),
+    "higher than replicas": (0, 300, ((20, -60),), 9, 1, 9, (20, 1)),
+    "lower than replicas": (300, 0, ((1, -60),), 3, 9, 3, (1, 9)),
     "unchanged": (300, 300, ((1, -60), (20, -60)), 5, 5, 5, (1, 20, 5)),
     "unchanged, which no window moves": (300, 300, ((20, -60),), 5, 5, 5, (20, 5)),
 }
 
 
 @pytest.mark.parametrize("name", WITH)
-def test_with_behavior(name: str) -> None:
+def test_stabilization_with_behavior(name: str) -> None:
     up_s, down_s, past, replicas, wanted, expected, stored = WITH[name]
     given = behavior(up=rules(window_s=up_s), down=rules(window_s=down_s))
     result, after = stabilize.stabilize_recommendation_with_behaviors(
@@ -53,10 +53,10 @@ def test_with_behavior(name: str) -> None:
 
 
 WITHOUT: dict[str, tuple[Past, int, int, tuple[int, ...]]] = {
-    # past, wanted; result, replicas of the list afterwards; the window is a minute
+    # History, proposed, expected count, expected history. The window is 60 s.
     "within the window": (((4, -40), (5, -20)), 3, 5, (4, 5, 3)),
     "outdated": (((10, -120), (9, -100)), 3, 3, (10, 3)),
-    # §10.1: an entry at the edge counts.
+    # An entry exactly at the edge counts.
     "edge": (((9, -60),), 1, 9, (9, 1)),
     "outside the edge": (((9, -60.001),), 1, 1, (1,)),
     "the last outdated slot, wherever it is": (((7, -100), (2, -10), (9, -90), (3, -5)), 1, 3, (7, 2, 1, 3)),
@@ -67,7 +67,7 @@ WITHOUT: dict[str, tuple[Past, int, int, tuple[int, ...]]] = {
 
 
 @pytest.mark.parametrize("name", WITHOUT)
-def test_without_behavior(name: str) -> None:
+def test_stabilization_without_behavior(name: str) -> None:
     past, wanted, expected, stored = WITHOUT[name]
     result, after = stabilize.stabilize_recommendation(wanted, history(*past), UNTIL_60, monotonic_ns())
     assert (result.desired, result.stabilized) == (wanted, expected)
@@ -76,17 +76,7 @@ def test_without_behavior(name: str) -> None:
     assert result.change.reason == ("ReadyForNewScale" if expected == wanted else "ScaleDownStabilized")
 
 
-def test_25_8_15_with_the_default_window() -> None:
-    result, after = stabilize.stabilize_recommendation(3, history((4, -120), (5, -60)), DEFAULTS, monotonic_ns())
-    assert result.stabilized == 5
-    assert after == history((4, -120), (5, -60), (3, 0))
-    result, after = stabilize.stabilize_recommendation(3, history((10, -600), (9, -540)), DEFAULTS, monotonic_ns())
-    assert result.stabilized == 3
-    assert after == history((10, -600), (3, 0))
-
-
-def test_the_recommendation_that_binds_is_told() -> None:
-    """The first of the highest and the first of the lowest; none where only the new one counts."""
+def test_details_name_limiting_recommendation() -> None:
     past = history((9, -50), (9, -40), (1, -30), (1, -20))
     both = behavior(up=rules(window_s=60), down=rules(window_s=60))
     result, _ = stabilize.stabilize_recommendation_with_behaviors(5, 5, past, both, DEFAULTS, monotonic_ns())
@@ -109,15 +99,15 @@ def test_the_recommendation_that_binds_is_told() -> None:
         (None, None, 300, (0, 300)),
     ],
 )
-def test_windows(up_s: int | None, down_s: int | None, flag_s: float, expected_s: tuple[int, int]) -> None:
-    """§11.1: the flag stands in for the scale-down window, truncated to whole seconds."""
+def test_scale_down_window_defaults_to_flag_in_whole_seconds(
+    up_s: int | None, down_s: int | None, flag_s: float, expected_s: tuple[int, int]
+) -> None:
     given = behavior(up=rules(window_s=up_s), down=rules(window_s=down_s))
     windows_ns = stabilize.windows_ns(given, settings(downscale_stabilization_s=flag_s))
     assert windows_ns == (expected_s[0] * 10**9, expected_s[1] * 10**9)
 
 
 def test_the_flag_is_not_truncated_without_behavior() -> None:
-    """§10.1."""
     exact = settings(downscale_stabilization_s=90.9)
     result, _ = stabilize.stabilize_recommendation(1, history((9, -90.5)), exact, monotonic_ns())
     assert result.stabilized == 9

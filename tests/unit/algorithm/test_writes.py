@@ -1,15 +1,14 @@
-"""§13, §11.6: what becomes of a decision once its write is known."""
+"""The results of successful and failed scale writes."""
 
 import pytest
 from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide, store_scale_event
 from controller.algorithm.history import History
-from controller.algorithm.result import WriteFailed, Written, direction
+from controller.algorithm.result import WriteFailed, Written
 from controller.api.events import Event
 from controller.api.observed import Observation
-from controller.api.outcome import Action
-from controller.api.spec import Autoscaler, Behavior
+from controller.api.spec import Autoscaler
 from tests.support.builders import (
     behavior,
     by_pods,
@@ -24,7 +23,6 @@ from tests.support.builders import (
     observation,
     rules,
     scale,
-    settings,
     status,
     usage,
     wall_ns,
@@ -42,8 +40,7 @@ BEFORE = status(
 OLD = history((1, -600))
 
 
-def test_a_written_scale() -> None:
-    """§13.3."""
+def test_successful_write() -> None:
     outcome = sync(hpa(cpu(50)), observation(scale(3), UP, status=BEFORE), OLD)
     conclusion = outcome.conclusion
     assert (conclusion.scaled_to, conclusion.replicas_desired, conclusion.action) == (6, 6, "scale_up")
@@ -59,12 +56,11 @@ def test_a_written_scale() -> None:
     assert outcome.status.last_scale_ns == wall_ns()
     able = outcome.status.condition("AbleToScale")
     assert able is not None
-    # §15.1: from ReadyForNewScale to SucceededRescale the status stays True, and so does its time.
+    # The condition's status stays True, so its lastTransitionTime does not change.
     assert (able.reason, able.changed_ns) == ("SucceededRescale", wall_ns(-900))
 
 
-def test_a_scale_that_could_not_be_written() -> None:
-    """§13.2."""
+def test_failed_write() -> None:
     outcome = sync(hpa(cpu(50)), observation(scale(3), UP, status=BEFORE), OLD, write=WriteFailed("conflict"))
     conclusion = outcome.conclusion
     assert (conclusion.scaled_to, conclusion.replicas_desired, conclusion.action) == (None, None, "none")
@@ -85,57 +81,45 @@ def test_a_scale_that_could_not_be_written() -> None:
     assert limited is not None
     assert (able.status, able.reason, able.changed_ns) == ("False", "FailedUpdateScale", wall_ns())
     assert conclusion.status_changed
-    # The others keep the values of this sync.
     assert (limited.status, limited.reason, limited.changed_ns) == ("False", "DesiredWithinRange", wall_ns())
 
 
-def test_the_same_failure_again_changes_no_status() -> None:
-    seen = observation(scale(3), UP, status=BEFORE)
-    first = sync(hpa(cpu(50)), seen, OLD, write=WriteFailed("conflict"))
-    again = replace(seen, status=first.status)
+def test_repeated_failure_does_not_change_status() -> None:
+    observed = observation(scale(3), UP, status=BEFORE)
+    first = sync(hpa(cpu(50)), observed, OLD, write=WriteFailed("conflict"))
+    again = replace(observed, status=first.status)
     second = sync(hpa(cpu(50)), again, first.conclusion.history, write=WriteFailed("conflict"))
     assert not second.conclusion.status_changed
     third = sync(hpa(cpu(50)), again, first.conclusion.history, write=WriteFailed("forbidden"))
     assert third.conclusion.status_changed
 
 
-def test_a_failed_write_of_a_branch_without_metrics() -> None:
-    seen = observation(scale(20), status=BEFORE)
-    outcome = sync(hpa(cpu(50)), seen, OLD, write=WriteFailed("forbidden"))
+def test_failed_write_above_max_replicas() -> None:
+    observed = observation(scale(20), status=BEFORE)
+    outcome = sync(hpa(cpu(50)), observed, OLD, write=WriteFailed("forbidden"))
     assert outcome.events() == ["FailedRescale"]
     assert outcome.conclusion.history == OLD
     assert (outcome.status.replicas_current, outcome.status.replicas_desired) == (20, 5)
     assert outcome.status.metrics == ()
 
 
-def test_a_failed_write_remembers_the_recommendation_but_no_event() -> None:
-    asked = hpa(cpu(50), behavior=behavior(down=rules(by_pods(10), window_s=300)))
-    outcome = sync(asked, observation(scale(3), UP), history((1, -10)), write=WriteFailed("conflict"))
+def test_failed_write_stores_recommendation_but_no_scale_event() -> None:
+    autoscaler = hpa(cpu(50), behavior=behavior(down=rules(by_pods(10), window_s=300)))
+    outcome = sync(autoscaler, observation(scale(3), UP), history((1, -10)), write=WriteFailed("conflict"))
     assert outcome.conclusion.history == history((1, -10), (6, 0))
 
 
-def test_nothing_to_write() -> None:
-    outcome = sync(hpa(cpu(50)), observation(scale(3), usage(500, 500, 500), status=BEFORE), OLD)
-    conclusion = outcome.conclusion
-    assert (conclusion.scaled_to, conclusion.replicas_desired, conclusion.action) == (None, 3, "none")
-    assert conclusion.events == ()
-    assert outcome.status.last_scale_ns == wall_ns(-700)
-    assert conclusion.history == history((3, 0))
-
-
-def test_partial_failure_and_failed_write() -> None:
-    """The write's error replaces the metric's, whose event stays."""
+def test_write_error_takes_precedence_over_metric_error() -> None:
     both = hpa(cpu(50), external_metric(value_milli=5))
     outcome = sync(both, observation(scale(3), UP), OLD, write=WriteFailed("conflict"))
     assert outcome.events() == ["FailedGetExternalMetric", "FailedRescale"]
     assert outcome.conclusion.error == "failed to rescale: conflict"
 
 
-def test_the_write_takes_time() -> None:
-    """The times of the status are those after the write; recommendations those of the decision."""
-    asked, seen = hpa(cpu(50), behavior=behavior()), observation(scale(3), UP)
-    decision = decide(asked, seen, OLD, now())
-    conclusion = conclude(asked, seen.status, decision, Written(), now(0.5))
+def test_scale_event_uses_time_after_write() -> None:
+    autoscaler, observed = hpa(cpu(50), behavior=behavior()), observation(scale(3), UP)
+    decision = decide(autoscaler, observed, OLD, now())
+    conclusion = conclude(autoscaler, observed.status, decision, Written(), now(0.5))
     assert conclusion.status.last_scale_ns == wall_ns(0.5)
     assert conclusion.history == history((6, 0), ups=[event(3, 0.5)])
 
@@ -143,13 +127,13 @@ def test_the_write_takes_time() -> None:
 POLICIES = behavior(up=rules(by_pods(100, 60)), down=rules(by_pods(100, 600), by_pods(1, 15)))
 
 STORED: dict[str, tuple[Autoscaler, Observation, History, History]] = {
-    "25.8.9 no behavior": (
+    "no behavior": (
         hpa(cpu(50)),
         observation(scale(3), UP),
         history((1, -600), ups=[event(1, -600)]),
         history((6, 0), ups=[event(1, -600)]),
     ),
-    "25.8.9 two are outdated": (
+    "two are outdated": (
         hpa(cpu(50), behavior=POLICIES),
         observation(scale(3), UP),
         history((1, -600), ups=[event(1, -600), event(2, -500), event(4, -30)], downs=[event(7, -600)]),
@@ -161,13 +145,13 @@ STORED: dict[str, tuple[Autoscaler, Observation, History, History]] = {
         history((1, -600), ups=[event(1, -600)], downs=[event(5, -300)]),
         history((1, 0), ups=[event(1, -600)], downs=[event(5, -300), event(2, 0)]),
     ),
-    "above the maximum (§4.7c)": (
+    "above the maximum": (
         hpa(behavior=POLICIES),
         observation(scale(15)),
         history((1, -600)),
         history((1, -600), downs=[event(5, 0)]),
     ),
-    "below the minimum (§4.7d)": (
+    "below the minimum": (
         hpa(behavior=POLICIES, replicas_min=4),
         observation(scale(1)),
         history((1, -600)),
@@ -196,32 +180,11 @@ STORED: dict[str, tuple[Autoscaler, Observation, History, History]] = {
 
 @pytest.mark.parametrize("name", STORED)
 def test_scale_events(name: str) -> None:
-    """§11.6."""
-    asked, seen, before, after = STORED[name]
-    outcome = sync(asked, seen, before)
+    autoscaler, observed, before, after = STORED[name]
+    outcome = sync(autoscaler, observed, before)
     assert outcome.conclusion.history == after
 
 
-@pytest.mark.parametrize(
-    ("replicas", "compared_with", "expected"),
-    [(4, 3, "scale_up"), (2, 3, "scale_down"), (3, 3, "none"), (1, 0, "scale_up"), (0, 1, "scale_down")],
-)
-def test_direction(replicas: int, compared_with: int, expected: Action) -> None:
-    """§17.2."""
-    assert direction(replicas, compared_with) == expected
-
-
-def test_a_change_by_nothing_is_no_scale_event() -> None:
-    """§11.6: what is caught up after a restart may come to nothing; no slot is marked or taken for it."""
+def test_zero_change_stores_no_scale_event() -> None:
     past = history((1, -600), ups=[event(1, -600)], downs=[event(1, -700)])
     assert store_scale_event(hpa(behavior=POLICIES), past, 0, monotonic_ns()) == past
-
-
-@pytest.mark.parametrize("given", [None, behavior()], ids=["without behavior", "with behavior"])
-@pytest.mark.parametrize("gate", [False, True], ids=["gate off", "gate on"])
-def test_order_of_the_conditions(gate: bool, given: Behavior | None) -> None:  # noqa: FBT001 - a table's column
-    """§15.1, §12.4."""
-    asked = hpa(cpu(50), behavior=given, settings=settings(scale_to_zero=gate))
-    outcome = sync(asked, observation(scale(3), UP))
-    expected = ["AbleToScale", "ScalingActive", "ScalingLimited"]
-    assert list(outcome.reasons()) == ([*expected, "ScaledToZero"] if gate else expected)

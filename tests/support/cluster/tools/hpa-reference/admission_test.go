@@ -20,12 +20,11 @@ import (
 )
 
 var (
-	manifests  = flag.String("manifests", "", "a file of HorizontalPodAutoscalers, one in each line")
-	admissions = flag.String("admissions", "", "the file to write what becomes of each of them to, in one line, too")
+	manifests  = flag.String("manifests", "", "input file with one HorizontalPodAutoscaler per line")
+	admissions = flag.String("admissions", "", "output file with one result per line")
 )
 
-// What the API server makes of a manifest: why it cannot be decoded, or what is wrong with it, as path and kind, or the
-// autoscaling/v2 object.
+// An admission holds a decoding error, validation errors (path and type), or the stored autoscaling/v2 object.
 type admission struct {
 	Refused string          `json:"refused,omitempty"`
 	Errors  [][2]string     `json:"errors,omitempty"`
@@ -38,10 +37,10 @@ var (
 )
 
 func TestAdmission(t *testing.T) {
-	answerLines(t, *manifests, *admissions, func(line []byte) (any, error) { return admit(line) })
+	mapLines(t, *manifests, *admissions, func(line []byte) (any, error) { return admit(line) })
 }
 
-// admit decodes, defaults and validates as for a POST to the namespace that the manifest is of.
+// admit decodes, defaults and validates a manifest as the API server does on creation.
 func admit(manifest []byte) (admission, error) {
 	object, _, err := anyVersion.Decode(manifest, nil, nil)
 	if err != nil {
@@ -49,7 +48,7 @@ func admit(manifest []byte) (admission, error) {
 	}
 	autoscaler, is := object.(*autoscaling.HorizontalPodAutoscaler)
 	if !is {
-		return admission{Refused: "of another kind"}, nil
+		return admission{Refused: "not a HorizontalPodAutoscaler"}, nil
 	}
 	name, namespace := autoscaler.Name, autoscaler.Namespace
 	rest.FillObjectMetaSystemFields(autoscaler)
@@ -72,7 +71,8 @@ func admit(manifest []byte) (admission, error) {
 		}
 		return found, nil
 	}
-	// What the request and the server add is not the manifest's.
+	// Remove the fields that the server populated.
+	autoscaler.Generation = 0
 	autoscaler.Name, autoscaler.Namespace = name, namespace
 	autoscaler.UID, autoscaler.CreationTimestamp = "", metav1.Time{}
 	stored, err := runtime.Encode(v2, autoscaler)

@@ -1,12 +1,11 @@
-// Package reference runs code of Kubernetes itself: its HPA controller, in virtual time, for recordings
-// (docs/recording-format.md) that have no outcomes yet, and the API server's admission, for manifests.
+// Package reference runs upstream's HPA controller and HPA validation on generated inputs.
 //
-//	hpa-reference -test.run=TestDecisions -worlds FOLDER -recordings FOLDER
+//	hpa-reference -test.run=TestDecisions -worlds DIR -recordings DIR
 //	hpa-reference -test.run=TestAdmission -manifests FILE -admissions FILE
 //
-// It is a test binary because the bubbles of testing/synctest, whose clock stands still until everybody waits, are only
-// for tests. Recordings start when bubbles do, at 2000-01-01T00:00:00Z, and have at least a second before each sync. A
-// tick whose scale has no spec has the one that the sync before has left.
+// It is a test binary because virtual time (testing/synctest) is available only in tests. Recordings must start at
+// synctest's epoch, 2000-01-01T00:00:00Z, and ticks must be at least a second apart. A tick without scale.spec keeps
+// the replica count from the previous sync.
 package reference
 
 import (
@@ -33,23 +32,23 @@ import (
 )
 
 const (
-	// How long after a sync the controller begins the next one; that waits at its first question for its tick.
+	// The controller's resync period. Each sync then blocks on its scale read until the next tick.
 	pause = 500 * time.Millisecond
-	// How long after a tick everything has happened, in virtual time: within the pause.
+	// The virtual time allowed for a sync to finish. It must be shorter than pause.
 	settled = 250 * time.Millisecond
 
 	lineBytesMax = 64 << 20
 )
 
 var (
-	worlds     = flag.String("worlds", "", "a folder of recordings, *.jsonl, without outcomes")
-	recordings = flag.String("recordings", "", "the folder to write them to with outcomes")
+	worlds     = flag.String("worlds", "", "input directory of *.jsonl recordings without outcomes")
+	recordings = flag.String("recordings", "", "output directory for the recordings with outcomes")
 )
 
 func TestDecisions(t *testing.T) {
-	// They log, and wait for a millisecond.
+	// The default handlers sleep, which would advance the virtual clock.
 	utilruntime.ErrorHandlers = nil
-	// Between attempts at a scale write no time passes in a recording.
+	// Retries of a scale write take no time in a recording.
 	retry.DefaultRetry = wait.Backoff{Steps: retry.DefaultRetry.Steps}
 	gates := currentGates()
 	paths, err := filepath.Glob(filepath.Join(*worlds, "*.jsonl"))
@@ -57,7 +56,7 @@ func TestDecisions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range paths {
-		// Who panics on a goroutine of its own does not say for whom.
+		// A panic in another goroutine would not name the file.
 		fmt.Println(path)
 		recorded, err := read(path)
 		if err != nil {
@@ -79,24 +78,24 @@ func TestDecisions(t *testing.T) {
 		}
 	}
 	if len(paths) == 0 {
-		t.Fatalf("%s: no *.jsonl in it", *worlds)
+		t.Fatalf("%s: no *.jsonl files", *worlds)
 	}
 }
 
-// play lets a controller live through all ticks of a recording and notes what it did at each.
+// play runs the controller through every tick and stores each outcome.
 func play(recorded *recording) error {
-	seen := newWorld(recorded.header)
-	ctx, stop := context.WithCancel(klog.NewContext(context.Background(), logr.New(&eventLog{world: seen})))
-	seen.over = ctx.Done()
+	cluster := newWorld(recorded.header)
+	ctx, stop := context.WithCancel(klog.NewContext(context.Background(), logr.New(&eventLog{world: cluster})))
+	cluster.over = ctx.Done()
 	controller := podautoscaler.NewHorizontalController(
 		ctx,
 		eventSink{},
-		seen,
-		seen,
+		cluster,
+		cluster,
 		mapper{},
-		metrics.NewRESTMetricsClient(seen, customMetrics{seen}, externalMetrics{seen}),
-		autoscalerInformer{world: seen},
-		podInformer{world: seen},
+		metrics.NewRESTMetricsClient(cluster, customMetrics{cluster}, externalMetrics{cluster}),
+		autoscalerInformer{world: cluster},
+		podInformer{world: cluster},
 		pause,
 		seconds(recorded.header.Settings.DownscaleStabilization),
 		recorded.header.Settings.Tolerance,
@@ -114,23 +113,23 @@ func play(recorded *recording) error {
 	}()
 	for number := range recorded.ticks {
 		tick := &recorded.ticks[number]
-		seen.prepare(tick)
+		cluster.prepare(tick)
 		if number == 0 {
-			seen.handler.OnAdd(seen.autoscaler, false)
+			cluster.handler.OnAdd(cluster.autoscaler, false)
 		}
 		moment := recorded.header.Start.Add(time.Duration(tick.T) * time.Second)
-		if time.Until(moment) < pause {
-			return fmt.Errorf("tick %d at t=%d: less than a pause after the one before", number, tick.T)
+		if number > 0 && time.Until(moment) < pause {
+			return fmt.Errorf("tick %d at t=%d: too close to the previous tick", number, tick.T)
 		}
 		time.Sleep(time.Until(moment))
 		select {
-		case seen.ticks <- tick:
+		case cluster.ticks <- tick:
 		case <-time.After(settled):
-			return fmt.Errorf("tick %d at t=%d: the controller does not ask for the scale; can its target's apiVersion be parsed?", number, tick.T)
+			return fmt.Errorf("tick %d at t=%d: the controller did not read the scale; check the target's apiVersion", number, tick.T)
 		}
 		time.Sleep(settled)
 		synctest.Wait()
-		tick.outcome = seen.settle()
+		tick.outcome = cluster.settle()
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 	v1core "k8s.io/client-go/kubernetes/typed/core/v1"
 )
 
-// Events are taken from where the broadcaster logs them: what reaches its sink has been aggregated and limited.
+// eventLog captures events from the broadcaster's log, because the sink receives them aggregated and rate-limited.
 type eventLog struct{ world *world }
 
 func (*eventLog) Init(logr.RuntimeInfo) {}
@@ -16,16 +16,16 @@ func (l *eventLog) Info(_ int, message string, keysAndValues ...any) {
 	if message != "Event occurred" {
 		return
 	}
-	var told [2]string
+	var event [2]string
 	for index := 0; index+1 < len(keysAndValues); index += 2 {
 		switch keysAndValues[index] {
 		case "type":
-			told[0], _ = keysAndValues[index+1].(string)
+			event[0], _ = keysAndValues[index+1].(string)
 		case "reason":
-			told[1], _ = keysAndValues[index+1].(string)
+			event[1], _ = keysAndValues[index+1].(string)
 		}
 	}
-	l.world.events = append(l.world.events, told)
+	l.world.events = append(l.world.events, event)
 }
 
 func (*eventLog) Error(error, string, ...any)      {}

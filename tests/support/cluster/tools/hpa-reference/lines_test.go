@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-// answerLines writes what becomes of each line of one file into another one, in one line, too.
-func answerLines(t *testing.T, given, answers string, answer func(line []byte) (any, error)) {
+// mapLines applies a function to each line of the input file and writes the results as JSON lines.
+func mapLines(t *testing.T, inputPath, outputPath string, process func(line []byte) (any, error)) {
 	t.Helper()
-	from, err := os.Open(given)
+	from, err := os.Open(inputPath)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer from.Close()
-	file, err := os.Create(answers)
+	file, err := os.Create(outputPath)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,11 +25,11 @@ func answerLines(t *testing.T, given, answers string, answer func(line []byte) (
 	lines := bufio.NewScanner(from)
 	lines.Buffer(nil, lineBytesMax)
 	for number := 1; lines.Scan(); number++ {
-		said, err := answer(lines.Bytes())
+		result, err := process(lines.Bytes())
 		if err != nil {
-			t.Fatalf("%s:%d: %v", given, number, err)
+			t.Fatalf("%s:%d: %v", inputPath, number, err)
 		}
-		if err := output.Encode(said); err != nil {
+		if err := output.Encode(result); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,9 +18,9 @@ import (
 	externalclient "k8s.io/metrics/pkg/client/external_metrics"
 )
 
-var errNotListed = errors.New("the recording has no answer for this metric")
+var errNotListed = errors.New("the recording has no data for this metric")
 
-// The three metrics APIs answer with what the tick has, pods and containers in the order of their names.
+// Fake metrics clients that serve the current tick, with pods and containers in name order.
 
 type podMetrics struct {
 	resourceclient.PodMetricsInterface
@@ -31,15 +31,15 @@ func (w *world) PodMetricses(string) resourceclient.PodMetricsInterface { return
 
 func (p podMetrics) List(context.Context, metav1.ListOptions) (*metricsapi.PodMetricsList, error) {
 	list := &metricsapi.PodMetricsList{}
-	answer := p.tick.Metrics.Resource
-	if answer == nil {
+	response := p.tick.Metrics.Resource
+	if response == nil {
 		return list, nil
 	}
-	if answer.Error != nil {
-		return nil, errors.New(*answer.Error)
+	if response.Error != nil {
+		return nil, errors.New(*response.Error)
 	}
-	for _, name := range slices.Sorted(maps.Keys(answer.Pods)) {
-		sample := answer.Pods[name]
+	for _, name := range slices.Sorted(maps.Keys(response.Pods)) {
+		sample := response.Pods[name]
 		item := metricsapi.PodMetrics{
 			ObjectMeta: metav1.ObjectMeta{Name: name},
 			Timestamp:  p.at(sample.T),
@@ -63,29 +63,29 @@ func (c customMetrics) NamespacedMetrics(string) customclient.MetricsInterface {
 func (c customMetrics) GetForObject(
 	kind schema.GroupKind, name string, metric string, _ labels.Selector,
 ) (*customapi.MetricValue, error) {
-	answer, listed := c.tick.Metrics.Object[kind.Kind+"/"+name+"/"+metric]
+	response, listed := c.tick.Metrics.Object[kind.Kind+"/"+name+"/"+metric]
 	if !listed {
 		return nil, errNotListed
 	}
-	if answer.Error != nil {
-		return nil, errors.New(*answer.Error)
+	if response.Error != nil {
+		return nil, errors.New(*response.Error)
 	}
-	return &customapi.MetricValue{Timestamp: c.at(answer.T), Value: answer.Value}, nil
+	return &customapi.MetricValue{Timestamp: c.at(response.T), Value: response.Value}, nil
 }
 
 func (c customMetrics) GetForObjects(
 	_ schema.GroupKind, _ labels.Selector, metric string, _ labels.Selector,
 ) (*customapi.MetricValueList, error) {
-	answer, listed := c.tick.Metrics.Pods[metric]
+	response, listed := c.tick.Metrics.Pods[metric]
 	if !listed {
 		return nil, errNotListed
 	}
-	if answer.Error != nil {
-		return nil, errors.New(*answer.Error)
+	if response.Error != nil {
+		return nil, errors.New(*response.Error)
 	}
 	list := &customapi.MetricValueList{}
-	for _, name := range slices.Sorted(maps.Keys(answer.Pods)) {
-		sample := answer.Pods[name]
+	for _, name := range slices.Sorted(maps.Keys(response.Pods)) {
+		sample := response.Pods[name]
 		list.Items = append(list.Items, customapi.MetricValue{
 			DescribedObject: v1.ObjectReference{Name: name},
 			Timestamp:       c.at(sample.T),
@@ -101,17 +101,17 @@ type externalMetrics struct{ *world }
 func (e externalMetrics) NamespacedMetrics(string) externalclient.MetricsInterface { return e }
 
 func (e externalMetrics) List(metric string, _ labels.Selector) (*externalapi.ExternalMetricValueList, error) {
-	answer, listed := e.tick.Metrics.External[metric]
+	response, listed := e.tick.Metrics.External[metric]
 	if !listed {
 		return nil, errNotListed
 	}
-	if answer.Error != nil {
-		return nil, errors.New(*answer.Error)
+	if response.Error != nil {
+		return nil, errors.New(*response.Error)
 	}
 	list := &externalapi.ExternalMetricValueList{}
-	for _, value := range answer.Values {
+	for _, value := range response.Values {
 		list.Items = append(
-			list.Items, externalapi.ExternalMetricValue{MetricName: metric, Timestamp: e.at(answer.T), Value: value},
+			list.Items, externalapi.ExternalMetricValue{MetricName: metric, Timestamp: e.at(response.T), Value: value},
 		)
 	}
 	return list, nil

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"strings"
 	"time"
 
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
@@ -15,7 +16,7 @@ import (
 	"k8s.io/kubernetes/pkg/features"
 )
 
-// A recording of format 1: a header and ticks, in which what is not needed here is kept as it came.
+// A recording is an hpa-recording/1 file. The raw fields are kept so that they can be written back unchanged.
 type recording struct {
 	header       header
 	headerFields json.RawMessage
@@ -23,12 +24,13 @@ type recording struct {
 }
 
 type header struct {
-	Format   string
-	Name     string
-	About    string
-	Start    time.Time
-	Settings settings
-	HPA      autoscalingv2.HorizontalPodAutoscaler
+	Format     string
+	Kubernetes string
+	Name       string
+	About      string
+	Start      time.Time
+	Settings   settings
+	HPA        autoscalingv2.HorizontalPodAutoscaler
 }
 
 type settings struct {
@@ -42,14 +44,18 @@ type settings struct {
 
 const format = "hpa-recording/1"
 
-var bubblesStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+// minorVersion must match k8s.io/kubernetes in go.mod.
+const minorVersion = "1.37"
+
+var synctestEpoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 type tick struct {
-	T       int64
-	HPASpec *autoscalingv2.HorizontalPodAutoscalerSpec
-	Scale   scale
-	Pods    map[string]*pod
-	Metrics answers
+	T             int64
+	HPASpec       *autoscalingv2.HorizontalPodAutoscalerSpec
+	HPAGeneration *int64
+	Scale         scale
+	Pods          map[string]*pod
+	Metrics       responses
 
 	fields  map[string]json.RawMessage
 	outcome outcome
@@ -62,7 +68,7 @@ type scale struct {
 	Error        *string  `json:"error,omitempty"`
 	UpdateErrors []string `json:"updateErrors,omitempty"`
 
-	filled bool // by the world
+	filled bool // whether world.follow defaulted a count
 }
 
 type pod struct {
@@ -83,7 +89,7 @@ type container struct {
 	RestartPolicy *v1.ContainerRestartPolicy
 }
 
-type answers struct {
+type responses struct {
 	Resource *struct {
 		Error *string
 		Pods  map[string]struct {
@@ -125,7 +131,7 @@ func (r *recording) add(line []byte) error {
 		return r.readHeader(line)
 	}
 	var added tick
-	if err := strictly(line, &added); err != nil {
+	if err := decodeStrict(line, &added); err != nil {
 		return err
 	}
 	r.ticks = append(r.ticks, added)
@@ -136,35 +142,45 @@ func (r *recording) readHeader(line []byte) error {
 	r.header.Settings = settings{
 		Tolerance: 0.1, DownscaleStabilization: 300, CPUInitializationPeriod: 300, InitialReadinessDelay: 30,
 	}
-	if err := strictly(line, &r.header); err != nil {
+	if err := decodeStrict(line, &r.header); err != nil {
 		return err
 	}
 	if r.header.Format != format {
-		return fmt.Errorf("its format is %q, not %s", r.header.Format, format)
+		return fmt.Errorf("unsupported format %q: expected %s", r.header.Format, format)
 	}
-	if !r.header.Start.Equal(bubblesStart) {
-		return fmt.Errorf("it starts at %v, not at %v", r.header.Start, bubblesStart)
+	if !strings.HasPrefix(r.header.Kubernetes, minorVersion+".") {
+		return fmt.Errorf("unsupported Kubernetes version %q: expected %s", r.header.Kubernetes, minorVersion)
+	}
+	if !r.header.Start.Equal(synctestEpoch) {
+		return fmt.Errorf("invalid start %v: expected %v", r.header.Start, synctestEpoch)
 	}
 	return nil
 }
 
-func strictly(line []byte, value any) error {
+func decodeStrict(line []byte, value any) error {
 	decoder := json.NewDecoder(bytes.NewReader(line))
 	decoder.DisallowUnknownFields()
 	return decoder.Decode(value)
 }
 
-// gates are all that matter here, set as the recording says; those that it does not name are as they were at first.
-func (r *recording) gates(first map[string]bool) (map[string]bool, error) {
-	set := maps.Clone(first)
+// gates applies the recording's feature gates to the defaults.
+func (r *recording) gates(defaults map[string]bool) (map[string]bool, error) {
+	set := maps.Clone(defaults)
 	for name, enabled := range r.header.Settings.FeatureGates {
-		if _, matters := first[name]; !matters {
-			return nil, fmt.Errorf("feature gate %s is none of those that matter", name)
+		if _, known := defaults[name]; !known {
+			return nil, fmt.Errorf("unsupported feature gate %s", name)
 		}
 		set[name] = enabled
 	}
-	// This one depends on the other and is of no consequence here.
-	set[string(features.InPlacePodLevelResourcesVerticalScaling)] = set[string(features.PodLevelResources)]
+	// These gates do not affect the HPA, but they cannot be enabled without PodLevelResources.
+	for _, dependent := range []featuregate.Feature{
+		features.InPlacePodLevelResourcesVerticalScaling, features.PodLevelResourceManagers,
+		features.PodLevelResourcesFixDefaulting, features.PodLevelResourcesFixKubeletQOSClass,
+	} {
+		set[string(dependent)] = false
+	}
+	// The fake informer has no store and is never stale.
+	set[string(features.StaleControllerConsistencyHPA)] = false
 	return set, nil
 }
 
@@ -172,6 +188,7 @@ func currentGates() map[string]bool {
 	gates := map[string]bool{}
 	for _, name := range []featuregate.Feature{
 		features.HPAScaleToZero, features.HPAConfigurableTolerance, features.PodLevelResources,
+		features.HPAGeneration, features.HPAOptimizedSelectorStore, features.StaleControllerConsistencyHPA,
 	} {
 		gates[string(name)] = utilfeature.DefaultFeatureGate.Enabled(name)
 	}
@@ -184,17 +201,17 @@ func (t *tick) fieldsWithOutcome() map[string]json.RawMessage {
 	for index := range shown.Status.Conditions {
 		shown.Status.Conditions[index].Message = ""
 	}
-	t.fields["outcome"] = encoded(shown)
+	t.fields["outcome"] = mustEncode(shown)
 	if t.Scale.filled {
-		t.fields["scale"] = encoded(t.Scale)
+		t.fields["scale"] = mustEncode(t.Scale)
 	}
 	return t.fields
 }
 
-func encoded(value any) json.RawMessage {
+func mustEncode(value any) json.RawMessage {
 	text, err := json.Marshal(value)
 	if err != nil {
-		panic(err) // nothing that is written here can fail
+		panic(err)
 	}
 	return text
 }

@@ -9,12 +9,12 @@ import (
 )
 
 var (
-	ruleTexts = flag.String("rule-texts", "", "a file of what prometheus-adapter's rules are written in, one in each line")
-	ruleSays  = flag.String("rule-says", "", "the file to write what Go makes of each of them to")
+	ruleTexts   = flag.String("rule-texts", "", "input file with one regular expression or template per line")
+	ruleResults = flag.String("rule-results", "", "output file with one result per line")
 )
 
-// A regular expression with names that it is held against and a text that their groups go into; or a template with what it
-// is filled with, in the type that the adapter fills queries from.
+// A ruleText is part of a prometheus-adapter rule: either a regular expression with names to match and a replacement,
+// or a query template with its values.
 type ruleText struct {
 	Expression string
 	Names      []string
@@ -29,8 +29,8 @@ type ruleText struct {
 	}
 }
 
-// What the names are made into, null for one in which nothing is found; what the template becomes, or why nothing.
-type ruleSaid struct {
+// A ruleResult holds a parse error, the expanded names (null for no match), an execution error, or the rendered template.
+type ruleResult struct {
 	Refused string    `json:"refused,omitempty"`
 	Named   []*string `json:"named,omitempty"`
 	Failed  string    `json:"failed,omitempty"`
@@ -38,9 +38,9 @@ type ruleSaid struct {
 }
 
 func TestRules(t *testing.T) {
-	answerLines(t, *ruleTexts, *ruleSays, func(line []byte) (any, error) {
+	mapLines(t, *ruleTexts, *ruleResults, func(line []byte) (any, error) {
 		var text ruleText
-		if err := strictly(line, &text); err != nil {
+		if err := decodeStrict(line, &text); err != nil {
 			return nil, err
 		}
 		if text.Template != "" {
@@ -50,32 +50,32 @@ func TestRules(t *testing.T) {
 	})
 }
 
-func (r *ruleText) name() ruleSaid {
+func (r *ruleText) name() ruleResult {
 	expression, err := regexp.Compile(r.Expression)
 	if err != nil {
-		return ruleSaid{Refused: err.Error()}
+		return ruleResult{Refused: err.Error()}
 	}
-	var said ruleSaid
+	var result ruleResult
 	for _, name := range r.Names {
-		var made *string
+		var match *string
 		if found := expression.FindStringSubmatchIndex(name); found != nil {
 			expanded := string(expression.ExpandString(nil, r.As, name, found))
-			made = &expanded
+			match = &expanded
 		}
-		said.Named = append(said.Named, made)
+		result.Named = append(result.Named, match)
 	}
-	return said
+	return result
 }
 
-func (r *ruleText) fill() ruleSaid {
+func (r *ruleText) fill() ruleResult {
 	parsed, err := template.New("").Delims("<<", ">>").Parse(r.Template)
 	if err != nil {
-		return ruleSaid{Refused: err.Error()}
+		return ruleResult{Refused: err.Error()}
 	}
 	var filled strings.Builder
 	if err := parsed.Execute(&filled, r.Values); err != nil {
-		return ruleSaid{Failed: err.Error()}
+		return ruleResult{Failed: err.Error()}
 	}
 	text := filled.String()
-	return ruleSaid{Filled: &text}
+	return ruleResult{Filled: &text}
 }

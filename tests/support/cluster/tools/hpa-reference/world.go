@@ -25,8 +25,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// A world is all that a controller sees and writes. It needs no lock: the controller's goroutine has it while it syncs,
-// the broadcaster's appends events and nothing else, and the one that plays waits until both are done.
+// A world is the fake cluster. It needs no lock: the event broadcaster touches only events, and play waits until the
+// controller and the broadcaster are idle.
 type world struct {
 	start      time.Time
 	autoscaler *autoscalingv2.HorizontalPodAutoscaler
@@ -36,11 +36,11 @@ type world struct {
 	ticks chan *tick
 	over  <-chan struct{}
 
-	tick        *tick // of the sync that goes on; nil between syncs
+	tick        *tick // nil between syncs
 	scaleWrites int
 	outcome     outcome
 	events      [][2]string
-	replicas    int32 // of the target, after the last sync
+	replicas    int32 // the target's replicas after the last sync
 }
 
 func newWorld(recorded header) *world {
@@ -52,11 +52,15 @@ func newWorld(recorded header) *world {
 	}
 }
 
-// prepare changes what the controller reads from caches, before the sync that waits for the tick looks at it.
+// prepare updates the cached HPA and pods before the next sync reads them.
 func (w *world) prepare(next *tick) {
 	if next.HPASpec != nil {
 		w.autoscaler = w.autoscaler.DeepCopy()
 		w.autoscaler.Spec = *next.HPASpec
+	}
+	if next.HPAGeneration != nil {
+		w.autoscaler = w.autoscaler.DeepCopy()
+		w.autoscaler.Generation = *next.HPAGeneration
 	}
 	for name, changed := range next.Pods {
 		if changed == nil {
@@ -70,7 +74,7 @@ func (w *world) prepare(next *tick) {
 	}
 }
 
-// follow fills in what a scale does not say: the target is as the last sync has left it, and all of its pods are there.
+// follow defaults the scale's replica counts to the result of the previous sync.
 func (w *world) follow(next *scale) {
 	next.filled = next.Spec == nil || next.Status == nil
 	if next.Spec == nil {
@@ -83,7 +87,7 @@ func (w *world) follow(next *scale) {
 	w.replicas = *next.Spec
 }
 
-// settle ends the sync and gives what came of it.
+// settle ends the sync and returns its outcome.
 func (w *world) settle() outcome {
 	settled := w.outcome
 	settled.Status = *w.autoscaler.Status.DeepCopy()
@@ -100,45 +104,45 @@ func (w *world) at(t int64) metav1.Time {
 }
 
 func (w *world) pod(name string, recorded *pod) *v1.Pod {
-	made := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: w.autoscaler.Namespace, Name: name, Labels: recorded.Labels}}
-	if made.Labels == nil {
-		made.Labels = map[string]string{"app": "web"}
+	result := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: w.autoscaler.Namespace, Name: name, Labels: recorded.Labels}}
+	if result.Labels == nil {
+		result.Labels = map[string]string{"app": "web"}
 	}
-	made.Status.Phase = recorded.Phase
+	result.Status.Phase = recorded.Phase
 	if recorded.Start != nil {
 		started := w.at(*recorded.Start)
-		made.Status.StartTime = &started
+		result.Status.StartTime = &started
 	}
 	if recorded.Deleted != nil {
 		deleted := w.at(*recorded.Deleted)
-		made.DeletionTimestamp = &deleted
+		result.DeletionTimestamp = &deleted
 	}
 	if ready := recorded.Ready; ready != nil {
-		made.Status.Conditions = []v1.PodCondition{
+		result.Status.Conditions = []v1.PodCondition{
 			{Type: v1.PodReady, Status: ready.Status, LastTransitionTime: w.at(ready.Since)},
 		}
 	}
-	made.Spec.Containers = containers(recorded.Containers)
-	made.Spec.InitContainers = containers(recorded.InitContainers)
+	result.Spec.Containers = containers(recorded.Containers)
+	result.Spec.InitContainers = containers(recorded.InitContainers)
 	if recorded.PodRequests != nil {
-		made.Spec.Resources = &v1.ResourceRequirements{Requests: recorded.PodRequests}
+		result.Spec.Resources = &v1.ResourceRequirements{Requests: recorded.PodRequests}
 	}
-	return made
+	return result
 }
 
 func containers(recorded []container) []v1.Container {
-	var made []v1.Container
-	for _, one := range recorded {
-		made = append(made, v1.Container{
-			Name:          one.Name,
-			Resources:     v1.ResourceRequirements{Requests: one.Requests},
-			RestartPolicy: one.RestartPolicy,
+	var result []v1.Container
+	for _, item := range recorded {
+		result = append(result, v1.Container{
+			Name:          item.Name,
+			Resources:     v1.ResourceRequirements{Requests: item.Requests},
+			RestartPolicy: item.RestartPolicy,
 		})
 	}
-	return made
+	return result
 }
 
-// Scales: the first read of a sync waits for its tick, so that the sync happens at that moment.
+// The first scale read of a sync blocks until the tick's time.
 
 type scales struct {
 	scaleclient.ScaleInterface
@@ -170,11 +174,11 @@ func (s scales) Update(
 ) (*autoscalingv1.Scale, error) {
 	attempt := s.scaleWrites
 	s.scaleWrites++
-	if answers := s.tick.Scale.UpdateErrors; attempt < len(answers) {
-		if answers[attempt] == "conflict" {
-			return nil, apierrors.NewConflict(resource, "web", errors.New("it has been changed"))
+	if responses := s.tick.Scale.UpdateErrors; attempt < len(responses) {
+		if responses[attempt] == "conflict" {
+			return nil, apierrors.NewConflict(resource, "web", errors.New("the object was modified"))
 		}
-		return nil, apierrors.NewInternalError(errors.New(answers[attempt]))
+		return nil, apierrors.NewInternalError(errors.New(responses[attempt]))
 	}
 	replicas := written.Spec.Replicas
 	s.outcome.ScaledTo = &replicas
@@ -187,8 +191,6 @@ func (mapper) RESTMappings(kind schema.GroupKind, _ ...string) ([]*meta.RESTMapp
 	plural := strings.ToLower(kind.Kind) + "s"
 	return []*meta.RESTMapping{{Resource: schema.GroupVersionResource{Group: kind.Group, Version: "v1", Resource: plural}}}, nil
 }
-
-// Autoscalers.
 
 type autoscalers struct {
 	autoscalingclient.HorizontalPodAutoscalerInterface
@@ -209,7 +211,7 @@ func (a autoscalers) UpdateStatus(
 	return stored, nil
 }
 
-// Caches: informers that need no server, and listers that give what the world has, pods in the order of their names.
+// Fake informers and listers. Pods are listed in name order.
 
 type synced struct {
 	cache.SharedIndexInformer
