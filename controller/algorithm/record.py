@@ -1,4 +1,4 @@
-"""What a sync was, who may write after it, and in which order."""
+"""Records of completed syncs and of writes by other controllers, as passed to observers."""
 
 from typing import Literal, Protocol
 
@@ -14,25 +14,29 @@ from controller.util.timestamps import Now
 
 
 class BlockReason(msgspec.Struct, frozen=True, tag="Withheld", gc=False):
-    """Why nothing may be written for an HPA: a label, and a sentence for people with what to do."""
+    """The reason that writes for an HPA are blocked: a metric label and a message for users."""
 
     reason: Literal["shadow", "foreign-writer", "frozen"]
     message: str
 
 
 class Rescale(msgspec.Struct, frozen=True, gc=False):
-    """Another controller changed the target's replicas by `change`, seen at a monotonic time."""
+    """A rescale by another controller. `change` is signed and `at_ns` is monotonic."""
 
     change: int
     at_ns: int
 
 
 class SyncRecord(msgspec.Struct, frozen=True):
-    """One sync that decided: what went in, what was decided, and what came of it.
+    """The inputs and results of one sync.
 
-    `history` is the one it started from; `write` is None when the scale was left alone. `withheld` says why nothing was
-    written although something was to be, None where writing was allowed. It was decided at `now` and concluded at
-    `concluded`: between the two the scale was written. `taken_up`: the history is what an earlier term had left.
+    Attributes:
+        history: The history before the sync.
+        now, concluded: The times passed to `decide` and `conclude`.
+        write: The result of the scale write, or None if there was no write.
+        blocked: The reason that writes were blocked, or None.
+        restored: Whether `history` was restored from a checkpoint.
+        settings: The settings used, which change when the cluster is upgraded.
     """
 
     autoscaler: HorizontalPodAutoscaler
@@ -49,15 +53,15 @@ class SyncRecord(msgspec.Struct, frozen=True):
 
 
 class SyncObserver(Protocol):
-    """Wants to know of every sync; must not block, and what it raises is logged."""
+    """A callback for completed syncs. It must not block. Its exceptions are logged."""
 
     def __call__(self, sync: SyncRecord, /) -> None:
-        """Called when a sync has been concluded, before its status is written."""
+        """Handle a sync, before its status is written."""
         ...
 
 
 class ForeignWrite(msgspec.Struct, frozen=True):
-    """A write of an HPA's status by another controller: what it replaced, and when it was seen (monotonic)."""
+    """A status write by another controller. `seen_ns` is the monotonic time of the watch event."""
 
     manager: str
     before: Status
@@ -66,6 +70,6 @@ class ForeignWrite(msgspec.Struct, frozen=True):
 
     @property
     def change(self) -> int:
-        """By how many replicas the writer has rescaled the target; 0 if it has not."""
+        """The signed replica change that the write reports, or 0 if there was no rescale."""
         rescaled = self.after.last_scale_ns != self.before.last_scale_ns
         return self.after.replicas_desired - self.after.replicas_current if rescaled else 0

@@ -1,4 +1,4 @@
-"""The objects that syncs read and write, and who reads and writes them."""
+"""The objects in the informer caches, and the client interfaces that the reconciler uses."""
 
 import sys
 from collections.abc import Callable
@@ -13,20 +13,22 @@ from controller.api.status import Status
 
 
 class StatusWrite(msgspec.Struct, frozen=True, gc=False):
-    """Who else wrote an object's status, and when, to the second, as its managedFields have it."""
+    """A managedFields entry for the status subresource. `time` is in RFC 3339, with one-second resolution."""
 
     manager: str
     time: str
 
 
 class HorizontalPodAutoscaler(msgspec.Struct, frozen=True, gc=False):
-    """An HPA as cached.
+    """An HPA in the informer cache.
 
-    `problem` says why the object could not be understood; spec and status are then empty ones. `metadata` is the JSON
-    of what a status write must leave as it is (labels, annotations, ownerReferences, finalizers). `foreign_writes` are
-    the latest writes of its status by each manager that is not this program. `key` is always `namespace/name`, one
-    object for all who keep something by it. `spec_text` is the spec's JSON as it came, empty if there is a
-    problem.
+    Attributes:
+        version: The resourceVersion.
+        metadata: The metadata JSON, which status writes send back unchanged.
+        problem: The decoding error, or None. After an error, `spec` and `status` are empty.
+        foreign_writes: The latest status write of every other field manager.
+        key: `namespace/name`, set automatically.
+        spec_text: The raw JSON of the spec, or empty after a decoding error.
     """
 
     namespace: str
@@ -43,57 +45,57 @@ class HorizontalPodAutoscaler(msgspec.Struct, frozen=True, gc=False):
     generation: int = 0
 
     def __post_init__(self) -> None:
-        # Once, since a sync asks for it two dozen times.
+        # Interned, because many dicts use the key.
         msgspec.structs.force_setattr(self, "key", sys.intern(f"{self.namespace}/{self.name}"))
 
     def same_uid(self, other: "HorizontalPodAutoscaler | None") -> bool:
-        """Whether that is the same HPA as it is now: it is not gone, nor was it made anew under its name."""
+        """Return whether `other` is this HPA, rather than a deleted (None) or recreated HPA."""
         return other is not None and other.uid == self.uid
 
     def spec_changed(self, other: "HorizontalPodAutoscaler | None") -> bool:
-        """Whether that is the same HPA, with another spec."""
+        """Return whether `other` is this HPA with a different spec."""
         return other is not None and other is not self and other.uid == self.uid and other.spec != self.spec
 
 
 class ScaleReading(msgspec.Struct, frozen=True, gc=False):
-    """A target's scale, or why there is none; `live`: asked of the API server just now, not of a watch cache."""
+    """The result of a scale read. `live` is False if it came from an informer cache."""
 
     scale: Scale | ScaleFailure
     live: bool
 
 
 class Scales(Protocol):
-    """The scale subresources of targets (§4.1–4.3, §13.1, §19)."""
+    """A client for scale subresources, like client-go's `ScalesGetter`."""
 
     async def read(self, namespace: str, target: Reference, *, live: bool) -> ScaleReading:
-        """The scale of a target; never raises ApiError. `live` forbids a cache. Never older than our own last write."""
+        """Read a scale that reflects this client's last write. `live` bypasses the cache. API errors are returned."""
         ...
 
     async def write(
         self, namespace: str, target: Reference, scale: Scale, replicas: int, may_send: Callable[[], None]
     ) -> None:
-        """Set the replicas of the scale that was read; sent with its uid and version.
+        """Update the replicas, with the uid and resourceVersion of `scale` as preconditions.
 
-        `may_send` is called whenever it is about to go out, however long it had to wait, and raises NotSent to stop it.
+        `may_send` runs immediately before each attempt and cancels it by raising `NotSent`.
 
         Raises:
-            Conflict: the target changed since it was read.
-            ApiError: anything else.
-            NotSent: it did not go out, or not again.
+            Conflict: The target changed since it was read.
+            ApiError: The request failed for another reason.
+            NotSent: `may_send` cancelled an attempt.
         """
         ...
 
 
 class StatusWriter(Protocol):
-    """Status writes of HPAs (§14.5)."""
+    """A client for the HPA status subresource."""
 
     async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
-        """Store the status; sent with the cached version. `may_send`: see Scales. Raises ApiError or NotSent."""
+        """Update the status and return the new resourceVersion. See `Scales.write` for `may_send` and errors."""
         ...
 
 
 class EventSink(Protocol):
-    """Where events go (§16). Never blocks, never raises."""
+    """An event recorder. It never blocks or raises."""
 
     def emit(self, autoscaler: HorizontalPodAutoscaler, event: Event) -> None:
         """Queue an event about an HPA."""

@@ -200,14 +200,13 @@ class EncodedAutoscaler(msgspec.Struct, frozen=True, gc=False):
     status: msgspec.Raw
 
     @raises_decode_error
-    def decode(self, spec: Spec | None = None, status: Status | None = None) -> tuple[Spec, Status]:
+    def decode(self, spec: Spec | None = None) -> tuple[Spec, Status]:
         """Decode the status, and the spec unless it is passed in. Raises `DecodeError` if either is malformed."""
         if spec is None:
             spec = convert_field("spec", _convert_spec, convert_field("spec", _decode_spec, self.spec))
-        if status is None:
-            status = convert_field(
-                "status", _convert_status, convert_field("status", _decode_status, self.status) or schemas.Status()
-            )
+        status = convert_field(
+            "status", _convert_status, convert_field("status", _decode_status, self.status) or schemas.Status()
+        )
         return spec, status
 
 

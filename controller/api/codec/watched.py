@@ -5,7 +5,6 @@ from collections.abc import Callable
 from typing import Final
 
 from controller.api.codec.autoscalers import decode_autoscaler
-from controller.api.codec.echoes import Echoes
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.pods import decode_pod
 from controller.api.objects import HorizontalPodAutoscaler, StatusWrite, WatchedPod
@@ -17,7 +16,7 @@ _EMPTY_SPEC: Final = Spec(Reference("", ""), 0)
 
 
 def decode_watched_pod(body: bytes) -> tuple[WatchedPod, str]:
-    """A pod for the pod cache."""
+    """Return a pod and its resourceVersion. Raises `DecodeError` if it is malformed."""
     namespace, pod, version = decode_pod(body)
     return WatchedPod(namespace, pod), version
 
@@ -25,15 +24,13 @@ def decode_watched_pod(body: bytes) -> tuple[WatchedPod, str]:
 def decode_watched_autoscaler(
     body: bytes,
     known: Callable[[str], HorizontalPodAutoscaler | None] = lambda _: None,
-    echoes: Echoes | None = None,
 ) -> tuple[HorizontalPodAutoscaler, str]:
-    """An HPA for the cache; one whose spec or status is malformed carries the problem.
+    """Return an HPA and its resourceVersion. A malformed spec or status is reported in its `problem` field.
 
-    What has not changed is not decoded: `known` gives the HPA of a key as it was before, None if it was not, `echoes`
-    knows what was sent. Without them everything is.
+    `known` looks up the cached HPA by key, so that an unchanged spec is not decoded again.
 
     Raises:
-        DecodeError: it does not even have a name.
+        DecodeError: The metadata is malformed.
     """
     encoded = decode_autoscaler(body)
     identity, spec_text = encoded.identity, bytes(encoded.spec)
@@ -43,7 +40,7 @@ def decode_watched_autoscaler(
         same_spec, spec_text = before.spec, before.spec_text
     spec, status, problem = _EMPTY_SPEC, Status(), None
     try:
-        spec, status = encoded.decode(same_spec, None if echoes is None else echoes.heard(bytes(encoded.status)))
+        spec, status = encoded.decode(same_spec)
     except DecodeError as error:
         problem, spec_text = str(error), b""
     watched = HorizontalPodAutoscaler(

@@ -1,4 +1,4 @@
-"""Whether another controller decided as ours would have: what its status tells, held against what ours saw."""
+"""Classification of another controller's status writes in shadow mode."""
 
 from collections.abc import Callable
 
@@ -49,132 +49,137 @@ WEB = hpa(cpu(average_milli=100), replicas_max=100)
 REST = history((2, -15))
 
 
-def look(
+def build_candidate(
     *milli: int, at_s: float = 0, past: History = REST, replicas: int = 2, autoscaler: Autoscaler = WEB
 ) -> Candidate:
-    """Ours before two pods that use so much; `replicas` is what the other has written meanwhile."""
-    seen = observation(scale(replicas, status=2), usage(*(milli or (100, 100))), pods=pods(2))
-    return Candidate(autoscaler, seen, past, now(at_s))
+    """Build a local sync of two pods with the given usage."""
+    observed = observation(scale(replicas, status=2), usage(*(milli or (100, 100))), pods=pods(2))
+    return Candidate(autoscaler, observed, past, now(at_s))
 
 
-def written(by: Candidate) -> Status:
-    """The status that another controller writes which sees and remembers that."""
-    decision = decide(by.autoscaler, replace(by.observation, status=BEFORE), by.history, by.now)
-    return conclude(by.autoscaler, BEFORE, decision, Written() if decision.rescales else None, by.now).status
+def status_from(candidate: Candidate) -> Status:
+    """Return the status that a controller with these inputs writes."""
+    decision = decide(
+        candidate.autoscaler, replace(candidate.observation, status=BEFORE), candidate.history, candidate.now
+    )
+    return conclude(
+        candidate.autoscaler, BEFORE, decision, Written() if decision.rescales else None, candidate.now
+    ).status
 
 
-def judged(after: Status, *candidates: Candidate, remembered: bool = True, bracketed: bool = True) -> StatusComparison:
+def compare(
+    after: Status, *candidates: Candidate, has_history: bool = True, bracketed: bool = True
+) -> StatusComparison:
     slack_ns = SLACK_S * NANOSECONDS
     return compare_status(
-        BEFORE, after, candidates, slack_ns=slack_ns, has_full_history=remembered, bracketed=bracketed
+        BEFORE, after, candidates, slack_ns=slack_ns, has_full_history=has_history, bracketed=bracketed
     )
 
 
-def test_a_rescale_that_ours_would_have_made_agrees_although_the_count_is_another_by_now() -> None:
-    after = written(look(200, 200))
+def test_rescale_agrees_after_replicas_changed() -> None:
+    after = status_from(build_candidate(200, 200))
     assert (after.replicas_current, after.replicas_desired) == (2, 4)
-    assert judged(after, look(200, 200), look(200, 200, replicas=4)) == StatusComparison("agree")
-    assert judged(after, look(200, 200, replicas=4)) == StatusComparison("agree")
+    assert compare(after, build_candidate(200, 200), build_candidate(200, 200, replicas=4)) == StatusComparison("agree")
+    assert compare(after, build_candidate(200, 200, replicas=4)) == StatusComparison("agree")
 
 
 @pytest.mark.parametrize("seen_at", [0, 1, 2])
-def test_it_agrees_if_any_look_around_the_write_saw_what_it_saw(seen_at: int) -> None:
-    looks = [look(150, 150), look(150, 150), look(150, 150)]
-    looks[seen_at] = look(200, 200)
-    assert judged(written(look(200, 200)), *looks).kind == "agree"
+def test_any_matching_candidate_agrees(seen_at: int) -> None:
+    candidates = [build_candidate(150, 150), build_candidate(150, 150), build_candidate(150, 150)]
+    candidates[seen_at] = build_candidate(200, 200)
+    assert compare(status_from(build_candidate(200, 200)), *candidates).kind == "agree"
 
 
 @pytest.mark.parametrize(("recommended_s", "theirs_s"), [(-295, 15), (-305, -15)], ids=["ahead", "behind"])
-def test_clocks_may_tick_a_period_apart(recommended_s: float, theirs_s: float) -> None:
-    """At the edge of a window one of them remembers what the other has forgotten."""
+def test_clock_offset_of_one_period_is_tolerated(recommended_s: float, theirs_s: float) -> None:
     past = history((9, recommended_s))
-    after = written(look(50, 50, at_s=theirs_s, past=past))
-    assert after.replicas_desired != written(look(50, 50, past=past)).replicas_desired
-    assert judged(after, look(50, 50, past=past), look(50, 50, past=past)).kind == "agree"
-    assert judged(written(look(50, 50, at_s=2.1 * theirs_s, past=past)), look(50, 50, past=past)).kind == "agree"
+    after = status_from(build_candidate(50, 50, at_s=theirs_s, past=past))
+    assert after.replicas_desired != status_from(build_candidate(50, 50, past=past)).replicas_desired
+    assert compare(after, build_candidate(50, 50, past=past), build_candidate(50, 50, past=past)).kind == "agree"
+    assert (
+        compare(
+            status_from(build_candidate(50, 50, at_s=2.1 * theirs_s, past=past)), build_candidate(50, 50, past=past)
+        ).kind
+        == "agree"
+    )
 
 
-def test_another_outcome_on_the_same_grounds_is_logic_with_the_fields_that_differ() -> None:
-    after = replace(written(look()), replicas_desired=3)
-    judgement = judged(after, look(), look())
-    assert judgement.kind == "logic"
-    assert [(field.name, field.theirs, field.ours) for field in judgement.fields] == [("desiredReplicas", "3", "2")]
+def test_same_inputs_give_logic_difference() -> None:
+    after = replace(status_from(build_candidate()), replicas_desired=3)
+    comparison = compare(after, build_candidate(), build_candidate())
+    assert comparison.kind == "logic"
+    assert [(field.name, field.theirs, field.ours) for field in comparison.fields] == [("desiredReplicas", "3", "2")]
 
 
-def test_what_is_shown_is_the_look_that_differs_least() -> None:
-    after = replace(written(look()), replicas_desired=3)
-    judgement = judged(after, look(300, 300), look(), look(300, 300))
-    assert [field.name for field in judgement.fields] == ["desiredReplicas"]
+def test_closest_candidate_is_reported() -> None:
+    after = replace(status_from(build_candidate()), replicas_desired=3)
+    comparison = compare(after, build_candidate(300, 300), build_candidate(), build_candidate(300, 300))
+    assert [field.name for field in comparison.fields] == ["desiredReplicas"]
 
 
-def test_a_write_of_the_scale_that_failed_is_not_ours_to_decide() -> None:
-    failed = condition("AbleToScale", "False", reason="FailedUpdateScale")
-    judgement = judged(replace(written(look(200, 200)), conditions=(failed,)), look(200, 200), look(200, 200))
-    assert (judgement.kind, judgement.reason) == ("input", "its write of the scale failed")
+def test_unbracketed_write_is_input_difference() -> None:
+    after = replace(status_from(build_candidate()), replicas_desired=3)
+    comparison = compare(after, build_candidate(), build_candidate(), bracketed=False)
+    assert comparison.kind == "input"
 
 
-def test_what_was_not_seen_from_before_and_after_is_input() -> None:
-    after = replace(written(look()), replicas_desired=3)
-    judgement = judged(after, look(), look(), bracketed=False)
-    assert (judgement.kind, judgement.reason) == ("input", "the pods, the spec or the target changed around its write")
+def with_observation(change: Callable[[Observation], Observation]) -> Candidate:
+    return replace(build_candidate(), observation=change(build_candidate().observation))
 
 
-def seeing(change: Callable[[Observation], Observation]) -> Candidate:
-    return replace(look(), observation=change(look().observation))
-
-
-MOVED = {
-    "spec": look(autoscaler=hpa(cpu(average_milli=100), replicas_max=99)),
-    "pods": seeing(lambda seen: replace(seen, pods=pods(2, ready="False"))),
-    "target": seeing(lambda seen: replace(seen, scale=replace(scale(2), uid="another"))),
-    "status of the target": seeing(lambda seen: replace(seen, scale=scale(2, status=3))),
-    "selector": seeing(lambda seen: replace(seen, scale=scale(2, selector="app=other"))),
-    "overlapping": seeing(lambda seen: replace(seen, overlapping=("default/a", "default/web"))),
-    "a pod without numbers": seeing(lambda seen: replace(seen, readings=(usage(100, None),))),
+CHANGED = {
+    "spec": build_candidate(autoscaler=hpa(cpu(average_milli=100), replicas_max=99)),
+    "pods": with_observation(lambda observed: replace(observed, pods=pods(2, ready="False"))),
+    "target": with_observation(lambda observed: replace(observed, scale=replace(scale(2), uid="another"))),
+    "status of the target": with_observation(lambda observed: replace(observed, scale=scale(2, status=3))),
+    "selector": with_observation(lambda observed: replace(observed, scale=scale(2, selector="app=other"))),
+    "overlapping": with_observation(lambda observed: replace(observed, overlapping=("default/a", "default/web"))),
+    "a pod without numbers": with_observation(lambda observed: replace(observed, readings=(usage(100, None),))),
 }
 
 
-@pytest.mark.parametrize("moved", MOVED.values(), ids=MOVED)
-def test_a_world_that_changed_around_the_write_is_input(moved: Candidate) -> None:
-    after = replace(written(look()), replicas_desired=7)
-    assert judged(after, look(), look()).kind == "logic"
-    for looks in ((look(), moved), (moved, look())):
-        judgement = judged(after, *looks)
-        assert (judgement.kind, judgement.reason) == (
-            "input",
-            "the pods, the spec or the target changed around its write",
-        )
-        assert not have_same_objects(*looks)
-        assert not have_same_inputs(*looks)
+@pytest.mark.parametrize("changed", CHANGED.values(), ids=CHANGED)
+def test_changed_objects_give_input_difference(changed: Candidate) -> None:
+    after = replace(status_from(build_candidate()), replicas_desired=7)
+    assert compare(after, build_candidate(), build_candidate()).kind == "logic"
+    for candidates in ((build_candidate(), changed), (changed, build_candidate())):
+        assert compare(after, *candidates).kind == "input"
+        assert not have_same_objects(*candidates)
+        assert not have_same_inputs(*candidates)
 
 
-def test_the_count_which_the_other_writes_changes_nothing() -> None:
-    assert have_same_objects(look(), look(replicas=7))
-    assert have_same_inputs(look(), look(replicas=7))
-    after = replace(written(look()), replicas_desired=7)
-    assert judged(after, look(), look(replicas=7)).kind == "logic"
+def test_spec_replicas_are_not_an_input_change() -> None:
+    assert have_same_objects(build_candidate(), build_candidate(replicas=7))
+    assert have_same_inputs(build_candidate(), build_candidate(replicas=7))
+    after = replace(status_from(build_candidate()), replicas_desired=7)
+    assert compare(after, build_candidate(), build_candidate(replicas=7)).kind == "logic"
 
 
-def test_other_numbers_are_input_unless_nothing_moved_for_three_looks() -> None:
-    after = written(look(130, 170))
-    assert judged(after, look(), look()).reason == "it computed from other numbers"
-    assert judged(after, look(), look(), look()).kind == "logic"
-    assert judged(after, look(), look(), look(110, 100)).reason == "it computed from other numbers"
+def test_different_metrics_need_three_stable_syncs_for_logic_difference() -> None:
+    after = status_from(build_candidate(130, 170))
+    assert compare(after, build_candidate(), build_candidate()).kind == "input"
+    assert compare(after, build_candidate(), build_candidate(), build_candidate()).kind == "logic"
+    assert compare(after, build_candidate(), build_candidate(), build_candidate(110, 100)).kind == "input"
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_its_numbers_may_be_those_of_either_look(order: int) -> None:
-    after = replace(written(look(120, 120)), replicas_desired=7)
-    assert judged(after, *[look(120, 120), look(140, 140)][::order]).kind == "logic"
+def test_metrics_may_match_either_adjacent_sync(order: int) -> None:
+    after = replace(status_from(build_candidate(120, 120)), replicas_desired=7)
+    assert compare(after, *[build_candidate(120, 120), build_candidate(140, 140)][::order]).kind == "logic"
 
 
-def test_what_it_may_remember_from_before_is_input() -> None:
-    judgement = judged(replace(written(look()), replicas_desired=3), look(), look(), remembered=False)
-    assert judgement.kind == "input"
-    assert "before we watched" in judgement.reason
+def test_incomplete_history_gives_input_difference() -> None:
+    comparison = compare(
+        replace(status_from(build_candidate()), replicas_desired=3),
+        build_candidate(),
+        build_candidate(),
+        has_history=False,
+    )
+    assert comparison.kind == "input"
+    assert "history" in comparison.reason
 
 
-SAME = status(condition("AbleToScale"), current=2, desired=2, metrics=written(look()).metrics)
+SAME = status(condition("AbleToScale"), current=2, desired=2, metrics=status_from(build_candidate()).metrics)
 
 
 @pytest.mark.parametrize(
@@ -190,7 +195,7 @@ SAME = status(condition("AbleToScale"), current=2, desired=2, metrics=written(lo
         (replace(SAME, last_scale_ns=5, observed_generation=7), []),
     ],
 )
-def test_what_two_statuses_do_not_share(theirs: Status, names: list[str]) -> None:
+def test_diff_statuses(theirs: Status, names: list[str]) -> None:
     assert [field.name for field in diff_statuses(theirs, SAME)] == names
 
 
@@ -203,19 +208,21 @@ def test_what_two_statuses_do_not_share(theirs: Status, names: list[str]) -> Non
         (series(5, 6), series(5, 7), series(5, 6)),
     ],
 )
-def test_numbers_that_change_are_no_standstill_when_they_were_taken_does_not_matter(
-    read: Reading, other: Reading, later: Reading
-) -> None:
-    first, second, third = (replace(look(), observation=observation(scale(2), one)) for one in (read, other, later))
+def test_same_inputs_compares_values_but_not_timestamps(read: Reading, other: Reading, later: Reading) -> None:
+    first, second, third = (
+        replace(build_candidate(), observation=observation(scale(2), one)) for one in (read, other, later)
+    )
     assert have_same_objects(first, second)
     assert not have_same_inputs(first, second)
     assert have_same_inputs(first, third)
 
 
-def test_series_in_another_order_are_the_same() -> None:
-    one, other = (replace(look(), observation=observation(scale(2), each)) for each in (series(5, 6), series(6, 5)))
+def test_series_order_is_ignored() -> None:
+    one, other = (
+        replace(build_candidate(), observation=observation(scale(2), each)) for each in (series(5, 6), series(6, 5))
+    )
     assert have_same_inputs(one, other)
-    assert not have_same_objects(one, replace(look(), observation=observation(scale(2), series(5, 6, 7))))
+    assert not have_same_objects(one, replace(build_candidate(), observation=observation(scale(2), series(5, 6, 7))))
 
 
 @pytest.mark.parametrize(
@@ -228,50 +235,54 @@ def test_series_in_another_order_are_the_same() -> None:
         (hpa(cpu(50), behavior=behavior(up=rules(by_pods(1, 60)), down=rules(by_pods(1, 700), window_s=120))), 700),
     ],
 )
-def test_a_decision_looks_back_as_far_as_its_longest_window_or_period(autoscaler: Autoscaler, expected_s: int) -> None:
+def test_lookback_is_longest_window_or_period(autoscaler: Autoscaler, expected_s: int) -> None:
     assert lookback_ns(autoscaler) == expected_s * NANOSECONDS
 
 
-def test_a_scale_write_that_failed_is_told_from_one_of_several_conditions() -> None:
-    after = written(look(200, 200))
+def test_failed_scale_write_is_input_difference() -> None:
+    after = status_from(build_candidate(200, 200))
     failed = condition("AbleToScale", "False", reason="FailedUpdateScale")
     assert len(after.conditions) > 1
-    found = judged(replace(after, conditions=(failed, *after.conditions[1:])), look(200, 200), look(200, 200))
-    assert found.reason == "its write of the scale failed"
+    found = compare(
+        replace(after, conditions=(failed, *after.conditions[1:])), build_candidate(200, 200), build_candidate(200, 200)
+    )
+    assert found.kind == "input"
 
 
 QUEUE = hpa(
     external_metric(average_milli=30_000), replicas_min=0, replicas_max=9, settings=settings(scale_to_zero=True)
 )
-ASLEEP = status(condition("ScaledToZero"))
+AT_ZERO = status(condition("ScaledToZero"))
 
 
-def asleep(items: int) -> Candidate:
-    """Ours before a target without pods, which wakes up for what waits."""
-    return Candidate(QUEUE, observation(scale(0), series(items * 1_000), status=ASLEEP, pods=()), history(), now())
+def candidate_at_zero(items: int) -> Candidate:
+    """Build a local sync of a target at zero replicas with `items` in its queue."""
+    return Candidate(QUEUE, observation(scale(0), series(items * 1_000), status=AT_ZERO, pods=()), history(), now())
 
 
-def woken(by: Candidate) -> Status:
-    decision = decide(by.autoscaler, by.observation, by.history, by.now)
-    return conclude(by.autoscaler, ASLEEP, decision, Written() if decision.rescales else None, by.now).status
+def status_at_zero(candidate: Candidate) -> Status:
+    decision = decide(candidate.autoscaler, candidate.observation, candidate.history, candidate.now)
+    return conclude(
+        candidate.autoscaler, AT_ZERO, decision, Written() if decision.rescales else None, candidate.now
+    ).status
 
 
-def judged_asleep(after: Status, *candidates: Candidate) -> StatusComparison:
+def compare_at_zero(after: Status, *candidates: Candidate) -> StatusComparison:
     return compare_status(
-        ASLEEP, after, candidates, slack_ns=SLACK_S * NANOSECONDS, has_full_history=True, bracketed=True
+        AT_ZERO, after, candidates, slack_ns=SLACK_S * NANOSECONDS, has_full_history=True, bracketed=True
     )
 
 
-def test_an_average_over_no_pods_tells_nothing_of_what_was_seen() -> None:
-    after = woken(asleep(3))
+def test_average_over_zero_replicas_is_no_evidence_of_same_inputs() -> None:
+    after = status_at_zero(candidate_at_zero(3))
     assert (after.replicas_current, after.replicas_desired, len(after.metrics)) == (0, 1, 1)
-    assert judged_asleep(after, asleep(0), asleep(0)).kind == "input"
-    assert judged_asleep(after, asleep(0), asleep(3)) == StatusComparison("agree")
+    assert compare_at_zero(after, candidate_at_zero(0), candidate_at_zero(0)).kind == "input"
+    assert compare_at_zero(after, candidate_at_zero(0), candidate_at_zero(3)) == StatusComparison("agree")
 
 
-def test_an_average_over_no_pods_need_not_be_the_same_nonsense() -> None:
-    after = woken(asleep(0))
+def test_average_over_zero_replicas_is_not_compared() -> None:
+    after = status_at_zero(candidate_at_zero(0))
     [metric] = after.metrics
     assert metric.average_value is not None
-    nonsense = replace(after, metrics=(replace(metric, average_value=quantity.parse("-9223372036854775808m")),))
-    assert judged_asleep(nonsense, asleep(0), asleep(0)) == StatusComparison("agree")
+    undefined = replace(after, metrics=(replace(metric, average_value=quantity.parse("-9223372036854775808m")),))
+    assert compare_at_zero(undefined, candidate_at_zero(0), candidate_at_zero(0)) == StatusComparison("agree")

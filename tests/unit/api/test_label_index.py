@@ -1,4 +1,4 @@
-"""Groups are found by selector as by looking at all of them, and without looking at all of them."""
+"""Selector lookups in the label index."""
 
 from collections.abc import Mapping
 
@@ -14,46 +14,46 @@ TEXTS = st.lists(
 ).map(",".join)
 
 
-class Kept:
-    """A group that counts how often its labels are looked at."""
+class CountingGroup:
+    """A group that counts reads of its labels."""
 
     def __init__(self, labels: Mapping[str, str]) -> None:
         self._labels = labels
-        self.looks = 0
+        self.reads = 0
 
     @property
     def labels(self) -> Mapping[str, str]:
-        self.looks += 1
+        self.reads += 1
         return self._labels
 
 
-def groups_of(*many: Mapping[str, str]) -> tuple[LabelGroups[Kept], list[Kept]]:
-    made: list[Kept] = []
+def build_index(*many: Mapping[str, str]) -> tuple[LabelGroups[CountingGroup], list[CountingGroup]]:
+    created: list[CountingGroup] = []
 
-    def make(labels: Mapping[str, str]) -> Kept:
-        made.append(Kept(labels))
-        return made[-1]
+    def make(labels: Mapping[str, str]) -> CountingGroup:
+        created.append(CountingGroup(labels))
+        return created[-1]
 
     groups = LabelGroups(make)
     for labels in many:
         assert groups.get_or_create(labels) is groups.get_or_create(dict(reversed(list(labels.items()))))
-    return groups, made
+    return groups, created
 
 
 @given(st.lists(LABELS), TEXTS, st.data())
-def test_those_are_found_that_the_selector_matches(many: list[dict[str, str]], text: str, data: st.DataObject) -> None:
-    groups, made = groups_of(*many)
-    for gone in data.draw(st.lists(st.sampled_from(made), unique=True)) if made else []:
+def test_matching_equals_full_scan(many: list[dict[str, str]], text: str, data: st.DataObject) -> None:
+    groups, created = build_index(*many)
+    for gone in data.draw(st.lists(st.sampled_from(created), unique=True)) if created else []:
         groups.remove(gone)
-        made.remove(gone)
+        created.remove(gone)
     selector = selectors.parse(text)
-    assert set(groups.matching(selector)) == {one for one in made if selector.matches(one.labels)}
-    assert (len(groups), set(groups)) == (len(made), set(made))
+    assert set(groups.matching(selector)) == {one for one in created if selector.matches(one.labels)}
+    assert (len(groups), set(groups)) == (len(created), set(created))
 
 
-def test_what_has_another_label_is_not_looked_at() -> None:
-    groups, made = groups_of(*({"app": f"web-{number}", "tier": "front"} for number in range(1000)))
-    before = sum(one.looks for one in made)
+def test_matching_skips_unrelated_groups() -> None:
+    groups, created = build_index(*({"app": f"web-{number}", "tier": "front"} for number in range(1000)))
+    before = sum(one.reads for one in created)
     (found,) = groups.matching(selectors.parse("app=web-7,tier=front"))
-    assert found is made[7]
-    assert sum(one.looks for one in made) - before == 1
+    assert found is created[7]
+    assert sum(one.reads for one in created) - before == 1

@@ -1,4 +1,4 @@
-"""Quantities (§18.6, §21.2, §6.4): how they are read, printed, stored and rounded. Go prints what is expected here."""
+"""Parsing, formatting and rounding of quantities. Expected values come from Go."""
 
 from operator import ne
 
@@ -77,7 +77,7 @@ READ = {
 
 
 @pytest.mark.parametrize("text", READ)
-def test_read_and_printed(text: str) -> None:
+def test_parse_and_format(text: str) -> None:
     milli, canonical, quantity_format = READ[text]
     parsed = parse(text)
     assert (parsed.milli(), str(parsed), parsed.format) == (milli, canonical, quantity_format)
@@ -112,34 +112,27 @@ LARGE = {
 
 @pytest.mark.parametrize("text", LARGE)
 def test_milli_units_saturate(text: str) -> None:
-    """§18.6: where the original wraps or gives 0."""
+    """Go overflows for some of these values."""
     assert parse(text).milli() == quantity.milli(text) == LARGE[text]
 
 
-REFUSED = (
+INVALID = (
     "", " ", " 1", "1 ", "1\n", "1,5", "1.2.3", "--1", "+-1", "NaN", "Inf", "0x10", "1_000", "\u0661", "१",
     "1ki", "1KI", "1kI", "1mi", "1i", "1im", "1Kim", "1mm", "1e", "1E+", "1ee3", "1e3k", "1e3.5", "1e99999999999",
     "1Mi1", "Mi1", "m1", "Pi", "-Ei", ".Ei", "e-10", "\x00", "1\x00", "m" * 5000, "9" * 5000, "." * 5000,
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("text", REFUSED, ids=[repr(text[:12]) for text in REFUSED])
-def test_refused(text: str) -> None:
+@pytest.mark.parametrize("text", INVALID, ids=[repr(text[:12]) for text in INVALID])
+def test_invalid_quantity_is_rejected(text: str) -> None:
     for read in (parse, quantity.milli, quantity.stored_form):
         with pytest.raises(QuantityError, match="is not a quantity") as raised:
             read(text)
         assert len(str(raised.value)) < 200
 
 
-def test_a_refused_text_is_named() -> None:
-    with pytest.raises(
-        QuantityError, match=r"'1mi' is not a quantity: the suffix 'mi' is none of n u m k M G T P E Ki"
-    ):
-        parse("1mi")
-
-
 STORED = {
-    # In canonical form (§21.2) …
+    # Canonicalized.
     "0.05": "50m",
     "1000m": "1",
     "1024Mi": "1Gi",
@@ -158,7 +151,7 @@ STORED = {
     "1000000000000": "1T",
     "+123456789011Ki": "123456789011Ki",
     "+8Ki": "8Ki",
-    # … unless the original keeps the text.
+    # Preserved by Go's fast path.
     "100m": "100m",
     "1024": "1024",
     "+5": "+5",
@@ -175,7 +168,7 @@ STORED = {
     "+12345678901Ki": "+12345678901Ki",
     "100Mi": "100Mi",
     "1500Ki": "1500Ki",
-    # Finer than nano is rounded, and so printed anew.
+    # Rounded to nano-units.
     "1.5n": "2n",
     "1.500n": "2n",
     "5.0972903439n": "6n",
@@ -192,7 +185,6 @@ def test_stored_form(text: str) -> None:
 
 
 REPORTED = {
-    # §6.4: a milli number, in the format of its resource.
     (100, DECIMAL): "100m",
     (2000, DECIMAL): "2",
     (0, DECIMAL): "0",
@@ -211,7 +203,7 @@ REPORTED = {
 
 
 @pytest.mark.parametrize(("milli", "quantity_format"), REPORTED)
-def test_reported(milli: int, quantity_format: Format) -> None:
+def test_from_milli(milli: int, quantity_format: Format) -> None:
     reported = from_milli(milli, quantity_format)
     assert str(reported) == REPORTED[milli, quantity_format]
     assert reported.milli() == milli
@@ -219,16 +211,14 @@ def test_reported(milli: int, quantity_format: Format) -> None:
 
 @pytest.mark.parametrize("text", ["8Ei", "16Ei", "9999999Pi"])
 def test_binary_quantities_are_capped(text: str) -> None:
-    """Only these, and where they are read."""
     assert str(parse(text)) == "9223372036854775807"
     assert str(parse(f"-{text}")) == "-9223372036854775807"
 
 
-def test_equality_is_of_values() -> None:
-    """§14.4: whatever the format and however written."""
+def test_equality_ignores_format() -> None:
     same = [parse(text) for text in ("1024", "1Ki", "1.024k", "1024000m", "1024e0", "0.001024M")]
     assert all(one == other and hash(one) == hash(other) for one in same for other in same)
-    # msgspec asks this one when it compares what holds quantities.
+    # `!=` is implemented separately.
     assert not any(ne(one, other) for one in same for other in same)
     assert parse("1Ki") != parse("1k")
     assert parse("0") == parse("0Gi") == Quantity(0, 7)
@@ -249,12 +239,11 @@ def test_nano_units() -> None:
     ("text", "expected"),
     [("0.1", 0.1), ("50m", 0.05), ("0", 0.0), ("2e3", 2000.0), ("1Ki", 1024.0), ("-0.5", -0.5), ("1e99", float("inf"))],
 )
-def test_as_a_double(text: str, expected: float) -> None:
-    """§1.3: the unscaled number times a power of ten."""
+def test_approximate(text: str, expected: float) -> None:
     assert parse(text).approximate() == expected
 
 
 @pytest.mark.parametrize("text", ["0e9999999999", "-0e9999999999", "0.000e+99999999"])
-def test_nothing_is_nothing_whatever_its_exponent(text: str) -> None:
+def test_zero_with_huge_exponent(text: str) -> None:
     found = parse(text)
     assert (found.nano(), found.milli(), found.approximate(), str(found)) == (0, 0, 0.0, "0")

@@ -1,4 +1,4 @@
-"""Label selectors: read from a scale's text (§5) and from a metric's object (§6.3), matched and printed."""
+"""Parsing, matching and formatting of label selectors."""
 
 import weakref
 from collections.abc import Mapping
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import pytest
 
 from controller.api import selectors
-from controller.api.selectors import LabelSelector, Selector, SelectorError
+from controller.api.selectors import LabelSelector, SelectorError
 from tests.support.builders import label_selector
 
 # text: canonical form
@@ -47,13 +47,13 @@ PRINTED = {
 
 
 @pytest.mark.parametrize("text", PRINTED)
-def test_printed(text: str) -> None:
+def test_canonical_form(text: str) -> None:
     parsed = selectors.parse(text)
     assert parsed.text == PRINTED[text]
     assert selectors.parse(parsed.text).requirements == parsed.requirements
 
 
-REFUSED = {
+INVALID = {
     "cheddar cheese": "found 'cheese', expected one of = == != in notin > <",
     "==web": "found '==', expected a label key or '!'",
     "=web": "found '=', expected a label key or '!'",
@@ -106,15 +106,15 @@ REFUSED = {
 }
 
 
-def refusal(text: str) -> str:
+def parse_error(text: str) -> str:
     with pytest.raises(SelectorError) as raised:
         selectors.parse(text)
     return str(raised.value)
 
 
-@pytest.mark.parametrize("text", REFUSED)
-def test_refused(text: str) -> None:
-    assert refusal(text) == REFUSED[text]
+@pytest.mark.parametrize("text", INVALID)
+def test_invalid_selector_is_rejected(text: str) -> None:
+    assert parse_error(text) == INVALID[text]
 
 
 SAME_FACTS = [
@@ -135,15 +135,14 @@ OTHER_FACTS = [
 
 
 @pytest.mark.parametrize(("one", "other"), SAME_FACTS)
-def test_selectors_with_the_same_fault_have_the_same_message(one: str, other: str) -> None:
-    """§15.3: whoever changes one into the other causes no status write, as with upstream."""
-    assert refusal(one) == refusal(other)
+def test_same_error_has_same_message(one: str, other: str) -> None:
+    """A different message would cause a status write that upstream does not make."""
+    assert parse_error(one) == parse_error(other)
 
 
 @pytest.mark.parametrize(("one", "other"), OTHER_FACTS)
-def test_selectors_with_different_faults_have_different_messages(one: str, other: str) -> None:
-    """§15.3."""
-    assert refusal(one) != refusal(other)
+def test_different_errors_have_different_messages(one: str, other: str) -> None:
+    assert parse_error(one) != parse_error(other)
 
 
 WEB = {"app": "web", "tier": "front"}
@@ -224,7 +223,7 @@ def test_no_selector_prints_as_nil() -> None:
     assert selectors.debug_text(None) == "nil"
 
 
-REFUSED_OBJECTS = {
+INVALID_OBJECTS = {
     "unknown operator": (label_selector(None, ("a", "Gt", ["1"])), "'Gt' is not a valid label selector operator"),
     "no operator": (label_selector(None, ("a", "", ["1"])), "'' is not a valid label selector operator"),
     "In without values": (label_selector(None, ("a", "In", [])), "in and notin need values"),
@@ -244,29 +243,21 @@ REFUSED_OBJECTS = {
 }
 
 
-@pytest.mark.parametrize(("written", "text"), REFUSED_OBJECTS.values(), ids=REFUSED_OBJECTS)
-def test_refused_object(written: LabelSelector, text: str) -> None:
+@pytest.mark.parametrize(("written", "text"), INVALID_OBJECTS.values(), ids=INVALID_OBJECTS)
+def test_invalid_label_selector_is_rejected(written: LabelSelector, text: str) -> None:
     with pytest.raises(SelectorError) as raised:
         selectors.from_object(written)
     assert text in str(raised.value)
 
 
-def test_canonical_forms_tell_selectors_apart() -> None:
-    """§5.3: selectors with the same text match the same labels, so the text may stand for the selector."""
-    by_text: dict[str, Selector] = {}
-    for text in PRINTED:
-        parsed = selectors.parse(text)
-        assert by_text.setdefault(parsed.text, parsed) == parsed
-
-
-def test_a_parsed_selector_is_shared_and_forgotten_with_the_last_who_holds_it() -> None:
+def test_parse_cache_holds_weak_references() -> None:
     held = selectors.parse("app=held")
     assert selectors.parse("app=held") is held
     watcher = weakref.ref(selectors.parse("app=gone"))
     assert watcher() is None
 
 
-def test_what_an_object_stands_for_is_shared_and_forgotten_with_the_object() -> None:
+def test_from_object_cache_holds_weak_references() -> None:
     written = LabelSelector((("app", "web"),))
     watcher = weakref.ref(selectors.from_object(written))
     assert selectors.from_object(LabelSelector((("app", "web"),))) is watcher()

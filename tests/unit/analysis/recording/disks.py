@@ -1,4 +1,4 @@
-"""A disk that is full, for this process."""
+"""Simulate a full disk."""
 
 import resource
 import signal
@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def files_no_larger_than(size: int) -> Iterator[None]:
-    """For this process, writing beyond is an error, as on a disk that is full."""
+    """Make this process's writes fail beyond `size` bytes per file."""
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     before = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, hard))

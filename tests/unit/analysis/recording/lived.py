@@ -1,4 +1,4 @@
-"""Recordings of version 2 made on the spot: an HPA that is synced again and again, its history going round."""
+"""Builders for `hpa-recording/2` files."""
 
 import gzip
 from collections.abc import Sequence
@@ -25,11 +25,11 @@ from tests.support.builders import cpu, hpa, now, observation, scale, settings, 
 BEGAN: Final = now()
 RUN: Final = "c0ffee00"
 WRITE_NS: Final = 1_234_567
-"""How long a scale write takes here."""
+"""The simulated duration of a scale write."""
 
 
 def header(autoscaler: Autoscaler, *, run: str = RUN, part: int = 1, only: str = "") -> bytes:
-    """The first line."""
+    """Encode a header line."""
     return format_v2.encode_header(
         program="hpa-controller test",
         began=BEGAN,
@@ -43,33 +43,34 @@ def header(autoscaler: Autoscaler, *, run: str = RUN, part: int = 1, only: str =
 
 def ticks(
     autoscaler: Autoscaler,
-    seen: Sequence[Observation],
+    observed: Sequence[Observation],
     writes: Sequence[Write] = (),
     *,
     period_s: float = 15.25,
     first_s: float = 0,
     withheld: str = "",
 ) -> list[bytes]:
-    """A line per observation; its status is replaced by the last sync's, as it comes back.
+    """Run one sync per observation and encode each as a line.
 
-    A scale write comes to what `writes` say. Where writes are `withheld` nothing is scaled or stored, and each
-    observation has the status that was found.
+    Each sync sees the status that the previous sync wrote, unless writes are `withheld`. `writes` overrides the
+    results of the scale writes.
     """
     lines: list[bytes] = []
     history, status = History(), Status()
-    for number, one in enumerate(seen):
+    for number, one in enumerate(observed):
         at = now(first_s + number * period_s)
         concluded = Now(at.wall_ns + WRITE_NS, at.monotonic_ns + WRITE_NS)
-        looked = one if withheld else replace(one, status=status)
-        decision = decide(autoscaler, looked, history, at)
-        written = writes[number] if number < len(writes) else Written()
-        write = written if decision.rescales and not withheld else None
-        conclusion = conclude(autoscaler, looked.status, decision, write, concluded)
+        current = one if withheld else replace(one, status=status)
+        decision = decide(autoscaler, current, history, at)
+        outcome = writes[number] if number < len(writes) else Written()
+        write = outcome if decision.rescales and not withheld else None
+        conclusion = conclude(autoscaler, current.status, decision, write, concluded)
         lines.append(
             format_v2.encode_tick(
                 key=autoscaler.key,
                 spec=autoscaler.spec,
-                observation=looked,
+                generation=autoscaler.generation,
+                observation=current,
                 history=history,
                 now=at,
                 write=write,
@@ -79,25 +80,25 @@ def ticks(
                 blocked=withheld,
             )
         )
-        history, status = conclusion.history, _as_it_comes_back(conclusion.status)
+        history, status = conclusion.history, _round_trip(conclusion.status)
     return lines
 
 
-def _as_it_comes_back(status: Status) -> Status:
+def _round_trip(status: Status) -> Status:
     try:
         return parse_status(serialize_status(status))
     except ValueError:
-        return status  # it is of a time that cannot be written
+        return status  # A timestamp is out of range.
 
 
 CPU: Final = hpa(cpu(50), settings=settings(downscale_stabilization_s=60))
 
 
 def rising_and_falling(autoscaler: Autoscaler = CPU) -> list[bytes]:
-    """Eight syncs: the load rises, the replicas follow, the load falls; with 1000m requested per pod."""
+    """Encode eight syncs in which the load rises and then falls."""
     loads = ((2, 300), (2, 640), (2, 800), (4, 400), (4, 200), (4, 100), (4, 100), (2, 100))
-    seen = [observation(scale(replicas), usage(*[milli] * replicas)) for replicas, milli in loads]
-    return ticks(autoscaler, seen)
+    observed = [observation(scale(replicas), usage(*[milli] * replicas)) for replicas, milli in loads]
+    return ticks(autoscaler, observed)
 
 
 WINDOWLESS: Final = Variant("at once", ("downscaleStabilization=0s",))
@@ -105,19 +106,19 @@ LINES: Final = rising_and_falling()
 GOOD: Final = b"".join((header(CPU), *LINES))
 
 
-def written(path: Path, data: bytes = GOOD) -> Path:
-    """The path, with these bytes in it, compressed if its name says so."""
+def write_file(path: Path, data: bytes = GOOD) -> Path:
+    """Write a file, compressed if its name ends in .gz."""
     path.write_bytes(gzip.compress(data) if path.suffix == ".gz" else data)
     return path
 
 
 def frames(*paths: Path, variants: tuple[Variant, ...] = (AS_RECORDED,)) -> list[Frame]:
-    """Every sync of these files."""
-    return [frame for opening in group_recordings(paths) for frame in opening().frames(variants)]
+    """Replay every sync of the files."""
+    return [frame for open_source in group_recordings(paths) for frame in open_source().frames(variants)]
 
 
 def decisions(*paths: Path, variant: Variant) -> list[tuple[Decision, Decision]]:
-    """What was decided as recorded, and under a variant."""
+    """Return the (recorded, variant) decisions of each sync."""
     found = []
     for frame in frames(*paths, variants=(AS_RECORDED, variant)):
         recorded, other = frame.syncs
@@ -126,18 +127,18 @@ def decisions(*paths: Path, variant: Variant) -> list[tuple[Decision, Decision]]
 
 
 def desired(*paths: Path, variant: Variant) -> list[tuple[int | None, int | None]]:
-    """The replicas they asked for."""
+    """Return the (recorded, variant) desired replicas of each sync."""
     return [(recorded.desired, other.desired) for recorded, other in decisions(*paths, variant=variant)]
 
 
-def altered(line: bytes, **fields: Any) -> bytes:
-    """A line with other values in these fields."""
+def replace_fields(line: bytes, **fields: Any) -> bytes:
+    """Replace fields in an encoded line."""
     return msgspec.json.encode(msgspec.json.decode(line) | fields) + b"\n"
 
 
-def parts(folder: Path) -> list[Path]:
-    """Three files of one run."""
+def parts(directory: Path) -> list[Path]:
+    """Write one run as three files."""
     return [
-        written(folder / f"{part}.jsonl", b"".join((header(CPU, part=part), *LINES[first : first + 3])))
+        write_file(directory / f"{part}.jsonl", b"".join((header(CPU, part=part), *LINES[first : first + 3])))
         for part, first in ((1, 0), (2, 3), (3, 6))
     ]

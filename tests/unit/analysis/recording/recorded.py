@@ -20,7 +20,7 @@ def paths() -> tuple[Path, ...]:
     return tuple(find(sorted(FOLDER.parent.glob("recordings*"))))
 
 
-def opened(every: int = 1) -> Iterator[Recording]:
+def open_recordings(every: int = 1) -> Iterator[Recording]:
     """Open every n-th recording."""
     return map(Recording, paths()[::every])
 

@@ -1,4 +1,4 @@
-"""What a controller has recorded of its own run, replayed in this process."""
+"""Assertions on the recordings of a running controller."""
 
 from pathlib import Path
 from typing import Final
@@ -12,16 +12,13 @@ _CUT_OFF: Final = "in the middle of compressed data"
 
 
 class ReplayDiffersError(Exception):
-    """A recording replays to other decisions than those that were made, or is damaged."""
+    """A recording is malformed or replays to different decisions."""
 
 
-def check_recordings(folder: Path) -> int:
-    """Replays every file of a folder; gives how many syncs were compared.
-
-    A process that was killed leaves a file without an end, which is used as far as it goes. Raises ReplayDiffersError.
-    """
+def check_recordings(directory: Path) -> int:
+    """Check every recording and return the number of syncs. Files truncated by a killed process are allowed."""
     compared = 0
-    for path in find([folder]):
+    for path in find([directory]):
         result = check_file(path)
         damaged = [note for note in result.notes if _CUT_OFF not in note]
         if result.differing or damaged:
@@ -30,14 +27,10 @@ def check_recordings(folder: Path) -> int:
     return compared
 
 
-def check_unchanged(folder: Path) -> None:
-    """Replays every run of a folder under a variant that changes nothing, which has to desire the same replicas.
-
-    It does so from memories of its own, so this shows that they go on as those of the controller did. Raises
-    ReplayDiffersError.
-    """
-    for opening in group_recordings(find([folder])):
-        for frame in opening().frames((AS_RECORDED, Variant("unchanged"))):
-            recorded, unchanged = (moment.decision.desired for moment in frame.syncs)
+def check_unchanged(directory: Path) -> None:
+    """Check that a variant without overrides, which keeps its own state, reproduces the desired replicas."""
+    for open_source in group_recordings(find([directory])):
+        for frame in open_source().frames((AS_RECORDED, Variant("unchanged"))):
+            recorded, unchanged = (sync.decision.desired for sync in frame.syncs)
             if recorded != unchanged:
-                raise ReplayDiffersError(f"{folder}: {frame.hpa} at {frame.t} s: {unchanged} instead of {recorded}")
+                raise ReplayDiffersError(f"{directory}: {frame.hpa} at {frame.t} s: {unchanged} instead of {recorded}")

@@ -1,4 +1,4 @@
-"""`python -m tests.unit.analysis.recording.schema`: write docs/recording-format-2.schema.json anew, after a change that was meant."""
+"""Regenerate docs/recording-format-2.schema.json: `python -m tests.unit.analysis.recording.schema`."""
 
 from pathlib import Path
 from typing import Any, Final
@@ -11,12 +11,12 @@ PATH: Final = Path(__file__).parents[4] / "docs" / "recording-format-2.schema.js
 
 
 def schema() -> bytes:
-    """The schema of both kinds of lines, as it is to be published."""
+    """Build the JSON Schema for header and tick lines."""
     (header, tick), components = msgspec.json.schema_components((Header, Tick), ref_template="#/$defs/{name}")
     body: dict[str, Any] = {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "hpa-recording/2",
-        "description": "The first line of a file is a Header, every other one a Tick.",
+        "description": "The first line of a file is a Header. Every following line is a Tick.",
         "oneOf": [header, tick],
         "$defs": {name: _bare(components[name]) for name in sorted(components)},
     }
@@ -24,7 +24,7 @@ def schema() -> bytes:
 
 
 def _bare(component: Any) -> Any:
-    """Without the types' docstrings, which may change: what fields mean stands in docs/recording-format.md."""
+    """Remove the docstring, so that rewording it does not change the schema."""
     return {key: value for key, value in component.items() if key != "description"}
 
 

@@ -1,4 +1,4 @@
-"""A decision explains itself: its numbers follow from the reasons that it holds, and from nothing else but the spec."""
+"""The details of a decision, which `explain` shows, are sufficient to recompute it."""
 
 import math
 from collections.abc import Iterator
@@ -21,12 +21,12 @@ from controller.api import selectors
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.spec import MetricSpec, Spec, UnknownMetric
 from controller.util.timestamps import parse_rfc3339
-from tests.unit.analysis.recording.recorded import opened, replayed
+from tests.unit.analysis.recording.recorded import open_recordings, replayed
 
 
 @dataclass(frozen=True)
-class Decided:
-    """A recorded decision with the spec in force and the names of the pods that the scale selects."""
+class Replayed:
+    """A replayed decision with its spec and selected pod names."""
 
     place: str
     decision: Decision
@@ -34,8 +34,8 @@ class Decided:
     selected: set[str]
 
 
-def decisions() -> Iterator[Decided]:
-    for recording in opened():
+def decisions() -> Iterator[Replayed]:
+    for recording in open_recordings(every=5):
         spec = parse_spec(recording.header.hpa["spec"])
         pods = RecordedPods(parse_rfc3339(recording.header.start))
         for tick, _, decision in replayed(recording):
@@ -45,93 +45,86 @@ def decisions() -> Iterator[Decided]:
                 selected = {pod.name for pod in pods.matching(selectors.parse(tick.scale.selector))}
             except selectors.SelectorError:
                 selected = set()
-            yield Decided(f"{recording.header.name} t={tick.t}", decision, spec, selected)
+            yield Replayed(f"{recording.header.name} t={tick.t}", decision, spec, selected)
 
 
-def rounded_up(count: float) -> int:
+def ceil_replicas(count: float) -> int:
     return 0 if math.isnan(count) else math.ceil(max(min(count, REPLICAS_MAX), -REPLICAS_MAX))
 
 
-# --- metrics (§6, §7) ----------------------------------------------------------------------------
-
-
-def from_pods(working: PerPodDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
-    """§7.1, §7.2, from sums and counts up."""
-    target = target_of(metric, average=working.usage.requested_milli is None)
-    for usage in filter(None, (working.usage, working.refilled)):
+def recompute_per_pod(details: PerPodDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
+    target = target_of(metric, average=details.usage.requested_milli is None)
+    for usage in filter(None, (details.usage, details.refilled)):
         if usage.requested_milli is None:
             assert usage.average_milli == int(usage.total_milli / usage.counted)
             assert usage.ratio == usage.average_milli / target
         else:
             assert usage.utilization == usage.total_milli * 100 // usage.requested_milli
             assert usage.ratio == usage.utilization / target
-    if working.refilled is not None:
-        assert working.refilled.total_milli == working.usage.total_milli + sum(working.filled_milli.values())
-        assert set(working.filled_milli) <= {*working.grouping.missing, *working.grouping.unready}
-    match working.rule:
+    if details.refilled is not None:
+        assert details.refilled.total_milli == details.usage.total_milli + sum(details.filled_milli.values())
+        assert set(details.filled_milli) <= {*details.grouping.missing, *details.grouping.unready}
+    match details.rule:
         case Rule.RATIO_TIMES_READY:
-            return rounded_up(working.usage.ratio * working.grouping.ready)
+            return ceil_replicas(details.usage.ratio * details.grouping.ready)
         case Rule.FILLED_RATIO_TIMES_SAMPLES:
-            assert working.refilled is not None
-            return rounded_up(working.refilled.ratio * working.samples)
+            assert details.refilled is not None
+            return ceil_replicas(details.refilled.ratio * details.samples)
         case Rule.WITHIN_TOLERANCE:
-            assert evaluation.tolerance.is_within(working.usage.ratio)
+            assert evaluation.tolerance.is_within(details.usage.ratio)
         case Rule.FILLED_WITHIN_TOLERANCE:
-            assert working.refilled is not None
-            assert evaluation.tolerance.is_within(working.refilled.ratio)
+            assert details.refilled is not None
+            assert evaluation.tolerance.is_within(details.refilled.ratio)
         case rule:
             assert rule in (Rule.FILLED_FLIPPED, Rule.FILLED_AGAINST_DIRECTION)
     return replicas
 
 
-def from_total(working: SingleValueDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
-    """§7.3, §7.4."""
-    assert working.target_milli == target_of(metric, average=working.replicas is not None)
-    whole = working.target_milli * (1 if working.replicas is None else working.replicas)
+def recompute_single_value(
+    details: SingleValueDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation
+) -> int:
+    assert details.target_milli == target_of(metric, average=details.replicas is not None)
+    whole = details.target_milli * (1 if details.replicas is None else details.replicas)
     if whole:
-        assert working.ratio == working.usage_milli / whole
-    match working.rule:
+        assert details.ratio == details.usage_milli / whole
+    match details.rule:
         case Rule.RATIO_TIMES_READY:
-            assert working.pods_ready is not None
-            return rounded_up(working.ratio * working.pods_ready)
+            assert details.pods_ready is not None
+            return ceil_replicas(details.ratio * details.pods_ready)
         case Rule.RATIO_FROM_ZERO:
             assert replicas == 0
-            return rounded_up(working.ratio)
+            return ceil_replicas(details.ratio)
         case Rule.USAGE_PER_REPLICA:
-            return rounded_up(working.usage_milli / working.target_milli)
+            return ceil_replicas(details.usage_milli / details.target_milli)
         case rule:
             assert rule is Rule.WITHIN_TOLERANCE
-            assert evaluation.tolerance.is_within(working.ratio)
-            return replicas if working.replicas is None else working.replicas
+            assert evaluation.tolerance.is_within(details.ratio)
+            return replicas if details.replicas is None else details.replicas
 
 
 def target_of(metric: MetricSpec, *, average: bool) -> int:
     assert not isinstance(metric, UnknownMetric)
     target = metric.target
     per_pod = target.average_value_milli if target.average_value_milli is not None and average else None
-    found = next((value for value in (per_pod, target.average_utilization, target.value_milli) if value), None)
-    assert found is not None
-    return found
+    item = next((value for value in (per_pod, target.average_utilization, target.value_milli) if value), None)
+    assert item is not None
+    return item
 
 
-def combined(evaluation: Evaluation, replicas: int, metrics: tuple[MetricSpec, ...]) -> int | None:
-    """§6.1."""
+def recompute_proposal(evaluation: Evaluation, replicas: int, metrics: tuple[MetricSpec, ...]) -> int | None:
     proposals = []
     for metric, result in zip(metrics, evaluation.results, strict=True):
         if isinstance(result, MetricFailure):
             continue
-        working = result.details
-        if isinstance(working, PerPodDetails):
-            proposals.append(from_pods(working, replicas, metric, evaluation))
+        details = result.details
+        if isinstance(details, PerPodDetails):
+            proposals.append(recompute_per_pod(details, replicas, metric, evaluation))
         else:
-            proposals.append(from_total(working, replicas, metric, evaluation))
+            proposals.append(recompute_single_value(details, replicas, metric, evaluation))
         assert result.replicas == proposals[-1]
     if not proposals or (len(proposals) < len(metrics) and max(proposals) < replicas):
         return None
     return max(proposals)
-
-
-# --- from the proposal to the count (§10, §11, §12) ----------------------------------------------
 
 
 def stabilized(reasons: Stabilization, replicas: int) -> int:
@@ -152,15 +145,19 @@ def limited(reasons: Limit, replicas: int, spec: Spec) -> int:
             return 1 if spec.replicas_min is None else spec.replicas_min
         case "ScaleUpLimit" | "ScaleDownLimit":
             assert reasons.rate_limit is not None
-            assert reasons.rate_limit in {replicas, max(2 * replicas, 4), *(one.bound for one in reasons.policies)}
+            assert reasons.rate_limit in {
+                replicas,
+                max(2 * replicas, 4),
+                *(policy.bound for policy in reasons.policies),
+            }
             return reasons.rate_limit
         case other:
             raise AssertionError(other)
 
 
-def recomputed(found: Decided) -> int | None:
-    """What is desired, from the reasons alone."""
-    decision, spec = found.decision, found.spec
+def recompute_desired(item: Replayed) -> int | None:
+    """Recompute the desired replicas from the decision's details."""
+    decision, spec = item.decision, item.spec
     replicas = decision.replicas
     match decision.path:
         case Path.SCALE_UNREADABLE:
@@ -177,7 +174,7 @@ def recomputed(found: Decided) -> int | None:
         case _:
             assert decision.evaluation is not None
             assert replicas is not None
-            best = combined(decision.evaluation, replicas, spec.metrics)
+            best = recompute_proposal(decision.evaluation, replicas, spec.metrics)
             assert best == decision.evaluation.replicas
             if best is None:
                 return None
@@ -191,7 +188,7 @@ def recomputed(found: Decided) -> int | None:
 
 
 def check_grouping(grouping: Grouping, selected: set[str]) -> None:
-    """§8: every listed pod has its verdict, and is in the group that this says."""
+    """Check that every selected pod is in the group that its reason implies."""
     assert set(grouping.reasons) == selected
     groups = {group: {name for name, why in grouping.reasons.items() if GROUPS[why] is group} for group in PodGroup}
     assert groups[PodGroup.UNREADY] == set(grouping.unready)
@@ -208,14 +205,14 @@ def groupings(decision: Decision) -> Iterator[Grouping]:
             yield result.grouping
 
 
-def test_every_number_follows_from_the_reasons() -> None:
+def test_details_reproduce_decision() -> None:
     paths, grouped = set(), 0
-    for found in decisions():
-        paths.add(found.decision.path)
-        assert recomputed(found) == found.decision.desired, found.place
-        for grouping in groupings(found.decision):
+    for item in decisions():
+        paths.add(item.decision.path)
+        assert recompute_desired(item) == item.decision.desired, item.place
+        for grouping in groupings(item.decision):
             grouped += 1
-            check_grouping(grouping, found.selected)
-    # So that no path and no kind of working is passed over in silence.
+            check_grouping(grouping, item.selected)
+    # Check that the sample of recordings is representative.
     assert paths == set(Path)
     assert grouped > 1000

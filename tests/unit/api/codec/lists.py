@@ -1,4 +1,4 @@
-"""Lists as sources take them apart."""
+"""Decode a PodMetricsList the way the resource metrics client does."""
 
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.samples import decode_pod_usages, extract_raw_labels
@@ -8,7 +8,7 @@ from controller.api.observed import PodUsage
 
 
 def each_pod_metrics(body: bytes) -> list[PodUsage | DecodeError]:
-    """The items of a PodMetricsList, in its order, or what is wrong with them. Raises DecodeError: it is no list."""
+    """Return each item or its error. Raises `DecodeError` if the list itself is malformed."""
     slices = ItemSlices()
     items = [*slices.feed(body), *slices.end()]
     found: list[PodUsage | DecodeError] = []
@@ -22,7 +22,7 @@ def each_pod_metrics(body: bytes) -> list[PodUsage | DecodeError]:
 
 
 def all_pod_metrics(body: bytes) -> list[PodUsage]:
-    """The items of a PodMetricsList, in its order. Raises DecodeError: it is no list, or one of them is malformed."""
+    """Return all items. Raises `DecodeError` if any item is malformed."""
     usages = []
     for item in each_pod_metrics(body):
         if isinstance(item, DecodeError):

@@ -1,4 +1,4 @@
-"""What all answers have in common: lists, watch lines, errors, identities."""
+"""Decoding of lists, watch events, Status errors and metadata."""
 
 from typing import Any
 
@@ -41,8 +41,7 @@ END = {"k8s.io/initial-events-end": "true"}
 @pytest.mark.parametrize(
     ("annotations", "ends"), [(None, False), ({}, False), (END, True), ({"k8s.io/initial-events-end": "false"}, False)]
 )
-def test_a_bookmark(annotations: dict[str, str] | None, ends: bool) -> None:  # noqa: FBT001 - a table's column
-    """§20.2."""
+def test_decode_bookmark(annotations: dict[str, str] | None, *, ends: bool) -> None:
     body = msgspec.json.encode({"kind": "Pod", "metadata": {"resourceVersion": "7", "annotations": annotations}})
     assert decode_bookmark(body) == ("7", ends)
 
@@ -54,7 +53,7 @@ def test_a_bookmark_without_version() -> None:
 
 @pytest.mark.parametrize("decode", [decode_list, decode_watch_line, decode_bookmark, decode_autoscaler])
 @pytest.mark.parametrize("body", [b"", b"[]", b"{}", b"{", b"\xff", b'{"metadata":5,"items":5,"type":5}'])
-def test_what_is_none(decode: Any, body: bytes) -> None:
+def test_malformed_body_raises(decode: Any, body: bytes) -> None:
     with pytest.raises(DecodeError):
         decode(body)
 
@@ -68,9 +67,9 @@ ERRORS: dict[str, tuple[bytes, Status]] = {
         b'{"message":"slow down","code":429,"details":{"retryAfterSeconds":"7"}}',
         Status("slow down", "", 429),
     ),
-    "page of a proxy": (b"<html>Bad Gateway</html>\n", Status("<html>Bad Gateway</html>")),
+    "proxy error page": (b"<html>Bad Gateway</html>\n", Status("<html>Bad Gateway</html>")),
     "nothing": (b"", Status()),
-    "no UTF-8": (b"\xff\xfe", Status("\ufffd\ufffd")),
+    "invalid UTF-8": (b"\xff\xfe", Status("\ufffd\ufffd")),
     "another object": (b"[1,2]", Status("[1,2]")),
     "long": (b"x" * 5000, Status("x" * 200)),
     "deep": (b'{"details":' * 100_000, Status('{"details":' * 18 + '{"')),
@@ -78,8 +77,7 @@ ERRORS: dict[str, tuple[bytes, Status]] = {
 
 
 @pytest.mark.parametrize(("body", "expected"), ERRORS.values(), ids=ERRORS)
-def test_an_error_of_a_server(body: bytes, expected: Status) -> None:
-    """Nothing is raised: it is an error already."""
+def test_decode_status_accepts_any_body(body: bytes, expected: Status) -> None:
     found = decode_status(body)
     assert (found.message, found.reason, found.code) == (expected.message, expected.reason, expected.code)
 
@@ -93,12 +91,11 @@ def test_an_error_of_a_server(body: bytes, expected: Status) -> None:
         (b"[]", "unknown"),
     ],
 )
-def test_version_of_a_server(body: bytes, version: str) -> None:
+def test_git_version(body: bytes, version: str) -> None:
     assert git_version(body) == version
 
 
-def test_identity_keeps_the_metadata_as_it_is() -> None:
-    """§14.5: it is sent back with every status, so nothing may be lost but managedFields."""
+def test_metadata_is_preserved_except_managed_fields() -> None:
     metadata = {
         "name": "web",
         "namespace": "shop",
@@ -112,9 +109,9 @@ def test_identity_keeps_the_metadata_as_it_is() -> None:
     }
     body = msgspec.json.encode({"metadata": metadata | {"managedFields": [{"manager": "m"}]}, "spec": 5})
     decoded = decode_autoscaler(body)
-    identity, kept = decoded.identity, decoded.metadata
+    identity, preserved = decoded.identity, decoded.metadata
     assert (identity.name, identity.namespace, identity.uid, identity.resource_version) == ("web", "shop", "u-1", "17")
-    assert msgspec.json.decode(kept) == metadata
+    assert msgspec.json.decode(preserved) == metadata
 
 
 @pytest.mark.parametrize(
@@ -137,7 +134,7 @@ def test_identity_keeps_the_metadata_as_it_is() -> None:
         ),
     ],
 )
-def test_who_wrote_the_status_is_known(managed: object, expected: tuple[tuple[str, str], ...]) -> None:
+def test_status_writes_come_from_managed_fields(managed: object, expected: tuple[tuple[str, str], ...]) -> None:
     body = msgspec.json.encode({"metadata": {"name": "web", "managedFields": managed}})
     assert decode_autoscaler(body).status_writes == expected
 
@@ -150,11 +147,11 @@ def test_who_wrote_the_status_is_known(managed: object, expected: tuple[tuple[st
         (b"\x08\x00 nothing for people", r"\x08\x00 nothing for people"),
     ],
 )
-def test_what_a_server_says_is_one_line(body: bytes, message: str) -> None:
+def test_status_message_is_one_line(body: bytes, message: str) -> None:
     assert decode_status(body).message == message
 
 
-def test_what_a_server_says_at_great_length_is_cut() -> None:
+def test_status_message_is_truncated() -> None:
     assert (
         len(decode_status(msgspec.json.encode({"message": "x" * 10**6})).message) == STATUS_MESSAGE_CHARACTERS_MAX + 1
     )

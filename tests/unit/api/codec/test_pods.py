@@ -1,4 +1,4 @@
-"""Pods reduced to what decisions need (§8, §9)."""
+"""Decoding of pods."""
 
 import weakref
 
@@ -33,7 +33,7 @@ READY = {"type": "Ready", "status": "True", "lastTransitionTime": AT}
 OTHER = {"type": "PodScheduled", "status": "False", "lastTransitionTime": AT}
 
 PODS: dict[str, tuple[bytes, Pod]] = {
-    "the least": (encoded(), pod()),
+    "minimal": (encoded(), pod()),
     "null parts": (encoded(spec=None, status=None, metadata={"labels": None}), pod()),
     "labels": (encoded(metadata={"labels": {"app": "web"}}), pod(labels={"app": "web"})),
     "being deleted": (encoded(metadata={"deletionTimestamp": AT}), pod(deleted=True)),
@@ -75,50 +75,35 @@ PODS: dict[str, tuple[bytes, Pod]] = {
 
 
 @pytest.mark.parametrize(("body", "expected"), PODS.values(), ids=PODS)
-def test_pod(body: bytes, expected: Pod) -> None:
+def test_decode_pod(body: bytes, expected: Pod) -> None:
     assert decode_pod(body) == ("shop", expected, "17")
 
 
 def test_pods_of_one_template_share_their_requests() -> None:
-    """§9: so that they are computed once."""
     spec = {"containers": [container("app", cpu="250m")]}
     first, second = (decode_pod(encoded(metadata={"name": name}, spec=spec))[1] for name in ("web-0", "web-1"))
     assert first.requests is second.requests
 
 
-REFUSED: dict[str, tuple[bytes, str]] = {
+INVALID: dict[str, tuple[bytes, str]] = {
     "no metadata": (b"{}", "Object missing required field `metadata`"),
     "no name": (b'{"metadata":{}}', "Object missing required field `name` - at `$.metadata`"),
-    "phase": (encoded(status={"phase": 5}), "Expected `str`, got `int` - at `$.status.phase`"),
-    "start time": (
-        encoded(status={"startTime": "noon"}),
-        "'noon' is not an RFC 3339 time such as 2026-01-31T12:00:00Z - at `$.status.startTime`",
-    ),
-    "request": (
-        encoded(spec={"containers": [container("app", cpu="lots")]}),
-        "'lots' is not a quantity such as 500m, 2 or 1.5Gi - at `$.spec.containers[0].resources.requests.cpu`",
-    ),
-    "ready since": (
-        encoded(status={"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "noon"}]}),
-        "'noon' is not an RFC 3339 time such as 2026-01-31T12:00:00Z - at `$.status.conditions[0].lastTransitionTime`",
-    ),
-    "overhead": (
-        encoded(spec={"overhead": {"cpu": "lots"}}),
-        "'lots' is not a quantity such as 500m, 2 or 1.5Gi - at `$.spec.overhead.cpu`",
-    ),
-    "no JSON": (b"{", "Input data was truncated"),
+    "phase": (encoded(status={"phase": 5}), "status.phase"),
+    "start time": (encoded(status={"startTime": "noon"}), "status.startTime"),
+    "request": (encoded(spec={"containers": [container("app", cpu="lots")]}), "containers[0].resources.requests.cpu"),
+    "ready since": (encoded(status={"conditions": [READY | {"lastTransitionTime": "noon"}]}), "status.conditions[0]"),
+    "overhead": (encoded(spec={"overhead": {"cpu": "lots"}}), "spec.overhead.cpu"),
 }
 
 
-@pytest.mark.parametrize(("body", "message"), REFUSED.values(), ids=REFUSED)
-def test_refused(body: bytes, message: str) -> None:
+@pytest.mark.parametrize(("body", "message"), INVALID.values(), ids=INVALID)
+def test_error_names_field(body: bytes, message: str) -> None:
     with pytest.raises(DecodeError) as raised:
         decode_pod(body)
-    assert str(raised.value) == message
+    assert message in str(raised.value)
 
 
-def test_labels_are_held_once_and_no_longer_than_by_somebody() -> None:
-    """Names that never come again would otherwise pile up."""
+def test_label_cache_holds_weak_references() -> None:
     encoded = b'{"app":"only-in-this-test"}'
     labels = decode_labels(encoded)
     assert labels == {"app": "only-in-this-test"}

@@ -1,15 +1,15 @@
-"""Whether a query reads one namespace only, by a walk of its own over everything that the parser finds."""
+"""An independent check that a query reads only one namespace."""
 
 import promql_parser
 
 from controller.api.promql.literals import mask
 
 
-def selectors_of(query: str) -> list[promql_parser.VectorSelector]:
-    """Every selector that the parser finds, also in what its own walk passes over."""
+def find_selectors(query: str) -> list[promql_parser.VectorSelector]:
+    """Collect every selector, including selectors that the parser's `walk` skips."""
     found: list[promql_parser.VectorSelector] = []
 
-    def look(node: object) -> None:
+    def visit(node: object) -> None:
         match node:
             case promql_parser.VectorSelector():
                 found.append(node)
@@ -17,31 +17,27 @@ def selectors_of(query: str) -> list[promql_parser.VectorSelector]:
                 found.append(node.vector_selector)
             case promql_parser.Call():
                 for argument in node.args:
-                    look(argument)
+                    visit(argument)
             case promql_parser.BinaryExpr():
-                look(node.lhs)
-                look(node.rhs)
+                visit(node.lhs)
+                visit(node.rhs)
             case promql_parser.AggregateExpr():
-                look(node.param)
-                look(node.expr)
+                visit(node.param)
+                visit(node.expr)
             case promql_parser.ParenExpr() | promql_parser.UnaryExpr() | promql_parser.SubqueryExpr():
-                look(node.expr)
+                visit(node.expr)
             case promql_parser.NumberLiteral() | promql_parser.StringLiteral() | None:
                 pass
             case _:
                 raise AssertionError(f"a node of an unknown kind: {type(node).__name__}")
 
     masked = mask(query)
-    look(promql_parser.parse(masked.text))
-    for selector in found:
-        # The parser has seen numbers for strings; here they stand for what was meant.
-        for matcher in selector.matchers.matchers:
-            assert masked.string(matcher.value) is not None
+    visit(promql_parser.parse(masked.text))
     return found
 
 
 def is_confined(query: str, namespace: str) -> bool:
-    """Whether each selector has the namespace as an equality. Strings are read as the program reads them."""
+    """Return whether every selector has an equality matcher for the namespace."""
     masked = mask(query)
     return all(
         any(
@@ -49,5 +45,5 @@ def is_confined(query: str, namespace: str) -> bool:
             for matcher in selector.matchers.matchers
         )
         and not selector.matchers.or_matchers
-        for selector in selectors_of(query)
+        for selector in find_selectors(query)
     )

@@ -1,4 +1,4 @@
-"""Queries as people write them, and as nobody would: a grammar of PromQL for tests."""
+"""A Hypothesis grammar for PromQL."""
 
 from hypothesis import strategies as st
 
@@ -96,5 +96,5 @@ def _larger(smaller: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
 
 
 def queries() -> st.SearchStrategy[str]:
-    """Instant vectors, nested a few levels."""
+    """Generate nested instant-vector expressions."""
     return st.recursive(_instant(), _larger, max_leaves=5)

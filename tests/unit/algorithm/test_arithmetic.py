@@ -27,8 +27,8 @@ def test_ieee_divide(usage: float, target: float, expected: float) -> None:
 
 
 def test_zero_divided_by_zero_is_nan() -> None:
-    assert math.isnan(ratio.ieee_divide(0.0, 0.0))
-    assert math.isnan(ratio.ieee_divide(NAN, 0.0))
+    assert math.isnan(arithmetic.ieee_divide(0.0, 0.0))
+    assert math.isnan(arithmetic.ieee_divide(NAN, 0.0))
 
 
 @pytest.mark.parametrize(
