@@ -14,7 +14,7 @@ from tests.support.cluster.permissions import rules
 from tests.support.cluster.roles import LEASE_NAMESPACE
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
-from tests.unit.analysis.recording.replaying import check_unchanged
+from tests.support.recordings.checks import check_unchanged
 
 if TYPE_CHECKING:
     from tests.support.cluster.api_client import ApiClient

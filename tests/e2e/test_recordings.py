@@ -20,7 +20,7 @@ from tests.support.cluster.load import Load
 from tests.support.cluster.roles import CONTROLLERS
 from tests.support.cluster.server_process import run_process
 from tests.support.cluster.workload import WorkloadSimulator
-from tests.unit.analysis.recording.replaying import check_recordings
+from tests.support.recordings.checks import check_recordings
 
 if TYPE_CHECKING:
     from pathlib import Path

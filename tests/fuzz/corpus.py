@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from tests.unit.analysis.recording.lived import CPU, header, rising_and_falling
+from tests.support.recordings.v2 import CPU, header, rising_and_falling
 
 DATA: Final = Path(__file__).parent.parent / "data"
 _RECORDINGS: Final = 12

@@ -14,7 +14,7 @@ from tests.fuzz.decoders import CALLS_FREE, CALLS_PER_BYTE_MAX, TargetStats, cou
 from tests.fuzz.message_checks import MESSAGE_CHARACTERS_MAX, check_messages
 from tests.fuzz.mutations import DEPTH, encode, mutate_structure, slots
 from tests.fuzz.targets import Outcome, Target, build_targets
-from tests.unit.api.codec.lists import all_pod_metrics, each_pod_metrics
+from tests.support.metrics_lists import all_pod_metrics, each_pod_metrics
 
 SEED = 20260131
 TARGETS = {target.name: target for target in build_targets()}

@@ -20,7 +20,7 @@ from tests.fuzz.bad_responses import endless
 from tests.fuzz.mutations import encode
 from tests.fuzz.proxy import Proxy
 from tests.support.kube_clients import connected_to
-from tests.unit.api.codec.lists import all_pod_metrics, each_pod_metrics
+from tests.support.metrics_lists import all_pod_metrics, each_pod_metrics
 
 MEBIBYTE = 1024 * 1024
 

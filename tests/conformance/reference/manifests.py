@@ -8,7 +8,7 @@ import random
 from typing import TYPE_CHECKING, Any, Final
 
 from controller.analysis.lint.convert import BEHAVIOR_ANNOTATION, METRICS_ANNOTATION
-from tests.unit.analysis.recording.recorded import FOLDER
+from tests.support.recordings.v1 import RECORDINGS_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -41,7 +41,9 @@ _ANNOTATIONS: Final = ["", "null", "{}", "[]", "[{}]", "[1]", "x"]
 
 def load_manifests() -> list[Json]:
     """Load the seed manifests."""
-    return [json.loads(line)["manifest"] for line in (FOLDER.parent / "manifests.jsonl").read_text().splitlines()]
+    return [
+        json.loads(line)["manifest"] for line in (RECORDINGS_DIR.parent / "manifests.jsonl").read_text().splitlines()
+    ]
 
 
 def generate_manifest(known: Sequence[Json], seed: int, number: int) -> Json:

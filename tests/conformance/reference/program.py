@@ -15,8 +15,8 @@ from controller.analysis.lint.tree import format_path
 from controller.analysis.recording.lines import read_lines
 from controller.api.gates import resolve_gates
 from tests.support.cluster.programs import find_program
+from tests.support.recordings.v1 import paths
 from tests.unit.analysis.lint.manifests import without_empty
-from tests.unit.analysis.recording.recorded import paths
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 
 from controller.api.promql.queries import parse_query, restrict_to_namespace
 from tests.e2e.prometheus.programs import Prometheus, make_blocks
-from tests.unit.api.promql.written import queries
+from tests.support.strategies.promql import queries
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -19,7 +19,7 @@ from controller.lab.scenario.model import Scenario
 from controller.manager.manager import Manager
 from controller.manager.wiring import Components
 from controller.server.observers.sync_log import SyncLog
-from tests.unit.analysis.recording.replaying import check_recordings, check_unchanged
+from tests.support.recordings.checks import check_recordings, check_unchanged
 
 SPEED: Final = 40.0
 _PATIENCE_S: Final = 7200.0

@@ -18,7 +18,7 @@ from tests.support.cluster.audit_rules import AuditedRequest, check_rules, reque
 from tests.support.cluster.roles import CONTROLLERS, LEASE_NAMESPACE
 from tests.support.cluster.server_process import ServerError, ServerProcess
 from tests.support.cluster.waiting import wait_until
-from tests.unit.analysis.recording.replaying import check_recordings
+from tests.support.recordings.checks import check_recordings
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence

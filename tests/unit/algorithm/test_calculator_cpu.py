@@ -6,7 +6,7 @@ import pytest
 
 from controller.api.observed import Pod, ResourceReading
 from tests.support.builders import container, container_metric, cpu, pod, pods, requests, usage, usage_item
-from tests.unit.algorithm.syncs import DEFAULT_TOLERANCE, failure, proposal
+from tests.support.syncs import DEFAULT_TOLERANCE, failure, proposal
 
 BOTH = ("container1", "container2")
 

@@ -8,7 +8,7 @@ from controller.api.observed import Pod, Reading
 from controller.api.quantity import INT64_MAX
 from controller.api.spec import MetricSpec
 from tests.support.builders import external_metric, object_metric, pods, pods_metric, samples, series, value
-from tests.unit.algorithm.syncs import DEFAULT_TOLERANCE, proposal
+from tests.support.syncs import DEFAULT_TOLERANCE, proposal
 
 REPLICAS_MAX = 2147483647
 

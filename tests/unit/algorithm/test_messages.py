@@ -38,7 +38,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.syncs import Sync, sync
+from tests.support.syncs import Sync, sync
 
 SAME, DIFFERENT = True, False
 Pair = tuple[Sync, Sync, bool]

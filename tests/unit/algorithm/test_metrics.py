@@ -25,7 +25,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.syncs import Sync, proposal, sync
+from tests.support.syncs import Sync, proposal, sync
 
 
 def sync_proposals(replicas: int, *wanted: int | None) -> Sync:

@@ -32,7 +32,7 @@ from tests.support.builders import (
     value,
     wall_ns,
 )
-from tests.unit.algorithm.syncs import sync
+from tests.support.syncs import sync
 
 BEFORE = status(
     condition("AbleToScale", reason="ReadyForNewScale"),
@@ -178,25 +178,25 @@ CASES = {
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 def test_path_result(case: Case) -> None:
     outcome = sync(case.autoscaler, case.observed, PAST)
-    decision, conclusion = outcome.decision, outcome.conclusion
+    decision, result = outcome.decision, outcome.result
     assert (decision.path, decision.desired, decision.rescale_reason) == (case.path, case.desired, case.rescale_reason)
     assert outcome.reasons() == case.reasons
     assert outcome.events() == case.events
     assert len(outcome.status.metrics) == case.metrics
-    assert conclusion.cause == case.cause
-    assert conclusion.error is None if case.error is None else case.error in str(conclusion.error)
+    assert result.cause == case.cause
+    assert result.error is None if case.error is None else case.error in str(result.error)
     assert outcome.status.replicas_desired == case.status_desired
-    assert conclusion.history == case.expected_history
+    assert result.history == case.expected_history
     readable = isinstance(case.observed.scale, Scale)
     # With HPAGeneration off, a rebuilt status has no observedGeneration.
     assert outcome.status.observed_generation == (None if readable else 4)
     assert outcome.status.replicas_current == (
         case.observed.scale.replicas if isinstance(case.observed.scale, Scale) else 7
     )
-    assert conclusion.action == case.action
-    assert conclusion.replicas_desired == case.desired
-    assert conclusion.status_failure_counts is (case.desired is not None)
-    assert outcome.status.last_scale_ns == (wall_ns() if conclusion.scaled_to is not None else wall_ns(-900))
+    assert result.action == case.action
+    assert result.replicas_desired == case.desired
+    assert result.status_failure_counts is (case.desired is not None)
+    assert outcome.status.last_scale_ns == (wall_ns() if result.scaled_to is not None else wall_ns(-900))
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
@@ -232,35 +232,35 @@ def test_path_before_metrics(name: str) -> None:
 def test_first_sync_records_current_replicas(observed: Scale | ScaleFailure) -> None:
     outcome = sync(CPU, observation(observed))
     initial = history((observed.replicas, 0)) if isinstance(observed, Scale) else history()
-    assert outcome.conclusion.history == initial
+    assert outcome.result.history == initial
 
 
 @pytest.mark.parametrize("hpa_behavior", [None, behavior(down=rules(by_percent(100)))], ids=["no behavior", "behavior"])
 def test_zero_window_excludes_initial_recommendation(hpa_behavior: Behavior | None) -> None:
     at_once = hpa(cpu(50), behavior=hpa_behavior, settings=settings(downscale_stabilization_s=0))
     outcome = sync(at_once, observation(scale(5), usage(*[300] * 5), read_s=-0.001))
-    assert outcome.conclusion.scaled_to == 3
-    assert outcome.conclusion.history.recommendations == history((3, 0)).recommendations
+    assert outcome.result.scaled_to == 3
+    assert outcome.result.history.recommendations == history((3, 0)).recommendations
 
 
 def test_rescale_reason_describes_unstabilized_proposal() -> None:
     stale = sync(CPU, observation(scale(3), usage(300, 300, 300)), history((5, -60)))
-    assert stale.conclusion.scaled_to == 5
-    assert stale.conclusion.events[-1].message == "New size: 5; reason: All metrics below target"
+    assert stale.result.scaled_to == 5
+    assert stale.result.events[-1].message == "New size: 5; reason: All metrics below target"
     empty = sync(CPU, observation(scale(3), usage(500, 500, 500)), history((5, -60)))
-    assert empty.conclusion.scaled_to == 5
-    assert empty.conclusion.events[-1].message == "New size: 5; reason: "
+    assert empty.result.scaled_to == 5
+    assert empty.result.events[-1].message == "New size: 5; reason: "
 
 
 def test_partial_failure_scales_up_and_reports_error() -> None:
     both = hpa(external_metric(value_milli=1000), object_metric(value_milli=1000))
     outcome = sync(both, observation(scale(2), series(2000)))
-    assert outcome.conclusion.scaled_to == 4
-    assert outcome.conclusion.error is not None
-    assert outcome.conclusion.error.startswith("invalid metrics (1 invalid out of 2), first error is: ")
-    assert (outcome.conclusion.action, outcome.conclusion.cause) == ("scale_up", "internal")
+    assert outcome.result.scaled_to == 4
+    assert outcome.result.error is not None
+    assert outcome.result.error.startswith("invalid metrics (1 invalid out of 2), first error is: ")
+    assert (outcome.result.action, outcome.result.cause) == ("scale_up", "internal")
     assert outcome.events() == ["FailedGetObjectMetric", "SuccessfulRescale"]
-    assert outcome.conclusion.events_after_status == ()
+    assert outcome.result.events_after_status == ()
 
 
 def test_negative_proposal_is_clamped_to_zero() -> None:

@@ -10,29 +10,29 @@ from controller.api.observed import Scale
 from controller.api.spec import Autoscaler, Policy, Rules
 from controller.api.status import Status
 from tests.support.builders import behavior, by_pods, external_metric, history, hpa, monotonic_ns, now, rules
-from tests.unit.algorithm.orderly import BEHAVIORS, REPLICAS_LIMIT, observation_proposing, orderly_worlds
-from tests.unit.algorithm.strategies import World, profile
+from tests.support.strategies.arbitrary import SyncInputs, profile
+from tests.support.strategies.valid import BEHAVIORS, REPLICAS_LIMIT, observation_proposing, valid_inputs
 
 
-def run_decide(world: World) -> Decision:
-    return decide(world.autoscaler, world.observation, world.history, now())
+def run_decide(inputs: SyncInputs) -> Decision:
+    return decide(inputs.autoscaler, inputs.observation, inputs.history, now())
 
 
-def current_replicas(world: World) -> int:
-    assert isinstance(world.observation.scale, Scale)
-    return world.observation.scale.replicas
+def current_replicas(inputs: SyncInputs) -> int:
+    assert isinstance(inputs.observation.scale, Scale)
+    return inputs.observation.scale.replicas
 
 
 @profile(60)
-@given(orderly_worlds())
-def test_desired_is_within_bounds_unless_paused(world: World) -> None:
-    decision = run_decide(world)
+@given(valid_inputs())
+def test_desired_is_within_bounds_unless_paused(inputs: SyncInputs) -> None:
+    decision = run_decide(inputs)
     if decision.path is Path.PAUSED:
         assert decision.desired == 0
     else:
         assert (
             decision.desired is None
-            or world.autoscaler.replicas_min <= decision.desired <= world.autoscaler.spec.replicas_max
+            or inputs.autoscaler.replicas_min <= decision.desired <= inputs.autoscaler.spec.replicas_max
         )
 
 
@@ -58,38 +58,40 @@ def policy_limit(rules: Rules, past: History, replicas: int, *, upwards: bool) -
 
 
 @profile(60)
-@given(orderly_worlds(BEHAVIORS))
-def test_desired_respects_policies(world: World) -> None:
-    decision, replicas = run_decide(world), current_replicas(world)
+@given(valid_inputs(BEHAVIORS))
+def test_desired_respects_policies(inputs: SyncInputs) -> None:
+    decision, replicas = run_decide(inputs), current_replicas(inputs)
     assume(decision.path is Path.METRICS and not decision.lifted_to_min)
     assert decision.desired is not None
-    given_behavior = world.autoscaler.spec.behavior
+    given_behavior = inputs.autoscaler.spec.behavior
     assert given_behavior is not None
-    lowest = policy_limit(given_behavior.scale_down, world.history, replicas, upwards=False)
-    highest = policy_limit(given_behavior.scale_up, world.history, replicas, upwards=True)
+    lowest = policy_limit(given_behavior.scale_down, inputs.history, replicas, upwards=False)
+    highest = policy_limit(given_behavior.scale_up, inputs.history, replicas, upwards=True)
     assert min(lowest, replicas) <= decision.desired <= max(highest, replicas)
 
 
 @profile(60)
-@given(orderly_worlds(st.none()))
-def test_without_behavior_down_is_not_limited(world: World) -> None:
-    decision, replicas = run_decide(world), current_replicas(world)
+@given(valid_inputs(st.none()))
+def test_without_behavior_down_is_not_limited(inputs: SyncInputs) -> None:
+    decision, replicas = run_decide(inputs), current_replicas(inputs)
     assume(decision.path is Path.METRICS and decision.stabilization is not None and not decision.lifted_to_min)
     assert decision.desired is not None
     assert decision.stabilization is not None
     if decision.stabilization.stabilized < replicas:
-        assert decision.desired == max(decision.stabilization.stabilized, world.autoscaler.replicas_min)
+        assert decision.desired == max(decision.stabilization.stabilized, inputs.autoscaler.replicas_min)
     assert decision.desired <= max(2 * replicas, 4)
 
 
 @profile(60)
-@given(orderly_worlds(BEHAVIORS), st.integers(1, 30))
-def test_out_of_range_replicas_bypass_policies(world: World, beyond: int) -> None:
-    autoscaler = world.autoscaler
-    above = decide(autoscaler, observation_proposing((1,), autoscaler.spec.replicas_max + beyond), world.history, now())
+@given(valid_inputs(BEHAVIORS), st.integers(1, 30))
+def test_out_of_range_replicas_bypass_policies(inputs: SyncInputs, beyond: int) -> None:
+    autoscaler = inputs.autoscaler
+    above = decide(
+        autoscaler, observation_proposing((1,), autoscaler.spec.replicas_max + beyond), inputs.history, now()
+    )
     assert above.desired == autoscaler.spec.replicas_max
     if autoscaler.replicas_min > 1:
-        below = decide(autoscaler, observation_proposing((99,), autoscaler.replicas_min - 1), world.history, now())
+        below = decide(autoscaler, observation_proposing((99,), autoscaler.replicas_min - 1), inputs.history, now())
         assert below.desired == autoscaler.replicas_min
 
 
@@ -125,7 +127,7 @@ def _sizes(autoscaler: Autoscaler, wanted: list[int], *, every_s: int) -> list[i
     for index, count in enumerate(wanted):
         observed, moment = observation_proposing((count,), sizes[-1]), now(index * every_s)
         decision = decide(autoscaler, observed, past, moment)
-        conclusion = conclude(autoscaler, Status(), decision, Written() if decision.rescales else None, moment)
-        past = conclusion.history
-        sizes.append(sizes[-1] if conclusion.scaled_to is None else conclusion.scaled_to)
+        result = conclude(autoscaler, Status(), decision, Written() if decision.rescales else None, moment)
+        past = result.history
+        sizes.append(sizes[-1] if result.scaled_to is None else result.scaled_to)
     return sizes

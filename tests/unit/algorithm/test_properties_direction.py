@@ -24,9 +24,9 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.orderly import BEHAVIORS, HISTORIES, REPLICAS_LIMIT, orderly_worlds
-from tests.unit.algorithm.strategies import World, profile
-from tests.unit.algorithm.syncs import proposal
+from tests.support.strategies.arbitrary import SyncInputs, profile
+from tests.support.strategies.valid import BEHAVIORS, HISTORIES, REPLICAS_LIMIT, valid_inputs
+from tests.support.syncs import proposal
 
 COUNTS = st.integers(0, REPLICAS_LIMIT)
 
@@ -50,10 +50,10 @@ def test_without_behavior_stabilization_only_raises(wanted: int, past: History) 
 
 
 @profile(60)
-@given(orderly_worlds())
-def test_failed_metric_prevents_scale_down(world: World) -> None:
-    decision = decide(world.autoscaler, world.observation, world.history, now())
-    evaluation, observed = decision.evaluation, world.observation.scale
+@given(valid_inputs())
+def test_failed_metric_prevents_scale_down(inputs: SyncInputs) -> None:
+    decision = decide(inputs.autoscaler, inputs.observation, inputs.history, now())
+    evaluation, observed = decision.evaluation, inputs.observation.scale
     assert isinstance(observed, Scale)
     assume(evaluation is not None)
     assert evaluation is not None

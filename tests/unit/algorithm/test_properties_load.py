@@ -30,9 +30,9 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.orderly import BEHAVIORS, HISTORIES
-from tests.unit.algorithm.strategies import profile
-from tests.unit.algorithm.syncs import proposal
+from tests.support.strategies.arbitrary import profile
+from tests.support.strategies.valid import BEHAVIORS, HISTORIES
+from tests.support.syncs import proposal
 
 Loads = tuple[int | None, ...]
 LOADS = st.one_of(st.integers(0, 3000), st.integers(0, 2**61))

@@ -31,7 +31,7 @@ from tests.support.builders import (
     usage_item,
     value,
 )
-from tests.unit.algorithm.syncs import failure, proposal
+from tests.support.syncs import failure, proposal
 
 BY_POD, OF_APP = cpu(average_milli=100), container_metric("app", average_milli=100)
 USED = {"app": {"cpu": 100}, "proxy": {"cpu": 50}}

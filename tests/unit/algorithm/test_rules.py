@@ -25,7 +25,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.syncs import failure, proposal
+from tests.support.syncs import failure, proposal
 
 PENDING = pods(1, first=2, phase="Pending")
 TWO_AND_A_PENDING = (*pods(2), *PENDING)

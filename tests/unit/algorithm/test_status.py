@@ -19,13 +19,13 @@ from tests.support.builders import (
     usage,
     wall_ns,
 )
-from tests.unit.algorithm.syncs import sync
+from tests.support.syncs import sync
 
 
 def needs_write(stored: Status) -> bool:
     """Return whether a sync at the target load changes the stored status."""
     observed = observation(scale(3), usage(500, 500, 500), status=stored)
-    return sync(hpa(cpu(50)), observed, history((3, -600))).conclusion.status_changed
+    return sync(hpa(cpu(50)), observed, history((3, -600))).result.status_changed
 
 
 def steady_status() -> Status:

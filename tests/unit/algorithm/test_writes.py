@@ -27,7 +27,7 @@ from tests.support.builders import (
     usage,
     wall_ns,
 )
-from tests.unit.algorithm.syncs import sync
+from tests.support.syncs import sync
 
 UP, DOWN = usage(900, 900, 900), usage(100, 100, 100)
 BEFORE = status(
@@ -42,16 +42,16 @@ OLD = history((1, -600))
 
 def test_successful_write() -> None:
     outcome = sync(hpa(cpu(50)), observation(scale(3), UP, status=BEFORE), OLD)
-    conclusion = outcome.conclusion
-    assert (conclusion.scaled_to, conclusion.replicas_desired, conclusion.action) == (6, 6, "scale_up")
-    assert conclusion.events == (
+    result = outcome.result
+    assert (result.scaled_to, result.replicas_desired, result.action) == (6, 6, "scale_up")
+    assert result.events == (
         Event(
             "Normal",
             "SuccessfulRescale",
             "New size: 6; reason: cpu resource utilization (percentage of request) above target",
         ),
     )
-    assert (conclusion.error, conclusion.cause) == (None, "none")
+    assert (result.error, result.cause) == (None, "none")
     assert (outcome.status.replicas_current, outcome.status.replicas_desired) == (3, 6)
     assert outcome.status.last_scale_ns == wall_ns()
     able = outcome.status.condition("AbleToScale")
@@ -62,17 +62,17 @@ def test_successful_write() -> None:
 
 def test_failed_write() -> None:
     outcome = sync(hpa(cpu(50)), observation(scale(3), UP, status=BEFORE), OLD, write=WriteFailed("conflict"))
-    conclusion = outcome.conclusion
-    assert (conclusion.scaled_to, conclusion.replicas_desired, conclusion.action) == (None, None, "none")
-    assert conclusion.events == (
+    result = outcome.result
+    assert (result.scaled_to, result.replicas_desired, result.action) == (None, None, "none")
+    assert result.events == (
         Event(
             "Warning",
             "FailedRescale",
             "New size: 6; reason: cpu resource utilization (percentage of request) above target; error: conflict",
         ),
     )
-    assert (conclusion.error, conclusion.cause) == ("failed to rescale: conflict", "internal")
-    assert conclusion.status_failure_counts is False
+    assert (result.error, result.cause) == ("failed to rescale: conflict", "internal")
+    assert result.status_failure_counts is False
     assert (outcome.status.replicas_current, outcome.status.replicas_desired) == (3, 5)
     assert outcome.status.last_scale_ns == wall_ns(-700)
     assert len(outcome.status.metrics) == 1
@@ -80,7 +80,7 @@ def test_failed_write() -> None:
     assert able is not None
     assert limited is not None
     assert (able.status, able.reason, able.changed_ns) == ("False", "FailedUpdateScale", wall_ns())
-    assert conclusion.status_changed
+    assert result.status_changed
     assert (limited.status, limited.reason, limited.changed_ns) == ("False", "DesiredWithinRange", wall_ns())
 
 
@@ -88,17 +88,17 @@ def test_repeated_failure_does_not_change_status() -> None:
     observed = observation(scale(3), UP, status=BEFORE)
     first = sync(hpa(cpu(50)), observed, OLD, write=WriteFailed("conflict"))
     again = replace(observed, status=first.status)
-    second = sync(hpa(cpu(50)), again, first.conclusion.history, write=WriteFailed("conflict"))
-    assert not second.conclusion.status_changed
-    third = sync(hpa(cpu(50)), again, first.conclusion.history, write=WriteFailed("forbidden"))
-    assert third.conclusion.status_changed
+    second = sync(hpa(cpu(50)), again, first.result.history, write=WriteFailed("conflict"))
+    assert not second.result.status_changed
+    third = sync(hpa(cpu(50)), again, first.result.history, write=WriteFailed("forbidden"))
+    assert third.result.status_changed
 
 
 def test_failed_write_above_max_replicas() -> None:
     observed = observation(scale(20), status=BEFORE)
     outcome = sync(hpa(cpu(50)), observed, OLD, write=WriteFailed("forbidden"))
     assert outcome.events() == ["FailedRescale"]
-    assert outcome.conclusion.history == OLD
+    assert outcome.result.history == OLD
     assert (outcome.status.replicas_current, outcome.status.replicas_desired) == (20, 5)
     assert outcome.status.metrics == ()
 
@@ -106,22 +106,22 @@ def test_failed_write_above_max_replicas() -> None:
 def test_failed_write_stores_recommendation_but_no_scale_event() -> None:
     autoscaler = hpa(cpu(50), behavior=behavior(down=rules(by_pods(10), window_s=300)))
     outcome = sync(autoscaler, observation(scale(3), UP), history((1, -10)), write=WriteFailed("conflict"))
-    assert outcome.conclusion.history == history((1, -10), (6, 0))
+    assert outcome.result.history == history((1, -10), (6, 0))
 
 
 def test_write_error_takes_precedence_over_metric_error() -> None:
     both = hpa(cpu(50), external_metric(value_milli=5))
     outcome = sync(both, observation(scale(3), UP), OLD, write=WriteFailed("conflict"))
     assert outcome.events() == ["FailedGetExternalMetric", "FailedRescale"]
-    assert outcome.conclusion.error == "failed to rescale: conflict"
+    assert outcome.result.error == "failed to rescale: conflict"
 
 
 def test_scale_event_uses_time_after_write() -> None:
     autoscaler, observed = hpa(cpu(50), behavior=behavior()), observation(scale(3), UP)
     decision = decide(autoscaler, observed, OLD, now())
-    conclusion = conclude(autoscaler, observed.status, decision, Written(), now(0.5))
-    assert conclusion.status.last_scale_ns == wall_ns(0.5)
-    assert conclusion.history == history((6, 0), ups=[event(3, 0.5)])
+    result = conclude(autoscaler, observed.status, decision, Written(), now(0.5))
+    assert result.status.last_scale_ns == wall_ns(0.5)
+    assert result.history == history((6, 0), ups=[event(3, 0.5)])
 
 
 POLICIES = behavior(up=rules(by_pods(100, 60)), down=rules(by_pods(100, 600), by_pods(1, 15)))
@@ -182,7 +182,7 @@ STORED: dict[str, tuple[Autoscaler, Observation, History, History]] = {
 def test_scale_events(name: str) -> None:
     autoscaler, observed, before, after = STORED[name]
     outcome = sync(autoscaler, observed, before)
-    assert outcome.conclusion.history == after
+    assert outcome.result.history == after
 
 
 def test_zero_change_stores_no_scale_event() -> None:

@@ -29,7 +29,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.syncs import sync
+from tests.support.syncs import sync
 
 OBJECT, EXTERNAL = object_metric(value_milli=1000), external_metric(value_milli=1000)
 ZEROED = status(condition("ScaledToZero"))
@@ -195,8 +195,8 @@ def test_scale_up_from_zero_is_rate_limited(
 def test_rescale_reason_after_raising_min_replicas(hpa_behavior: Behavior | None, wanted: int, reason: str) -> None:
     autoscaler = hpa(OBJECT, replicas_min=2, behavior=hpa_behavior, settings=ON)
     outcome = sync(autoscaler, observation(scale(0), value(wanted * 1000), status=ZEROED), history((0, -600)))
-    assert outcome.conclusion.scaled_to == 2
-    assert outcome.conclusion.events[-1].message == f"New size: 2; reason: {reason}"
+    assert outcome.result.scaled_to == 2
+    assert outcome.result.events[-1].message == f"New size: 2; reason: {reason}"
     assert outcome.decision.lifted_to_min is (hpa_behavior is not None)
 
 
@@ -204,14 +204,14 @@ def test_rescale_reason_after_raising_min_replicas(hpa_behavior: Behavior | None
 def test_raising_min_replicas_wakes_target(replicas_min: int | None) -> None:
     autoscaler = hpa(OBJECT, replicas_min=replicas_min, behavior=behavior(), settings=ON)
     outcome = sync(autoscaler, observation(scale(0), value(0), status=ZEROED), history((0, -600)))
-    assert outcome.conclusion.scaled_to == (replicas_min or 1)
+    assert outcome.result.scaled_to == (replicas_min or 1)
 
 
 def test_per_pod_metric_failure_does_not_block_wake_up() -> None:
     autoscaler = hpa(cpu(50), OBJECT, replicas_min=0, settings=ON)
     observed = observation(scale(0), usage(900), value(3000), status=ZEROED)
     outcome = sync(autoscaler, observed, history((0, -600)))
-    assert outcome.conclusion.scaled_to == 3
+    assert outcome.result.scaled_to == 3
     assert outcome.events() == ["FailedGetResourceMetric", "SuccessfulRescale"]
 
 
@@ -219,12 +219,12 @@ def test_target_stays_at_zero_if_all_metrics_fail() -> None:
     autoscaler = hpa(OBJECT, replicas_min=2, settings=ON)
     outcome = sync(autoscaler, observation(scale(0), status=ZEROED), history((0, -600)))
     assert outcome.decision.desired is None
-    assert outcome.conclusion.scaled_to is None
+    assert outcome.result.scaled_to is None
 
 
 def test_average_value_at_zero_uses_status_replicas() -> None:
     autoscaler = hpa(external_metric(average_milli=1000), replicas_min=0, settings=ON)
     at_target = sync(autoscaler, observation(scale(0, status=3), series(3000), status=ZEROED), history((0, -600)))
-    assert at_target.conclusion.scaled_to == 3
+    assert at_target.result.scaled_to == 3
     gone = sync(autoscaler, observation(scale(0, status=0), series(1500), status=ZEROED), history((0, -600)))
-    assert gone.conclusion.scaled_to == 2
+    assert gone.result.scaled_to == 2

@@ -31,8 +31,8 @@ from tests.support.builders import (
     usage,
     value,
 )
+from tests.support.recordings.v2 import CPU, header, rising_and_falling, ticks
 from tests.unit.analysis.lint.manifests import v2
-from tests.unit.analysis.recording.lived import CPU, header, rising_and_falling, ticks
 
 MALICIOUS = "we</script><script>alert(1)//b"
 _LOADS = ("src", "href", "srcset", "data", "action", "poster", "background", "xlink:href")

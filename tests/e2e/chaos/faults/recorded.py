@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from controller.analysis.recording.lines import TruncatedError, read_lines
 from tests.e2e.chaos.faults.invariants import Violation
-from tests.unit.analysis.recording.replaying import ReplayDiffersError, check_recordings
+from tests.support.recordings.checks import ReplayDiffersError, check_recordings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

@@ -40,7 +40,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.algorithm.strategies import World, profile, wild_worlds
+from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
 
 PAST = history((3, -15))
 
@@ -329,8 +329,8 @@ def test_unchanged_status_needs_no_write() -> None:
 
 
 @profile(40)
-@given(wild_worlds())
-def test_any_sync_can_be_explained_and_encoded(world: World) -> None:
+@given(arbitrary_inputs())
+def test_any_sync_can_be_explained_and_encoded(world: SyncInputs) -> None:
     report = explain_sync(SyncInputs(world.autoscaler, world.observation, world.history, now()), None, search=False)
     assert report.summary.endswith(".")
     encoded = msgspec.json.encode(report)

@@ -26,8 +26,8 @@ from tests.support.builders import (
     usage,
     wall_ns,
 )
-from tests.unit.algorithm.strategies import World, profile, wild_worlds
-from tests.unit.algorithm.syncs import sync
+from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
+from tests.support.syncs import sync
 
 PERIOD_S = 15.0
 
@@ -138,8 +138,8 @@ def test_unsynced_hpa_has_only_name() -> None:
 
 
 @profile(30)
-@given(wild_worlds())
-def test_any_sync_has_a_row(world: World) -> None:
+@given(arbitrary_inputs())
+def test_any_sync_has_a_row(world: SyncInputs) -> None:
     row = make_row(world.autoscaler, world.observation)
     assert (row.error != "") == (
         sync(world.autoscaler, world.observation, history((9, -20))).decision.error not in (None, "")

@@ -36,26 +36,26 @@ from tests.support.builders import (
     settings,
     usage,
 )
-from tests.unit.algorithm.strategies import WRITES, World, profile, wild_worlds
-from tests.unit.analysis.recording import lived
-from tests.unit.analysis.recording.lived import BEGAN, CPU, WRITE_NS
+from tests.support.recordings import v2
+from tests.support.recordings.v2 import BEGAN, CPU, WRITE_NS
+from tests.support.strategies.arbitrary import WRITES, SyncInputs, arbitrary_inputs, profile
 
 _HEADER: Final = msgspec.json.Decoder(Header)
 _TICK: Final = msgspec.json.Decoder(Tick)
 LATER: Final = Now(now().wall_ns + WRITE_NS, now().monotonic_ns + WRITE_NS)
 
 
-def encode_sync(world: World, write: Write) -> tuple[bytes, Write | None]:
+def encode_sync(inputs: SyncInputs, write: Write) -> tuple[bytes, Write | None]:
     """Run a sync and return its encoded line and write result."""
-    observed, autoscaler = world.observation, world.autoscaler
-    decision = decide(autoscaler, observed, world.history, now())
+    observed, autoscaler = inputs.observation, inputs.autoscaler
+    decision = decide(autoscaler, observed, inputs.history, now())
     write_result = write if decision.rescales else None
     conclusion = conclude(autoscaler, observed.status, decision, write_result, LATER)
     return format_v2.encode_tick(
         key=autoscaler.key,
         spec=autoscaler.spec,
         observation=observed,
-        history=world.history,
+        history=inputs.history,
         now=now(),
         write=write_result,
         result=conclusion,
@@ -79,18 +79,18 @@ def strip_unrecorded(observed: Observation) -> Observation:
 
 
 @profile(80)
-@given(world=wild_worlds(), write=WRITES)
-def test_tick_round_trips_and_replays(world: World, write: Write) -> None:
-    assume(has_finite_tolerances(world.autoscaler))
-    line, write_result = encode_sync(world, write)
+@given(inputs=arbitrary_inputs(), write=WRITES)
+def test_tick_round_trips_and_replays(inputs: SyncInputs, write: Write) -> None:
+    assume(has_finite_tolerances(inputs.autoscaler))
+    line, write_result = encode_sync(inputs, write)
     assert line.endswith(b"\n")
     assert line.count(b"\n") == 1
     tick = _TICK.decode(line)
-    assert (tick.spec, tick.history, tick.write) == (world.autoscaler.spec, world.history, write_result)
+    assert (tick.spec, tick.history, tick.write) == (inputs.autoscaler.spec, inputs.history, write_result)
     assert (tick.now, tick.concluded) == (now(), LATER)
-    assert tick.observation() == strip_unrecorded(world.observation)
-    outcome, decision = replay_tick(tick, world.autoscaler.settings)
-    original = decide(world.autoscaler, world.observation, world.history, now())
+    assert tick.observation() == strip_unrecorded(inputs.observation)
+    outcome, decision = replay_tick(tick, inputs.autoscaler.settings)
+    original = decide(inputs.autoscaler, inputs.observation, inputs.history, now())
     assert (decision.path, decision.desired) == (original.path, original.desired)
     assert outcome == tick.outcome
 
@@ -105,7 +105,7 @@ def test_reading_origins_and_dropped_samples_round_trip() -> None:
     )
     metrics = (cpu(60), pods_metric(10_000), external_metric(average_milli=1000), object_metric(value_milli=1000))
     autoscaler, observed = hpa(*metrics), observation(scale(3), *readings)
-    line, _ = encode_sync(World(autoscaler, observed, history()), Written())
+    line, _ = encode_sync(SyncInputs(autoscaler, observed, history()), Written())
     tick = _TICK.decode(line)
     assert tick.readings == readings
     outcome, decision = replay_tick(tick, autoscaler.settings)
@@ -131,7 +131,9 @@ def test_infinite_spec_tolerance_is_clamped(
     both = behavior(
         up=replace(spec.DEFAULT_RULES_UP, tolerance=up), down=replace(spec.DEFAULT_RULES_DOWN, tolerance=down)
     )
-    line, _ = encode_sync(World(hpa(cpu(50), behavior=both), observation(scale(2), usage(1, 1)), history()), Written())
+    line, _ = encode_sync(
+        SyncInputs(hpa(cpu(50), behavior=both), observation(scale(2), usage(1, 1)), history()), Written()
+    )
     found = _TICK.decode(line).spec.behavior
     assert found is not None
     assert (found.scale_up.tolerance, found.scale_down.tolerance) == recorded
@@ -140,7 +142,7 @@ def test_infinite_spec_tolerance_is_clamped(
 @pytest.mark.parametrize(("tolerance", "recorded"), [(0.2, 0.2), (math.inf, LARGEST)])
 def test_header_stores_settings(tolerance: float, recorded: float) -> None:
     autoscaler = hpa(settings=settings(tolerance=tolerance, downscale_stabilization_s=7))
-    found = _HEADER.decode(lived.header(autoscaler))
+    found = _HEADER.decode(v2.header(autoscaler))
     assert found.settings == replace(autoscaler.settings, tolerance=recorded)
 
 
@@ -151,7 +153,7 @@ def test_pods_share_request_templates() -> None:
     observed = observation(
         scale(3), usage(500, 500, 500), pods=(*pods(2, requests=huge), *pods(1, first=2, requests=small))
     )
-    line, _ = encode_sync(World(CPU, observed, history()), Written())
+    line, _ = encode_sync(SyncInputs(CPU, observed, history()), Written())
     tick = _TICK.decode(line)
     assert tick.templates == (huge, small)
     assert [pod.template for pod in tick.pods] == [0, 0, 1]
@@ -160,5 +162,5 @@ def test_pods_share_request_templates() -> None:
 def test_labels_and_uid_are_not_recorded() -> None:
     target = Scale(2, 2, "app=web", uid="uid-planted", version="version-planted")
     planted: tuple[Pod, ...] = pods(2, labels={"app": "web", "note": "label-planted"})
-    line, _ = encode_sync(World(CPU, observation(target, usage(500, 500), pods=planted), history()), Written())
+    line, _ = encode_sync(SyncInputs(CPU, observation(target, usage(500, 500), pods=planted), history()), Written())
     assert b"planted" not in line

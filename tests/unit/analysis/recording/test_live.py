@@ -16,7 +16,7 @@ from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.gates import resolve_gates
 from controller.api.spec import Settings
 from tests.support.builders import cpu, hpa, object_metric, observation, pods_metric, samples, scale, usage, value
-from tests.unit.analysis.recording.lived import (
+from tests.support.recordings.v2 import (
     CPU,
     GOOD,
     LINES,

@@ -14,7 +14,7 @@ from controller.analysis.recording.format_v1 import Recording
 from controller.analysis.recording.lines import RecordingError, find
 from controller.analysis.recording.source import Frame, V1Source, group_recordings
 from controller.analysis.recording.variants import AS_RECORDED
-from tests.unit.analysis.recording.recorded import HEADER, encoded, tick
+from tests.support.recordings.v1 import HEADER, encoded, tick
 
 GOOD = encoded(HEADER, tick(15), tick(30))
 

@@ -21,7 +21,7 @@ from controller.api import selectors
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.spec import MetricSpec, Spec, UnknownMetric
 from controller.util.timestamps import parse_rfc3339
-from tests.unit.analysis.recording.recorded import open_recordings, replayed
+from tests.support.recordings.v1 import open_recordings, replayed
 
 
 @dataclass(frozen=True)

@@ -8,14 +8,14 @@ import pytest
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.lines import find
 from controller.analysis.recording.variants import Variant
-from tests.unit.analysis.recording.recorded import FOLDER
+from tests.support.recordings.v1 import RECORDINGS_DIR
 
-LATEST = find([FOLDER.with_name("recordings-1.37")])
+LATEST = find([RECORDINGS_DIR.with_name("recordings-1.37")])
 
 
 @pytest.mark.parametrize(("directory", "count"), [("recordings", 900), ("recordings-1.37", 200)])
 def test_every_recording_agrees(directory: str, count: int) -> None:
-    results = [check_file(path) for path in find([FOLDER.with_name(directory)])]
+    results = [check_file(path) for path in find([RECORDINGS_DIR.with_name(directory)])]
     assert len(results) == count
     assert [result for result in results if result.differing or result.notes or not result.compared] == []
 

@@ -10,7 +10,7 @@ from controller.analysis.recording.replay import Replay
 from tests.support.builders import (
     settings,
 )
-from tests.unit.analysis.recording.recorded import HEADER, tick
+from tests.support.recordings.v1 import HEADER, tick
 
 
 def header(**fields: object) -> Header:

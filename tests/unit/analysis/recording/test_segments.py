@@ -6,9 +6,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from controller.analysis.recording.build_writer import FILE_BYTES_MAX, SegmentWriter
 
-from tests.unit.analysis.recording.disks import files_no_larger_than
+from controller.analysis.recording.segments import FILE_BYTES_MAX, SegmentWriter
+from tests.support.full_disk import files_no_larger_than
 
 STEM = "hpa-20260131T120000Z-c0ffee00"
 MIB = 1024 * 1024

@@ -36,7 +36,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.unit.analysis.recording.lived import (
+from tests.support.recordings.v2 import (
     CPU,
     GOOD,
     LINES,

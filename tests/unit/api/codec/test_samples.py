@@ -16,7 +16,7 @@ from controller.api.codec.schemas import decode_labels
 from controller.api.observed import ContainerUsage, ExternalReading, PodUsage, Sample
 from controller.api.quantity import INT64_MAX
 from controller.util.timestamps import NANOSECONDS, ZERO_TIME_NS, parse_rfc3339
-from tests.unit.api.codec.lists import all_pod_metrics, each_pod_metrics
+from tests.support.metrics_lists import all_pod_metrics, each_pod_metrics
 
 AT = "2026-01-31T12:00:00Z"
 AT_NS = parse_rfc3339(AT)

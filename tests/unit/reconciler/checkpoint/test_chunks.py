@@ -21,7 +21,7 @@ from controller.reconciler.checkpoint.chunks import (
 )
 from controller.reconciler.checkpoint.records import Record
 from tests.support.builders import wall_ns
-from tests.unit.algorithm.strategies import profile
+from tests.support.strategies.arbitrary import profile
 from tests.unit.reconciler.checkpoint.helpers import decode, encode
 from tests.unit.reconciler.checkpoint.strategies import RECORDS
 

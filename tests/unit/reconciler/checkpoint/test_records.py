@@ -23,7 +23,7 @@ from controller.reconciler.checkpoint.records import (
 )
 from controller.util.timestamps import NANOSECONDS, Now
 from tests.support.builders import by_pods, cpu, event, history, hpa, monotonic_ns, now, rules, settings, wall_ns
-from tests.unit.algorithm.strategies import profile
+from tests.support.strategies.arbitrary import profile
 from tests.unit.reconciler.checkpoint.strategies import HISTORIES, WINDOW_NS
 
 PERIOD_NS = 15 * NANOSECONDS

@@ -81,11 +81,11 @@ class Sync:
     """The results of `decide` and `conclude`."""
 
     decision: Decision
-    conclusion: SyncResult
+    result: SyncResult
 
     @property
     def status(self) -> Status:
-        return self.conclusion.status
+        return self.result.status
 
     def reasons(self) -> dict[str, tuple[str, str]]:
         """Return each condition's (status, reason) by type."""
@@ -93,7 +93,7 @@ class Sync:
 
     def events(self) -> list[str]:
         """Return the event reasons in order."""
-        return [event.reason for event in (*self.conclusion.events, *self.conclusion.events_after_status)]
+        return [event.reason for event in (*self.result.events, *self.result.events_after_status)]
 
 
 def sync(

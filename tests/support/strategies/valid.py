@@ -21,7 +21,7 @@ from tests.support.builders import (
     settings,
     status,
 )
-from tests.unit.algorithm.strategies import World
+from tests.support.strategies.arbitrary import SyncInputs
 
 REPLICAS_LIMIT: Final = 40
 _AGES_S: Final = st.integers(1, 900)
@@ -75,12 +75,12 @@ def observation_proposing(wanted: tuple[int | None, ...], replicas: int, *, zero
 
 
 @st.composite
-def orderly_worlds(
+def valid_inputs(
     draw: st.DrawFn,
     behaviors: st.SearchStrategy[Behavior | None] = st.none() | BEHAVIORS,  # noqa: B008  # Strategies are immutable.
     *,
     failures: bool = True,
-) -> World:
+) -> SyncInputs:
     """Draw a valid HPA with arbitrary replicas, proposals and history."""
     replicas_min = draw(st.none() | st.integers(0, 6))
     replicas_max = max(replicas_min or 1, 1) + draw(st.integers(0, REPLICAS_LIMIT))
@@ -94,4 +94,4 @@ def orderly_worlds(
         settings=settings(scale_to_zero=draw(st.booleans()), downscale_stabilization_s=draw(st.sampled_from((0, 300)))),
     )
     observed = observation_proposing(wanted, draw(st.integers(0, replicas_max + 2)), zeroed=draw(st.booleans()))
-    return World(autoscaler, observed, draw(HISTORIES))
+    return SyncInputs(autoscaler, observed, draw(HISTORIES))

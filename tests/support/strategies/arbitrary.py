@@ -29,7 +29,7 @@ def profile(examples: int) -> hypothesis.settings:
     )
 
 
-class World(Struct, frozen=True):
+class SyncInputs(Struct, frozen=True):
     """The inputs of `decide`."""
 
     autoscaler: Autoscaler
@@ -66,7 +66,7 @@ _AMOUNTS: Final = st.one_of(
 _CONTAINERS: Final = st.lists(
     st.builds(observed.Container, name=_NAMES, requests_nano=_AMOUNTS, restartable=st.booleans()), max_size=2
 ).map(tuple)
-_WILD_PODS: Final = st.lists(
+_PODS: Final = st.lists(
     st.builds(
         Pod,
         name=_NAMES,
@@ -146,7 +146,7 @@ _FITTING: Final[st.SearchStrategy[tuple[MetricSpec, Reading]]] = st.one_of(
     st.tuples(st.builds(spec.ExternalMetric, _IDENTIFIERS, _TARGETS), _EXTERNAL_READINGS),
 )
 _METRICS_WITH_READINGS: Final = _mostly(_FITTING, st.tuples(st.builds(spec.UnknownMetric, _TEXTS), _READINGS))
-_WILD_RULES: Final = st.builds(
+_RULES: Final = st.builds(
     Rules,
     window_s=st.none() | _INTEGERS,
     policies=st.lists(
@@ -181,12 +181,12 @@ _STATUSES: Final = st.builds(
     ).map(tuple),
     observed_generation=st.none() | _INTEGERS,
 )
-_WILD_EVENTS: Final = st.lists(st.builds(ScaleEvent, _INTEGERS, _MONOTONIC_NS, st.booleans()), max_size=3).map(tuple)
-_WILD_HISTORIES: Final = st.builds(
+_EVENTS: Final = st.lists(st.builds(ScaleEvent, _INTEGERS, _MONOTONIC_NS, st.booleans()), max_size=3).map(tuple)
+_HISTORIES: Final = st.builds(
     History,
     st.none() | st.lists(st.builds(Recommendation, _INTEGERS, _MONOTONIC_NS), max_size=4).map(tuple),
-    _WILD_EVENTS,
-    _WILD_EVENTS,
+    _EVENTS,
+    _EVENTS,
 )
 
 _ORDINARY_SCALES: Final = st.builds(Scale, st.integers(0, 9), st.integers(0, 9), st.just("app=web"))
@@ -205,7 +205,7 @@ _OVERLAPS: Final = _mostly(st.just(("default/web",)), st.sampled_from(((), ("def
 
 
 @st.composite
-def wild_worlds(draw: st.DrawFn) -> World:
+def arbitrary_inputs(draw: st.DrawFn) -> SyncInputs:
     """Draw arbitrary inputs, occasionally with missing or mismatched readings."""
     pairs = draw(st.lists(_METRICS_WITH_READINGS, min_size=draw(st.sampled_from((0, 1, 1, 1))), max_size=3))
     readings = tuple(reading for _, reading in pairs)
@@ -217,17 +217,17 @@ def wild_worlds(draw: st.DrawFn) -> World:
         replicas_max=replicas_max,
         replicas_min=replicas_min,
         metrics=tuple(metric for metric, _ in pairs),
-        behavior=draw(st.none() | st.builds(Behavior, _WILD_RULES, _WILD_RULES)),
+        behavior=draw(st.none() | st.builds(Behavior, _RULES, _RULES)),
     )
     observation = Observation(
         scale=draw(_SCALES),
         status=draw(_STATUSES),
-        pods=draw(_WILD_PODS),
+        pods=draw(_PODS),
         readings=readings,
         overlapping=draw(_OVERLAPS),
     )
     autoscaler = Autoscaler(draw(_TEXTS), draw(_TEXTS), hpa_spec, draw(_SETTINGS))
-    return World(autoscaler, observation, draw(_WILD_HISTORIES))
+    return SyncInputs(autoscaler, observation, draw(_HISTORIES))
 
 
 WRITES: Final[st.SearchStrategy[Write]] = st.one_of(st.just(Written()), st.builds(WriteFailed, _TEXTS))

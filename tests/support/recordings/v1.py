@@ -11,13 +11,13 @@ from controller.analysis.recording.format_v1 import Outcome, Recording, Tick
 from controller.analysis.recording.lines import find
 from controller.analysis.recording.replay import Replay
 
-FOLDER: Final = Path(__file__).parents[3] / "data" / "recordings"
+RECORDINGS_DIR: Final = Path(__file__).parents[2] / "data" / "recordings"
 
 
 @cache
 def paths() -> tuple[Path, ...]:
     """List the recordings of all Kubernetes versions, oldest version first."""
-    return tuple(find(sorted(FOLDER.parent.glob("recordings*"))))
+    return tuple(find(sorted(RECORDINGS_DIR.parent.glob("recordings*"))))
 
 
 def open_recordings(every: int = 1) -> Iterator[Recording]:
