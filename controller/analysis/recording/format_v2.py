@@ -61,8 +61,8 @@ class Tick(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         t: Seconds since the header's `began`.
-        withheld: The reason that writes were blocked, or empty.
-        taken_up: Whether the history was restored from a checkpoint.
+        blocked: The reason that writes were blocked, or empty.
+        restored: Whether the history was restored from a checkpoint.
         generation: The HPA's `metadata.generation`.
     """
 
@@ -80,8 +80,8 @@ class Tick(msgspec.Struct, omit_defaults=True):
     readings: tuple[Reading, ...] = ()
     overlapping: tuple[str, ...] = ()
     write: Write | None = None
-    withheld: str = ""
-    taken_up: bool = False
+    blocked: str = msgspec.field(default="", name="withheld")
+    restored: bool = msgspec.field(default=False, name="taken_up")
     scale_read_ns: int | None = None
     outcome: Outcome | None = None
     generation: int = 0
@@ -158,8 +158,8 @@ def encode_tick(
             readings=observation.readings,
             overlapping=observation.overlapping,
             write=write,
-            withheld=blocked,
-            taken_up=restored,
+            blocked=blocked,
+            restored=restored,
             scale_read_ns=observation.scale_read_ns,
             generation=generation,
             outcome=build_outcome(result),

@@ -39,7 +39,19 @@ def replay_tick(tick: Tick, settings: Settings) -> tuple[Outcome | None, Decisio
     decision = decide(autoscaler, tick.observation(), tick.history, tick.now)
     # The recorded write applies only if the replay also rescales.
     write = tick.write if decision.rescales else None
-    return build_outcome(conclude(autoscaler, tick.status, decision, write, tick.concluded)), decision
+    result = conclude(autoscaler, tick.status, decision, write, tick.concluded)
+    # Another release may word its conditions differently. Rewording alone does not count as a status write.
+    if (
+        tick.outcome
+        and not tick.outcome.status_writes
+        and _strip_messages(result.status) == _strip_messages(tick.status)
+    ):
+        result = replace(result, status=tick.status, status_changed=False)
+    return build_outcome(result), decision
+
+
+def _strip_messages(status: Status) -> Status:
+    return replace(status, conditions=tuple(replace(condition, message="") for condition in status.conditions))
 
 
 class _VariantState(msgspec.Struct, frozen=True):
@@ -49,7 +61,7 @@ class _VariantState(msgspec.Struct, frozen=True):
         history: The variant's recommendations, and the recorded rescales up to `until_ns`.
         status, next_status: The variant's status before and after the tick.
         written: The recorded outcome of the tick.
-        withheld: Whether writes were blocked.
+        blocked: Whether writes were blocked.
     """
 
     history: History
@@ -57,11 +69,11 @@ class _VariantState(msgspec.Struct, frozen=True):
     status: Status
     next_status: Status
     written: Outcome | None
-    withheld: bool
+    blocked: bool
 
     def status_at(self, tick: Tick) -> Status:
         """Return the variant's status at the next tick. Its write succeeds only if the recorded write did."""
-        if self.withheld:
+        if self.blocked:
             return tick.status
         if self.written is None or not self.written.status_writes:
             return self.next_status
@@ -117,7 +129,7 @@ class WhatIf:
             status,
             _round_trip(result.status) if result.status_changed else status,
             tick.outcome,
-            bool(tick.withheld),
+            bool(tick.blocked),
         )
         return build_outcome(result), decision
 
@@ -128,7 +140,7 @@ def _history_before(autoscaler: Autoscaler, tick: Tick, state: _VariantState | N
     The recorded history alone is insufficient, because the variant's policies may have longer periods.
     """
     recorded = tick.history
-    if state is None or recorded.recommendations is None or tick.taken_up:
+    if state is None or recorded.recommendations is None or tick.restored:
         return recorded
     history = state.history
     for sign, rescales in ((1, recorded.scale_ups), (-1, recorded.scale_downs)):
@@ -176,6 +188,6 @@ def _build_autoscaler(tick: Tick, spec: Spec, settings: Settings) -> Autoscaler:
 
 def _simulate_write(tick: Tick, decision: Decision) -> Write | None:
     """Return the recorded write's result, or success if only the variant rescales."""
-    if not decision.rescales or tick.withheld:
+    if not decision.rescales or tick.blocked:
         return None
     return Written() if tick.write is None else tick.write

@@ -75,9 +75,9 @@ def entry(condition_type: str, value: str, since_s: float, reason: str = "R", me
 
 UPDATES: dict[str, tuple[tuple[ConditionUpdate, ...], tuple[Condition, ...]]] = {
     "nothing": ((), (A, B)),
-    "same status: time stays": ((ConditionUpdate("A", "True", "replicas", "m"),), (entry("A", "True", -100), B)),
-    "other status: time moves": ((ConditionUpdate("A", "False", "replicas", "m"),), (entry("A", "False", 0), B)),
-    "new: at the end": ((ConditionUpdate("C", "True", "replicas", "m"),), (A, B, entry("C", "True", 0))),
+    "same status: time stays": ((ConditionUpdate("A", "True", "R", "m"),), (entry("A", "True", -100), B)),
+    "other status: time moves": ((ConditionUpdate("A", "False", "R", "m"),), (entry("A", "False", 0), B)),
+    "new: at the end": ((ConditionUpdate("C", "True", "R", "m"),), (A, B, entry("C", "True", 0))),
     "removed": ((ConditionUpdate("A", None),), (B,)),
     "removed, not there": ((ConditionUpdate("C", None),), (A, B)),
     "in order": (

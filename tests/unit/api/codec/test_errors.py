@@ -23,7 +23,7 @@ def raise_error(error: Exception) -> None:
         (OverflowError("too large"), "too large"),
         (msgspec.ValidationError("wrong type"), "wrong type"),
         (msgspec.ValidationError("wrong type - at `$.spec.x[0]`"), "wrong type - at `$.spec.x[0]`"),
-        (msgspec.DecodeError("invalid JSON"), "no JSON"),
+        (msgspec.DecodeError("invalid JSON"), "invalid JSON"),
         (RecursionError("deep"), "nested too deeply"),
         (DecodeError("known", "spec.metrics[0]"), "known - at `$.spec.metrics[0]`"),
     ],
