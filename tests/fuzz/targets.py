@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from tests.unit.api.codec.lists import each_pod_metrics
 
 from controller.analysis.lint import render
 from controller.analysis.lint.lint import lint
@@ -29,6 +28,7 @@ from controller.kube.rest.error_mapping import error_from_response
 from controller.kube.rest.framing import Lines, LineTooLong
 from tests.fuzz import corpus
 from tests.fuzz.mutations import encode
+from tests.support.metrics_lists import each_pod_metrics
 
 RECORDING_FILE: Final = "fuzz.jsonl"
 MANIFEST_FILE: Final = "fuzz.yaml"

@@ -12,8 +12,8 @@ from controller.cli.commands import record
 from controller.server.routes.record import PATH
 from tests.integration.cli.fakes import FakeCluster, Servers
 from tests.support.cli import run_cli, run_with_broken_pipe
+from tests.support.full_disk import files_no_larger_than
 from tests.support.introspection import Handler, listen, make_broadcaster, make_sync, respond
-from tests.unit.analysis.recording.disks import files_no_larger_than
 
 
 def stream(count: int, ending: str = "HPA was deleted") -> dict[str, Handler]:

@@ -11,7 +11,7 @@ import pytest
 from controller.cli.main import main
 from controller.cli.output import SafeWriter, write_report
 from tests.support.cli import run_with_broken_pipe
-from tests.unit.analysis.recording.disks import files_no_larger_than
+from tests.support.full_disk import files_no_larger_than
 
 
 def test_broken_pipe_exits_141(capsys: pytest.CaptureFixture[str]) -> None:

@@ -9,13 +9,13 @@ from pathlib import Path
 import msgspec
 import pytest
 from msgspec.structs import replace
-from tests.support.recordings.v1 import HEADER, encoded, paths, tick
-from tests.support.recordings.v2 import CPU, header, rising_and_falling, ticks
 
 from controller.api.observed import ReadFailure
 from controller.api.spec import Gates
 from tests.support.builders import cpu, hpa, observation, scale
 from tests.support.cli import run_cli
+from tests.support.recordings.v1 import HEADER, encoded, paths, tick
+from tests.support.recordings.v2 import CPU, header, rising_and_falling, ticks
 
 LINES = rising_and_falling()
 MANIFEST = """

@@ -9,7 +9,6 @@ from pathlib import Path
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from tests.support.full_disk import files_no_larger_than
 
 from controller.analysis.recording.check import check_file
 from controller.analysis.recording.flags import RecordSettings
@@ -20,6 +19,7 @@ from controller.api.spec import Settings
 from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, RecordingEncoder
 from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.fixture import NO_STABILIZATION, PERIOD_S, record_syncs
+from tests.support.full_disk import files_no_larger_than
 
 pytestmark = pytest.mark.looptime
 
