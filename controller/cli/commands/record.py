@@ -145,7 +145,7 @@ class _RecordingWriter:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._file is not None and self._file is not sys.stdout.buffer:
+        if self._file is not None and self.name != "-":
             self._file.close()
 
     def write(self, line: bytes) -> None:

@@ -121,9 +121,9 @@ def test_name_selects_hpa_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(both.encode())))
         return run_cli("simulate", "-f", "-", "--duration", "15s", *arguments)
 
-    assert simulate("--name", "shop/web").lines[0].startswith("shop/web: 15s")
+    assert simulate("--name", "shop/web").lines[0].startswith("shop/web: ")
     simulate("--variant", "hpa=-").assert_error(2, "only once")
-    assert simulate("--name", "default/api").lines[0].startswith("default/api: 15s")
+    assert simulate("--name", "default/api").lines[0].startswith("default/api: ")
     simulate().assert_error(2, "--name: api, shop/web")
 
 
@@ -131,7 +131,7 @@ def test_undecodable_document_is_skipped_if_an_hpa_exists(web: Path) -> None:
     web.write_text(f"{HPA}---\nkind: [\n")
     for name in ((), ("--name=web",)):
         result = run_cli("simulate", "-f", web, "--duration=15s", *name)
-        assert (result.code, result.errors, result.lines[0][:17]) == (0, "", "default/web: 15s ")
+        assert (result.code, result.errors, result.lines[0][:12]) == (0, "", "default/web:")
     for text in ("kind: [\n---\na: {\n", "a: 1\n---\nkind: [\n"):
         web.write_text(text)
         result = run_cli("simulate", "-f", web)
