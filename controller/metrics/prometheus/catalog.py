@@ -84,7 +84,7 @@ class Catalog:
         self._listed: dict[str, tuple[SeriesFamily, ...]] = {}
         self._cached = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, on_error=self._log_refresh_error)
 
-    async def discovered(self) -> DiscoveredMetrics:
+    async def get_metrics(self) -> DiscoveredMetrics:
         """Return the discovered metrics. Raise ApiError if API discovery has never succeeded."""
         return await self._cached.get()
 

@@ -76,11 +76,11 @@ class PrometheusMetricsClient:
             case ResourceQuery():
                 return await self._read_resource(query)
             case PodsQuery():
-                return await self._read_pods(query, await self._catalog.discovered())
+                return await self._read_pods(query, await self._catalog.get_metrics())
             case ObjectQuery():
-                return await self._read_object(query, await self._catalog.discovered())
+                return await self._read_object(query, await self._catalog.get_metrics())
             case ExternalQuery():
-                return await self._read_external(query, await self._catalog.discovered())
+                return await self._read_external(query, await self._catalog.get_metrics())
 
     async def list_metrics(self) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
         """Return the custom metrics as (resource, name) pairs, and the names of the external metrics.
@@ -88,7 +88,7 @@ class PrometheusMetricsClient:
         Raises:
             ApiError: API discovery has never succeeded.
         """
-        discovered = await self._catalog.discovered()
+        discovered = await self._catalog.get_metrics()
         return frozenset((str(resource), name) for resource, name in discovered.custom), frozenset(discovered.external)
 
     async def close(self) -> None:
