@@ -56,7 +56,7 @@ _EXPANSIONS: Final = [
 ]
 _UNSUPPORTED: Final = [
     *("is not supported", "are not supported", "is invalid syntax", "cannot be read", "the root data"),
-    *("is not known here", "is not set", "must be a function", "verbs than values", "are supported, found"),
+    *("is unknown", "is not set", "must be a function", "verbs than values", "are supported, found"),
     *("cannot format", "cannot iterate over", "it takes"),
 ]
 """Errors for templates that Go accepts but this project deliberately rejects."""
@@ -105,7 +105,7 @@ def _diff_expression(text: Json, upstream: Json) -> str | None:
     try:
         expression = GoRegex(text["expression"])
     except RegexError as error:
-        return None if "refused" in upstream or "is there twice" in str(error) else f"rejected locally: {error}"
+        return None if "refused" in upstream or "more than once" in str(error) else f"rejected locally: {error}"
     local = [expression.expand(text["as"], name) for name in text["names"]]
     if local == upstream.get("named"):
         return None
