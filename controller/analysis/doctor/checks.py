@@ -34,16 +34,16 @@ def run_checks(snapshot: ClusterSnapshot, wall_ns: int) -> tuple[Finding, ...]:
         check_modes,
         check_duplicate_controller,
     )
-    found = [finding for rule in rules for finding in rule(snapshot)]
-    found += check_at_max(snapshot, wall_ns)
+    findings = [finding for rule in rules for finding in rule(snapshot)]
+    findings += check_at_max(snapshot, wall_ns)
     api_errors = (*UNAVAILABLE, *snapshot.unavailable.values())
     reported: dict[str, tuple[str, ...]] = {
-        key: api_errors for item in found if item.code == "api-unavailable" for key in item.hpas
+        key: api_errors for item in findings if item.code == "api-unavailable" for key in item.hpas
     }
     # An HPA with a specific problem needs no generic one. The empty string matches every cause.
-    reported |= {item.about: ("",) for item in found if item.severity == "problem"}
-    found += check_inactive(snapshot, reported)
-    return tuple(sorted(found, key=lambda item: (item.severity != "problem", item.about, item.code)))
+    reported |= {item.about: ("",) for item in findings if item.severity == "problem"}
+    findings += check_inactive(snapshot, reported)
+    return tuple(sorted(findings, key=lambda item: (item.severity != "problem", item.about, item.code)))
 
 
 def _check_decoding(snapshot: ClusterSnapshot) -> Iterator[Finding]:
@@ -125,11 +125,11 @@ def _check_requests(snapshot: ClusterSnapshot) -> Iterator[Finding]:
                 text = f"{format_target(hpa)} has no container {container}, so its {metric.name} metric fails"
                 yield problem(hpa, "container-missing", text, f"use one of: {', '.join(sorted(names))}")
             elif metric.target.average_utilization is not None and metric.target.average_value_milli is None:
-                without = find_missing_requests(target.requests, metric.name, container)
-                if without:
+                missing = find_missing_requests(target.requests, metric.name, container)
+                if missing:
                     text = (
-                        f"{plural('container', len(without))} {', '.join(without)} of {format_target(hpa)} "
-                        f"{'has' if len(without) == 1 else 'have'} no {metric.name} request, "
+                        f"{plural('container', len(missing))} {', '.join(missing)} of {format_target(hpa)} "
+                        f"{'has' if len(missing) == 1 else 'have'} no {metric.name} request, "
                         "so utilization cannot be computed"
                     )
                     remedy = f"set resources.requests.{metric.name}, or use an averageValue target"
@@ -151,9 +151,9 @@ def _check_gates(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     zero = [hpa.key for hpa in snapshot.hpas if hpa.spec.replicas_min == 0]
     if zero and not snapshot.gates.scale_to_zero:
         yield _gate_finding("HPAScaleToZero", "minReplicas: 0", zero)
-    tolerant = [hpa.key for hpa in snapshot.hpas if _sets_tolerance(hpa)]
-    if tolerant and not snapshot.gates.configurable_tolerance:
-        yield _gate_finding("HPAConfigurableTolerance", "a custom tolerance", tolerant)
+    with_tolerance = [hpa.key for hpa in snapshot.hpas if _sets_tolerance(hpa)]
+    if with_tolerance and not snapshot.gates.configurable_tolerance:
+        yield _gate_finding("HPAConfigurableTolerance", "a custom tolerance", with_tolerance)
 
 
 def _gate_finding(name: str, feature: str, keys: list[str]) -> Finding:
@@ -189,8 +189,8 @@ def _check_metrics_apis(snapshot: ClusterSnapshot) -> Iterator[Finding]:
         if not keys:
             continue
         broken = {version: snapshot.unavailable[version] for version in api.versions if version in snapshot.unavailable}
-        working = [version for version in api.versions if version in snapshot.served and version not in broken]
-        if working:
+        available = [version for version in api.versions if version in snapshot.served and version not in broken]
+        if available:
             continue
         if broken:
             version, reason = next(iter(broken.items()))

@@ -57,7 +57,7 @@ def check_duplicate_controller(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     rows = snapshot.rows or {}
     shared = tuple(hpa.key for hpa in snapshot.hpas if hpa.key in rows and rows[hpa.key].twin)
     if shared:
-        text = f"a second hpa-controller also scales {format_hpas(shared)}; the two may override each other"
+        text = f"a second hpa-controller also scales {format_hpas(shared)}"
         yield Finding("problem", "twin-writer", _CONTROLLER, text, DUPLICATE_CONTROLLER_FIX, shared)
 
 

@@ -1,4 +1,4 @@
-"""What-if results, their verification, and the cost limit for finding them."""
+"""Alternative outcomes of a sync, their verification, and the cost limit for finding them."""
 
 from typing import Final
 

@@ -82,9 +82,9 @@ def metric_name(metric: MetricSpec) -> str:
     """Return a metric's display name, such as `CPU of container app`."""
     match metric:
         case ResourceMetric(name=name):
-            return _resource(name)
+            return _format_resource(name)
         case ContainerResourceMetric(name=name, container=container):
-            return f"{_resource(name)} of container {container}"
+            return f"{_format_resource(name)} of container {container}"
         case PodsMetric(metric=identifier):
             return f"{identifier.name} per pod"
         case ObjectMetric(metric=identifier, described=described):
@@ -106,9 +106,9 @@ def _metric_status(metric: MetricStatus) -> str:
         case "":
             return "a metric that failed"
         case "Resource":
-            label = _resource(metric.resource)
+            label = _format_resource(metric.resource)
         case "ContainerResource":
-            label = f"{_resource(metric.resource)} of container {metric.container}"
+            label = f"{_format_resource(metric.resource)} of container {metric.container}"
         case "Pods":
             label = f"{name} per pod"
         case "Object" if metric.described is not None:
@@ -126,7 +126,7 @@ def _metric_status(metric: MetricStatus) -> str:
     return f"{label} {'without a value' if metric.value is None else metric.value}"
 
 
-def _resource(name: str) -> str:
+def _format_resource(name: str) -> str:
     return {"cpu": "CPU"}.get(name, name)
 
 

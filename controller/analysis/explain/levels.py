@@ -48,15 +48,15 @@ def get_level(inputs: SyncInputs, decision: Decision, index: int) -> MetricLevel
     """Return the value of the metric at `index`, or None if it was not computed."""
     if decision.evaluation is None:
         return None
-    result, target = decision.evaluation.results[index], _target(inputs.autoscaler.metrics[index])
+    result, target = decision.evaluation.results[index], _get_target(inputs.autoscaler.metrics[index])
     if not isinstance(result, Proposal) or target is None:
         return None
     details = result.details
     if isinstance(details, PerPodDetails):
         shares, usage = get_used_samples(inputs, decision, index), details.usage
         if usage.utilization is not None and usage.requested_milli is not None:
-            wanted = target.average_utilization or 0
-            return MetricLevel(index, "percent", usage.utilization, wanted, shares, usage.requested_milli)
+            target_percent = target.average_utilization or 0
+            return MetricLevel(index, "percent", usage.utilization, target_percent, shares, usage.requested_milli)
         return MetricLevel(index, "average", usage.average_milli, target.average_value_milli or 0, shares)
     return MetricLevel(index, "total", details.usage_milli, details.target_milli * (details.replicas or 1), {})
 
@@ -72,6 +72,6 @@ def format_level_name(level: MetricLevel, metric: MetricSpec) -> str:
     return name if level.unit == "total" else f"average {name}"
 
 
-def _target(metric: MetricSpec) -> Target | None:
+def _get_target(metric: MetricSpec) -> Target | None:
     target = getattr(metric, "target", None)
     return target if isinstance(target, Target) else None

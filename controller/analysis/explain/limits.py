@@ -79,8 +79,8 @@ def find_disabled_direction(inputs: SyncInputs, limit: Limit) -> Literal["scaleU
 
 def _find_newest(decision: Decision, matches: Callable[[int], bool]) -> Recommendation | None:
     """Return the newest recommendation whose replica count matches the predicate."""
-    binding = (entry for entry in decision.history.recommendations or () if matches(entry.replicas))
-    return max(binding, key=lambda entry: entry.at_ns, default=None)
+    matching = (entry for entry in decision.history.recommendations or () if matches(entry.replicas))
+    return max(matching, key=lambda entry: entry.at_ns, default=None)
 
 
 def _describe_windows(inputs: SyncInputs, decision: Decision, stabilization: Stabilization) -> Iterator[str]:
@@ -92,7 +92,7 @@ def _describe_windows(inputs: SyncInputs, decision: Decision, stabilization: Sta
     if entry is None:
         yield f"{down}: no recommendation above {proposed}"
     else:
-        at, until = _times(inputs, entry.at_ns, down_ns)
+        at, until = _format_interval(inputs, entry.at_ns, down_ns)
         yield f"{down}: highest recommendation {entry.replicas} at {at}, expires at {until}"
     if up_ns is None:
         return
@@ -103,7 +103,7 @@ def _describe_windows(inputs: SyncInputs, decision: Decision, stabilization: Sta
     elif entry is None:
         yield f"{up}: no recommendation below {proposed}"
     else:
-        at, until = _times(inputs, entry.at_ns, up_ns)
+        at, until = _format_interval(inputs, entry.at_ns, up_ns)
         yield f"{up}: lowest recommendation {entry.replicas} at {at}, expires at {until}"
 
 
@@ -137,7 +137,7 @@ def _describe_scale_events(inputs: SyncInputs, policy: Policy, history: History)
     def inside(events: tuple[ScaleEvent, ...], sign: str) -> Iterator[str]:
         for event in events:
             if event.at_ns > cutoff_ns:
-                at, until = _times(inputs, event.at_ns, policy.period_s * NANOSECONDS)
+                at, until = _format_interval(inputs, event.at_ns, policy.period_s * NANOSECONDS)
                 yield f"{sign}{event.change} at {at} expires at {until}"
 
     descriptions = [*inside(history.scale_ups, "+"), *inside(history.scale_downs, "-")]
@@ -154,5 +154,5 @@ def _describe_bounds(inputs: SyncInputs, limit: Limit) -> str:
     return f"{bounds}: {limit.stabilized} becomes {limit.limited} ({limit.reason})"
 
 
-def _times(inputs: SyncInputs, at_ns: int, for_ns: int) -> tuple[str, str]:
+def _format_interval(inputs: SyncInputs, at_ns: int, for_ns: int) -> tuple[str, str]:
     return format_time(to_wall_ns(at_ns, inputs.now)), format_time(to_wall_ns(at_ns + for_ns, inputs.now))

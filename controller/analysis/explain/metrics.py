@@ -176,18 +176,20 @@ def _format_usage(usage: Usage, resource: str) -> str:
     pods = "1 pod" if is_single else f"{usage.counted} pods"
     if usage.requested_milli is not None:
         used, requested = format_amounts(usage.total_milli, usage.requested_milli, resource)
+        if resource == "cpu" and not requested.endswith("m"):
+            requested += " core" if requested == "1" else " cores"
         return f"{pods} {'uses' if is_single else 'use'} {used} of {requested} requested = {usage.utilization}%"
     total, average = format_amount(usage.total_milli, resource), format_amount(usage.average_milli, resource)
     return f"{pods} {'has' if is_single else 'have'} {total}, {average} on average"
 
 
-def _format_product(ratio: float, count: int, which: str, replicas: int) -> str:
+def _format_product(ratio: float, count: int, adjective: str, replicas: int) -> str:
     noun, product = "pod" if count == 1 else "pods", ratio * count
     shown = f"{product:.5g}"
     if math.isfinite(product) and ("e" in shown or math.ceil(float(shown)) != replicas):
         shown = f"{product:.17g}"  # Show the tiny excess that made the count round up.
     return (
-        f"ratio {_format_ratio(ratio)} × {count} {which} {noun} = {shown}, "
+        f"ratio {_format_ratio(ratio)} × {count} {adjective} {noun} = {shown}, "
         f"rounded up → {_format_count(product, replicas)}"
     )
 

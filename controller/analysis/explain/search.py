@@ -78,12 +78,12 @@ class _Search:
             step = self._next_step(inputs, unchanged, immediately=bool(before))
             if step is None:
                 return
-            at_ns, nearly_ns, desired = step
+            at_ns, just_before_ns, desired = step
             when = f"at {format_time_ceil(inputs.now.wall_ns + at_ns)}" if at_ns else "at the next sync"
             description = (
                 f"{'then ' if number else ''}{_format_change(unchanged, desired)} {when}, if nothing else changes"
             )
-            unless = (*before, AdvanceTime(nearly_ns)) if at_ns else ()
+            unless = (*before, AdvanceTime(just_before_ns)) if at_ns else ()
             after = (*before, AdvanceTime(at_ns))
             self.found.append(Alternative(description, after, desired, unless, unchanged if at_ns else None))
             if self._rescaled or desired == decision.stabilization.desired or not self._written:
@@ -130,9 +130,9 @@ class _Search:
                 SetMinReplicas(count), f"metrics would apply with minReplicas {count} (currently {minimum})"
             )
         elif decision.path is Path.PAUSED:
-            least = max(minimum, 1)
+            resume_at = max(minimum, 1)
             self._add_without_count(
-                ScaleTarget(least), f"autoscaling resumes if you scale the target to {format_replicas(least)}"
+                ScaleTarget(resume_at), f"autoscaling resumes if you scale the target to {format_replicas(resume_at)}"
             )
         limit = decision.limit
         if limit is None:
@@ -164,8 +164,8 @@ class _Search:
             change = SetTolerance(smaller)
             if is_per_hpa:
                 change = SetTolerance(smaller, "scaleUp" if ratio > 1.0 else "scaleDown")
-            which = f" for {change.direction}" if change.direction else ""
-            if self._try(change, f"with a tolerance of {smaller:g}{which} (currently {now:g})"):
+            scope = f" for {change.direction}" if change.direction else ""
+            if self._try(change, f"with a tolerance of {smaller:g}{scope} (currently {now:g})"):
                 return
 
     def try_without_failures(self) -> None:
@@ -174,12 +174,12 @@ class _Search:
         if decision.path is not Path.UNDECIDED or decision.evaluation is None:
             return
         results = decision.evaluation.results
-        good = tuple(index for index, result in enumerate(results) if isinstance(result, Proposal))
-        bad = [index for index, result in enumerate(results) if isinstance(result, MetricFailure)]
-        if not good:
+        healthy = tuple(index for index, result in enumerate(results) if isinstance(result, Proposal))
+        failed = [index for index, result in enumerate(results) if isinstance(result, MetricFailure)]
+        if not healthy:
             return
-        names = ", ".join(metric_name(self._inputs.autoscaler.metrics[index]) for index in bad)
-        change = KeepMetrics(good)
+        names = ", ".join(metric_name(self._inputs.autoscaler.metrics[index]) for index in failed)
+        change = KeepMetrics(healthy)
         desired = self._budget.desired(apply_changes(self._inputs, (change,)))
         if desired is not None:
             self.found.append(
@@ -208,9 +208,9 @@ class _Search:
             if reached is None:
                 continue
             threshold, count = reached
-            less = threshold - 1 if up else threshold + 1
+            just_short = threshold - 1 if up else threshold + 1
             edge, name, side = (
-                format_level(level, metric, less),
+                format_level(level, metric, just_short),
                 format_level_name(level, metric),
                 "above" if up else "below",
             )
@@ -223,7 +223,7 @@ class _Search:
                 description = (
                     f"{_format_change(desired, count)} if {name} stays {side} {edge} for {format_duration(window_ns)}"
                 )
-            after, unless = (*before, level.at(threshold)), (*before, level.at(less))
+            after, unless = (*before, level.at(threshold)), (*before, level.at(just_short))
             self.found.append(Alternative(description, after, count, unless, desired))
             return
 
@@ -231,8 +231,8 @@ class _Search:
         self, level: MetricLevel, desired: int, before: tuple[Change, ...], *, up: bool
     ) -> tuple[int, int] | None:
         """Find the nearest value that moves the count past `desired`. Return (value, count), or None."""
-        most = max(self._inputs.autoscaler.spec.replicas_max, desired)
-        near, far = level.level, 2 * (max(level.level, level.target) + 1) * (most + 1) if up else 0
+        upper = max(self._inputs.autoscaler.spec.replicas_max, desired)
+        near, far = level.level, 2 * (max(level.level, level.target) + 1) * (upper + 1) if up else 0
         inputs = apply_changes(self._inputs, before)
 
         def reached(count: int) -> bool:
@@ -281,8 +281,8 @@ def _smaller_tolerance(ratio: float) -> float | None:
     if not math.isfinite(ratio) or ratio == 1.0:
         return None
     for parts in (100, 1000, 10_000):
-        most = int(abs(ratio - 1.0) * parts)
-        for candidate in (most / parts, (most - 1) / parts):
+        upper = int(abs(ratio - 1.0) * parts)
+        for candidate in (upper / parts, (upper - 1) / parts):
             if candidate > 0 and not Tolerance(candidate, candidate).is_within(ratio):
                 return candidate
     return 0.0

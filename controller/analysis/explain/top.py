@@ -16,7 +16,7 @@ from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
 PATH: Final = "/top"
 DUPLICATE_CONTROLLER_FIX: Final = (
     "find it with `kubectl get pods -A -l app.kubernetes.io/part-of=hpa-controller` and `kubectl get leases -A`; "
-    "uninstall one installation, or run it with --shadow"
+    "uninstall one of the two, or run it with --shadow"
 )
 """The fix for two installations that scale the same HPAs."""
 
@@ -178,11 +178,11 @@ def build_row(namespace: str, name: str, summary: Summary | None, wall_ns: int, 
         replicas=summary.replicas,
         desired=summary.desired,
         metric=metric_name(metric) if metric is not None else "",
-        current=_value(summary, metric, summary.current),
-        target=_value(summary, metric, summary.target),
+        current=_format_value(summary, metric, summary.current),
+        target=_format_value(summary, metric, summary.target),
         ratio=round(summary.ratio, 4) if metric is not None and math.isfinite(summary.ratio) else None,
         limited_by=summary.limited_by,
-        last_scale=_time(last_ns),
+        last_scale=_format_timestamp(last_ns),
         last_scale_s=None if last_ns is None else round((wall_ns - last_ns) / NANOSECONDS, 1),
         synced_s=round(since_s, 1),
         data_age_s=None if summary.data_age_s is None else round(summary.data_age_s + since_s, 1),
@@ -192,13 +192,13 @@ def build_row(namespace: str, name: str, summary: Summary | None, wall_ns: int, 
     )
 
 
-def _value(summary: Summary, metric: MetricSpec | None, value: int) -> str:
+def _format_value(summary: Summary, metric: MetricSpec | None, value: int) -> str:
     if metric is None:
         return ""
     return f"{value}%" if summary.percent else format_amount(value, resource_name(metric))
 
 
-def _time(wall_ns: int | None) -> str | None:
+def _format_timestamp(wall_ns: int | None) -> str | None:
     try:
         return None if wall_ns is None else format_rfc3339(wall_ns)
     except ValueError:

@@ -58,7 +58,7 @@ def convert_v1_spec(spec: dict[str, Any], annotations: dict[str, str]) -> Conver
     if utilization is not None:
         origins["spec", "metrics", len(metrics)] = CPU_FIELD
         metrics.append(utilization_metric("cpu", utilization))
-    found: dict[str, Any] = {
+    result: dict[str, Any] = {
         "scaleTargetRef": spec["scaleTargetRef"],
         "minReplicas": spec.get("minReplicas", 1),
         "maxReplicas": spec["maxReplicas"],
@@ -67,9 +67,9 @@ def convert_v1_spec(spec: dict[str, Any], annotations: dict[str, str]) -> Conver
     behavior = _decode_annotation(annotations, BEHAVIOR_ANNOTATION, BEHAVIOR, ignored)
     # An empty annotation leaves behavior unset, unlike `behavior: {}` in v2.
     if behavior:
-        found["behavior"] = behavior
+        result["behavior"] = behavior
         origins["spec", "behavior"] = ("metadata", "annotations", BEHAVIOR_ANNOTATION)
-    return Conversion(found, origins, ignored)
+    return Conversion(result, origins, ignored)
 
 
 def find_origin(origins: dict[Path, Path], path: Path) -> Path:
@@ -105,11 +105,11 @@ def _decode_annotation(annotations: dict[str, str], name: str, kind: Kind, ignor
 
 def _convert_metric(metric: dict[str, Any]) -> dict[str, Any]:
     """Convert a v1 MetricSpec to v2, inferring the target type from the fields that are set."""
-    found: dict[str, Any] = {"type": metric["type"]}
+    result: dict[str, Any] = {"type": metric["type"]}
     for name, convert in _SOURCES.items():
         if name in metric:
-            found[name] = convert(metric[name])
-    return found
+            result[name] = convert(metric[name])
+    return result
 
 
 def _convert_object(source: dict[str, Any]) -> dict[str, Any]:
@@ -164,10 +164,10 @@ _SOURCES: Final = {
 
 
 def _build_identifier(source: dict[str, Any], selector_key: str) -> dict[str, Any]:
-    found: dict[str, Any] = {"name": source["metricName"]}
+    result: dict[str, Any] = {"name": source["metricName"]}
     if selector_key in source:
-        found["selector"] = source[selector_key]
-    return found
+        result["selector"] = source[selector_key]
+    return result
 
 
 def _build_target(target_type: str, **fields: Any) -> dict[str, Any]:

@@ -12,7 +12,7 @@ _DOUBLE: Final = {"type": "Percent", "value": 100, "periodSeconds": _PERIOD_S}
 
 def set_defaults(spec: dict[str, Any]) -> dict[str, Any]:
     """Return a defaulted copy of a decoded v2 spec, like `SetDefaults_HorizontalPodAutoscaler`."""
-    found = {
+    result = {
         "scaleTargetRef": spec["scaleTargetRef"],
         "minReplicas": spec.get("minReplicas", 1),
         "maxReplicas": spec["maxReplicas"],
@@ -23,11 +23,11 @@ def set_defaults(spec: dict[str, Any]) -> dict[str, Any]:
     if behavior is not None:
         up = {"stabilizationWindowSeconds": 0, "selectPolicy": "Max", "policies": [_PODS.copy(), _DOUBLE.copy()]}
         down = {"selectPolicy": "Max", "policies": [_DOUBLE.copy()]}
-        found["behavior"] = {
+        result["behavior"] = {
             "scaleUp": up | behavior.get("scaleUp", {}),
             "scaleDown": down | behavior.get("scaleDown", {}),
         }
-    return found
+    return result
 
 
 def default_metrics() -> list[dict[str, Any]]:

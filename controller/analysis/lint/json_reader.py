@@ -56,36 +56,36 @@ class Reader:
     def value(self) -> Node:
         """Parse the next value, or raise `ParseError`."""
         self._advance()
-        return self._value()
+        return self._parse_value()
 
     def error(self, problem: str) -> ParseError:
         """Build an error for the current line."""
         return ParseError(f"invalid JSON: {problem}", self.line)
 
-    def _value(self) -> Node:
+    def _parse_value(self) -> Node:
         line = self.line
         match self._kind:
             case "text":
-                return Node(self._string(), line)
+                return Node(self._parse_string(), line)
             case "number":
                 number = Number(self._lexeme) if self._raw_numbers else scalars.normalize_number(self._lexeme)
                 return Node(number, line)
             case "word":
                 return Node(_WORDS[self._lexeme], line)
             case "mark" if self._lexeme in "{[":
-                return self._nested(line)
+                return self._parse_nested(line)
             case _:
                 raise self.error(f"expected a value, found {self._lexeme!r}")
 
-    def _nested(self, line: int) -> Node:
+    def _parse_nested(self, line: int) -> Node:
         self._depth += 1
         if self._depth > DEPTH_MAX:
             raise self.error(f"nested more than {DEPTH_MAX} levels deep")
-        node = self._object(line) if self._lexeme == "{" else self._list(line)
+        node = self._parse_object(line) if self._lexeme == "{" else self._parse_list(line)
         self._depth -= 1
         return node
 
-    def _object(self, line: int) -> Node:
+    def _parse_object(self, line: int) -> Node:
         fields: dict[str, Node] = {}
         self._advance()
         while self._lexeme != "}" or self._kind != "mark":
@@ -93,21 +93,21 @@ class Reader:
                 self._expect(",", "a comma or the end of the object")
             if self._kind != "text":
                 raise self.error(f"expected a key in double quotes, found {self._lexeme!r}")
-            key, key_line = self._string(), self.line
+            key, key_line = self._parse_string(), self.line
             self._advance()
             self._expect(":", f'a colon after "{key}"')
             replaced_line = fields[key].line if key in fields else 0
-            fields[key] = Node(self._value().value, key_line, replaced_line)
+            fields[key] = Node(self._parse_value().value, key_line, replaced_line)
             self._advance()
         return Node(fields, line)
 
-    def _list(self, line: int) -> Node:
+    def _parse_list(self, line: int) -> Node:
         items: list[Node] = []
         self._advance()
         while self._lexeme != "]" or self._kind != "mark":
             if items:
                 self._expect(",", "a comma or the end of the list")
-            items.append(self._value())
+            items.append(self._parse_value())
             self._advance()
         return Node(items, line)
 
@@ -116,7 +116,7 @@ class Reader:
             raise self.error(f"expected {expected}, found {self._lexeme!r}")
         self._advance()
 
-    def _string(self) -> str:
+    def _parse_string(self) -> str:
         try:
             decoded = json.loads(self._lexeme)
         except ValueError as error:

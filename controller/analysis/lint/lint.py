@@ -100,7 +100,7 @@ def _admit_document(item: Loaded, gates: Gates) -> Admission | LintResult | None
     if not item.kind:
         problem = describe_missing_string(item.root, "kind", "Deployment", ": this is not a Kubernetes object")
         error = Finding(item.file, item.line, "kind", UNDECODABLE, problem)
-        return LintResult(item.file, item.line, _name(item), (error,))
+        return LintResult(item.file, item.line, _get_name(item), (error,))
     return None
 
 
@@ -127,7 +127,7 @@ def _build_result(admission: Admission, rule_warnings: Sequence[LintWarning]) ->
         for item in rule_warnings
     )
     return LintResult(
-        document.file, document.line, _name(document), errors, warnings, None if errors else admission.stored
+        document.file, document.line, _get_name(document), errors, warnings, None if errors else admission.stored
     )
 
 
@@ -136,9 +136,9 @@ def _build_decode_failure(document: Document, refused: DecodeFailure) -> LintRes
         Finding(document.file, mismatch.line, format_path(mismatch.path), UNDECODABLE, mismatch.message)
         for mismatch in refused.mismatches
     )
-    return LintResult(document.file, document.line, _name(document), errors)
+    return LintResult(document.file, document.line, _get_name(document), errors)
 
 
-def _name(document: Document) -> str:
+def _get_name(document: Document) -> str:
     parts = (get_string(document.root, "metadata", "namespace"), get_string(document.root, "metadata", "name"))
     return "/".join(part for part in parts if part)

@@ -81,23 +81,23 @@ def load(paths: Sequence[str], stdin: BinaryIO, *, recursive: bool = False) -> l
     Raises:
         LoadError: A file is missing, unreadable or too large, or a directory contains no manifests.
     """
-    found: list[Loaded] = []
+    result: list[Loaded] = []
     for path in paths:
         if not path:
             raise LoadError("'': empty file name; use . for the current directory")
         try:
             if path == STDIN:
-                found.extend(parse_documents("stdin", _read_limited("stdin", stdin)))
+                result.extend(parse_documents("stdin", _read_limited("stdin", stdin)))
                 continue
             for file in _list_files(FilePath(path), recursive=recursive):
                 with file.open("rb") as opened:
                     data = _read_limited(str(file), opened)
-                found.extend(parse_documents(str(file), data))
+                result.extend(parse_documents(str(file), data))
         except OSError as error:
             if _URL.match(path):
                 raise LoadError(f"{path}: URLs are not supported; pipe the file to -f - with curl") from error
             raise LoadError(f"{error.filename or path}: {describe_error(error)}") from error
-    return found
+    return result
 
 
 def parse_documents(file: str, data: bytes) -> list[Loaded]:
@@ -105,13 +105,13 @@ def parse_documents(file: str, data: bytes) -> list[Loaded]:
 
     Lists are expanded and empty documents are skipped. Syntax errors are returned as `Undecodable`, never raised.
     """
-    found: list[Loaded] = []
+    result: list[Loaded] = []
     for part in _parse_stream(_decode_bytes(data)):
         if isinstance(part, ParseError):
-            found.append(Undecodable(file, part.line, str(part)))
+            result.append(Undecodable(file, part.line, str(part)))
         elif part.value is not None:
-            found.extend(_expand_list(file, part))
-    return found
+            result.extend(_expand_list(file, part))
+    return result
 
 
 def _decode_bytes(data: bytes) -> str:
@@ -126,7 +126,7 @@ def _list_files(path: FilePath, *, recursive: bool) -> list[FilePath]:
     """Expand a path to manifest files in kubectl's order: depth first, sorted by name."""
     if not path.is_dir():
         return [path]
-    found = []
+    result = []
     skipped_directories = False
     stack = [path]
     while stack:
@@ -137,12 +137,12 @@ def _list_files(path: FilePath, *, recursive: bool) -> list[FilePath]:
             else:
                 skipped_directories = True
         elif entry.suffix in _SUFFIXES:
-            found.append(entry)
-    if not found:
+            result.append(entry)
+    if not result:
         where = "in this directory or its subdirectories" if recursive else "in this directory"
         fix = "; use -R to include subdirectories" if skipped_directories else ""
         raise LoadError(f"{path}: no manifests ({', '.join(f'*{suffix}' for suffix in _SUFFIXES)}) {where}{fix}")
-    return found
+    return result
 
 
 def _is_directory(path: FilePath) -> bool:
@@ -233,7 +233,7 @@ def _split_yaml(text: str, first_line: int) -> Iterator[tuple[str, int]]:
 
 def _expand_list(file: str, node: Node) -> Iterator[Loaded]:
     """Yield the object, or its items if it is a List."""
-    items = _items(node)
+    items = _get_items(node)
     if items is None:
         yield _to_document(file, node)
         return
@@ -242,12 +242,12 @@ def _expand_list(file: str, node: Node) -> Iterator[Loaded]:
         yield Undecodable(file, node.line, problem)
         return
     if items.value is not None and not isinstance(items.value, list):
-        found = f"items: expected a list, found {describe(items)}; start each item with a dash"
-        yield Undecodable(file, items.line, found)
+        result = f"items: expected a list, found {describe(items)}; start each item with a dash"
+        yield Undecodable(file, items.line, result)
         return
     for item in items.value or ():
         named = _inherit_kind(node, item)
-        inner = _items(named)
+        inner = _get_items(named)
         if inner is None or not isinstance(inner.value, list):
             yield _to_document(file, named)
         else:
@@ -261,7 +261,7 @@ def _to_document(file: str, node: Node) -> Loaded:
     return Undecodable(file, node.line, f"expected an object with apiVersion and kind, found {describe(node)}")
 
 
-def _items(node: Node) -> Node | None:
+def _get_items(node: Node) -> Node | None:
     """Return the `items` of a List, or None for any other object."""
     return find(node, ("items",)) if get_string(node, "kind").endswith("List") else None
 

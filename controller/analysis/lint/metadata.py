@@ -40,45 +40,45 @@ def find_duplicate_owners(owners: Sequence[Mapping[str, Any]]) -> dict[int, int]
     Like `dedupOwnerReferences`, this compares all fields, not only the uid.
     """
     first: dict[tuple[tuple[str, Any], ...], int] = {}
-    found = {}
+    errors = {}
     for index, owner in enumerate(owners):
-        same = first.setdefault(tuple(sorted(owner.items())), index)
-        if same != index:
-            found[index] = same
-    return found
+        first_index = first.setdefault(tuple(sorted(owner.items())), index)
+        if first_index != index:
+            errors[index] = first_index
+    return errors
 
 
 def _validate_name(metadata: dict[str, Any]) -> list[FieldError]:
     prefix, name = metadata.get("generateName", ""), metadata.get("name", "")
-    found = _invalid("generateName", names.validate_dns_subdomain(prefix, prefix=True) if prefix else [])
+    errors = _invalid("generateName", names.validate_dns_subdomain(prefix, prefix=True) if prefix else [])
     if not name and prefix:
         # The API server generates the name before validating it.
         name = prefix[:_GENERATED_BASE_MAX] + _GENERATED_SUFFIX
     if not name:
-        found.append(FieldError(("metadata", "name"), REQUIRED, "set a name, such as the name of the scale target"))
-        return found
-    return found + _invalid("name", names.validate_dns_subdomain(name))
+        errors.append(FieldError(("metadata", "name"), REQUIRED, "set a name, such as the name of the scale target"))
+        return errors
+    return errors + _invalid("name", names.validate_dns_subdomain(name))
 
 
 def _validate_labels(labels: dict[str, str]) -> list[FieldError]:
-    found = []
+    errors = []
     for key, value in labels.items():
-        found.extend(_invalid_entry("labels", key, f"key {key!r}", names.validate_qualified_name(key)))
-        found.extend(_invalid_entry("labels", key, f"value {value!r}", names.validate_label_value(value)))
-    return found
+        errors.extend(_invalid_entry("labels", key, f"key {key!r}", names.validate_qualified_name(key)))
+        errors.extend(_invalid_entry("labels", key, f"value {value!r}", names.validate_label_value(value)))
+    return errors
 
 
 def _validate_annotations(annotations: dict[str, str]) -> list[FieldError]:
-    found = []
+    errors = []
     for key in annotations:
         # Keys are validated in lower case. Unlike Python, Go lowers U+0130 to a plain "i".
         messages = names.validate_qualified_name(key.replace("\u0130", "i").lower())
-        found.extend(_invalid_entry("annotations", key, f"key {key!r}", messages))
+        errors.extend(_invalid_entry("annotations", key, f"key {key!r}", messages))
     size = sum(len(key.encode()) + len(value.encode()) for key, value in annotations.items())
     if size > _ANNOTATIONS_BYTES_MAX:
         message = f"annotations total {size} bytes; the limit is {_ANNOTATIONS_BYTES_MAX}"
-        found.append(FieldError(("metadata", "annotations"), TOO_LONG, message))
-    return found
+        errors.append(FieldError(("metadata", "annotations"), TOO_LONG, message))
+    return errors
 
 
 def _validate_owners(owners: list[dict[str, Any]], gates: Gates) -> list[FieldError]:
@@ -108,21 +108,21 @@ def _validate_owners(owners: list[dict[str, Any]], gates: Gates) -> list[FieldEr
 
 def _validate_finalizers(finalizers: list[str]) -> list[FieldError]:
     path: Path = ("metadata", "finalizers")
-    found: list[FieldError] = []
+    errors: list[FieldError] = []
     for index, finalizer in enumerate(finalizers):
-        found.extend(
+        errors.extend(
             FieldError(path, INVALID, f"{finalizer!r} {message}", (*path, index))
             for message in names.validate_qualified_name(finalizer)
         )
         if "/" not in finalizer and finalizer not in _STANDARD_FINALIZERS:
-            found.append(
+            errors.append(
                 FieldError(
                     (*path, index), INVALID, f"{finalizer!r} needs a domain, as in example.com/{finalizer or 'name'}"
                 )
             )
     if _ORPHAN in finalizers and _FOREGROUND in finalizers:
-        found.extend(_invalid("finalizers", [f"{_ORPHAN} and {_FOREGROUND} cannot both be set"]))
-    return found
+        errors.extend(_invalid("finalizers", [f"{_ORPHAN} and {_FOREGROUND} cannot both be set"]))
+    return errors
 
 
 def _invalid(field: str, messages: list[str]) -> list[FieldError]:

@@ -115,7 +115,7 @@ def _resolve_untagged(text: str) -> Resolved:
     if text[0] not in "+-.0123456789" or len(text) > _DIGITS_MAX:
         return text
     if text[0] == ".":
-        return text if _STRAY_UNDERSCORE.search(text) else _float(text.replace("_", ""), text)
+        return text if _STRAY_UNDERSCORE.search(text) else _parse_float(text.replace("_", ""), text)
     digits = text.replace("_", "")
     matched = _INTEGER.fullmatch(digits)
     if matched is not None and matched.lastgroup is not None:
@@ -124,10 +124,10 @@ def _resolve_untagged(text: str) -> Resolved:
         # Go falls back to ParseUint, which does not accept a sign.
         if _INT64_MIN <= number <= (_INT64_MAX if matched["sign"] else _UINT64_MAX):
             return number
-    return _float(digits, text)
+    return _parse_float(digits, text)
 
 
-def _float(digits: str, text: str) -> float | str:
+def _parse_float(digits: str, text: str) -> float | str:
     """Parse a finite float, or return the original string."""
     if _FLOAT.fullmatch(digits) is None:
         return text

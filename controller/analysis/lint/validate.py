@@ -51,7 +51,7 @@ def _validate_replicas(spec: dict[str, Any], path: Path, *, scale_to_zero: bool)
             fix += ", or enable the HPAScaleToZero feature gate (the default since Kubernetes 1.37)"
         yield FieldError((*path, "minReplicas"), INVALID, f"{minimum} is too small; use {fix}")
     if maximum == 0:
-        yield FieldError((*path, "maxReplicas"), REQUIRED, "set the largest number of replicas, 1 or more")
+        yield FieldError((*path, "maxReplicas"), REQUIRED, "set the maximum number of replicas, 1 or more")
     elif maximum < 0:
         yield FieldError((*path, "maxReplicas"), INVALID, f"{maximum} is negative; use 1 or more")
     if maximum < minimum:

@@ -68,15 +68,15 @@ class _Composer:
         next(self._events)
         if isinstance(next(self._events), yaml.StreamEndEvent):
             return None
-        node = self._node(next(self._events))
+        node = self._parse_node(next(self._events))
         # Consume the document end and stream end events, so that trailing content raises an error.
         next(self._events)
         next(self._events)
         return node
 
-    def _node(self, event: Any) -> Node:
+    def _parse_node(self, event: Any) -> Node:
         if isinstance(event, yaml.AliasEvent):
-            return self._alias(event)
+            return self._resolve_alias(event)
         before, deepest = self._values, self._deepest
         self._values += 1
         if event.anchor:
@@ -84,20 +84,20 @@ class _Composer:
             self._deepest = self._depth
         if isinstance(event, yaml.ScalarEvent):
             try:
-                node = Node(scalars.to_json(self._scalar(event)), self._line(event))
+                node = Node(scalars.to_json(self._resolve_scalar(event)), self._line(event))
             except ValueError as error:
                 raise self._error(event, str(error)) from error
         else:
-            node = self._nested(event)
+            node = self._parse_nested(event)
         if event.anchor:
             self._anchors[event.anchor] = node, self._values - before, self._deepest - self._depth
             self._deepest = max(self._deepest, deepest)
         return node
 
-    def _nested(self, event: Any) -> Node:
+    def _parse_nested(self, event: Any) -> Node:
         self._depth += 1
         self._check_depth(event, self._depth)
-        node = self._mapping(event) if isinstance(event, yaml.MappingStartEvent) else self._sequence(event)
+        node = self._parse_mapping(event) if isinstance(event, yaml.MappingStartEvent) else self._parse_sequence(event)
         self._depth -= 1
         return node
 
@@ -106,21 +106,21 @@ class _Composer:
             raise self._error(event, f"nested more than {DEPTH_MAX} levels deep")
         self._deepest = max(self._deepest, depth)
 
-    def _sequence(self, start: Any) -> Node:
+    def _parse_sequence(self, start: Any) -> Node:
         items = []
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
-            items.append(self._node(event))
+            items.append(self._parse_node(event))
         return Node(items, self._line(start))
 
-    def _mapping(self, start: Any) -> Node:
+    def _parse_mapping(self, start: Any) -> Node:
         fields: dict[str, Node] = {}
         key_lines: dict[str, int] = {}
         while not isinstance(event := next(self._events), yaml.MappingEndEvent):
             if self._is_merge(event):
                 fields.update(self._merge(next(self._events)))
                 continue
-            key, line = self._key(event), self._line(event)
-            fields[key] = Node(self._node(next(self._events)).value, line, key_lines.get(key, 0))
+            key, line = self._parse_key(event), self._line(event)
+            fields[key] = Node(self._parse_node(next(self._events)).value, line, key_lines.get(key, 0))
             key_lines[key] = line
         return Node(fields, self._line(start))
 
@@ -130,7 +130,7 @@ class _Composer:
         return event.tag == scalars.MERGE_TAG or (event.tag is None and event.implicit[0])
 
     def _merge(self, event: Any) -> dict[str, Node]:
-        node = self._node(event)
+        node = self._parse_node(event)
         nodes = node.value if isinstance(node.value, list) else [node]
         merged: dict[str, Node] = {}
         for part in reversed(nodes):
@@ -139,26 +139,26 @@ class _Composer:
             merged.update(part.value)
         return merged
 
-    def _key(self, event: Any) -> str:
+    def _parse_key(self, event: Any) -> str:
         if isinstance(event, yaml.AliasEvent):
-            node = self._alias(event)
+            node = self._resolve_alias(event)
             if isinstance(node.value, str):
                 return node.value
             raise self._error(event, "a key must be a string")
         if not isinstance(event, yaml.ScalarEvent):
             raise self._error(event, "a key must be a string, not a list or object; check for missing quotes")
         try:
-            value = self._scalar(event)
+            value = self._resolve_scalar(event)
             if event.anchor:
                 self._anchors[event.anchor] = Node(scalars.to_json(value), self._line(event)), 1, 0
             return scalars.format_key(value)
         except ValueError as error:
             raise self._error(event, str(error)) from error
 
-    def _scalar(self, event: Any) -> scalars.Resolved:
+    def _resolve_scalar(self, event: Any) -> scalars.Resolved:
         return scalars.resolve(event.value, event.tag, plain=event.implicit[0])
 
-    def _alias(self, event: Any) -> Node:
+    def _resolve_alias(self, event: Any) -> Node:
         if event.anchor not in self._anchors:
             raise self._error(event, f"alias *{event.anchor} has no preceding anchor &{event.anchor}")
         anchored = self._anchors[event.anchor]

@@ -40,9 +40,13 @@ class Wave(msgspec.Struct, frozen=True, gc=False):
 
     def mean(self, begin_ns: int, end_ns: int) -> float:
         """Return the mean load over a non-empty interval."""
-        turns = 2 * math.pi / self.period_ns
-        waved = (math.sin(turns * end_ns) - math.sin(turns * begin_ns)) / turns / (end_ns - begin_ns)
-        return self.low + (self.high - self.low) * (1 - waved) / 2
+        angular_frequency = 2 * math.pi / self.period_ns
+        mean_cosine = (
+            (math.sin(angular_frequency * end_ns) - math.sin(angular_frequency * begin_ns))
+            / angular_frequency
+            / (end_ns - begin_ns)
+        )
+        return self.low + (self.high - self.low) * (1 - mean_cosine) / 2
 
     @property
     def end_ns(self) -> int:

@@ -122,11 +122,11 @@ class Meter:
         match metric:
             case ResourceMetric() | ContainerResourceMetric():
                 containers = self._containers if isinstance(metric, ResourceMetric) else (metric.container,)
-                whole = _resource_milli(metric.name, metric.target, len(containers))
+                target_milli = _resource_milli(metric.name, metric.target, len(containers))
                 shares = _shares(workload, t_ns, served, starting)
                 return ResourceReading(
                     tuple(
-                        PodUsage(pod, at_ns, window_ns, _split_usage(containers, metric.name, whole * used))
+                        PodUsage(pod, at_ns, window_ns, _split_usage(containers, metric.name, target_milli * used))
                         for pod, used in shares
                     )
                 )

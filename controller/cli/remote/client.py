@@ -138,7 +138,7 @@ async def find_leader(connection: Connection, client: RestClient, location: Cont
     return ControllerClient(f"the controller in {port}", None, connection, port)
 
 
-def _wrap_api_error(config: RestConfig, error: ApiError, remedy: str = "") -> UnreachableError | ConfigurationError:
+def _wrap_api_error(config: RestConfig, error: ApiError, hint: str = "") -> UnreachableError | ConfigurationError:
     if is_configuration_error(error):
         return ConfigurationError(str(error))
-    return UnreachableError(f"API server {config.server} ({config.source}): {error}{remedy}")
+    return UnreachableError(f"API server {config.server} ({config.source}): {error}{hint}")

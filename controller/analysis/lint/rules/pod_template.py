@@ -55,36 +55,36 @@ def parse_pod_template(document: Document) -> PodTemplate | None:
     pod = find(document.root, TEMPLATE)
     if pod is None:
         return None
-    regular = tuple(_containers(pod, "containers"))
-    initial = tuple(_containers(pod, "initContainers"))
-    sidecars = tuple(container for container, restarts in initial if restarts)
+    regular = tuple(_parse_containers(pod, "containers"))
+    init_containers = tuple(_parse_containers(pod, "initContainers"))
+    sidecars = tuple(container for container, restarts in init_containers if restarts)
     if not regular:
         return None
-    requests, _ = _resources(pod)
+    requests, _ = _parse_resources(pod)
     return PodTemplate(
         running=(*(container for container, _ in regular), *sidecars),
-        all_containers=tuple(container for container, _ in (*regular, *initial)),
+        all_containers=tuple(container for container, _ in (*regular, *init_containers)),
         pod_requests_nano=requests,
-        overhead_nano=_amounts(pod, "overhead"),
+        overhead_nano=_parse_amounts(pod, "overhead"),
     )
 
 
-def _containers(pod: Node, key: str) -> Iterator[tuple[Container, bool]]:
+def _parse_containers(pod: Node, key: str) -> Iterator[tuple[Container, bool]]:
     """Yield each container and whether it has `restartPolicy: Always`, which marks a sidecar."""
     listed = find(pod, (key,))
     for index, node in enumerate(listed.value if listed is not None and isinstance(listed.value, list) else ()):
-        requests, limits = _resources(node)
+        requests, limits = _parse_resources(node)
         path: Path = (*TEMPLATE, key, index)
         container = Container(get_string(node, "name"), path, node.line, requests, limits)
         yield container, get_string(node, "restartPolicy") == "Always"
 
 
-def _resources(node: Node) -> tuple[dict[str, int], dict[str, int]]:
-    limits = _amounts(node, "resources", "limits")
-    return limits | _amounts(node, "resources", "requests"), limits
+def _parse_resources(node: Node) -> tuple[dict[str, int], dict[str, int]]:
+    limits = _parse_amounts(node, "resources", "limits")
+    return limits | _parse_amounts(node, "resources", "requests"), limits
 
 
-def _amounts(node: Node, *path: str) -> dict[str, int]:
+def _parse_amounts(node: Node, *path: str) -> dict[str, int]:
     """Parse a ResourceList to nano-units, skipping invalid quantities."""
     found = find(node, path)
     amounts: dict[str, int] = {}

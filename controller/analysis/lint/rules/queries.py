@@ -25,7 +25,7 @@ def check_queries(metadata: dict[str, Any], spec: dict[str, Any]) -> Iterator[Li
             f"with --allow-query-annotations, all Pods, Object and External metrics will fail: {queries.problem}",
         )
         return
-    with_selector = {name: bool(selector) for name, selector in _metrics(spec)}
+    with_selector = {name: bool(selector) for name, selector in _list_metrics(spec)}
     for name, query in queries.by_metric.items():
         try:
             restrict_to_namespace(query, metadata.get("namespace") or "default")
@@ -46,7 +46,7 @@ def check_queries(metadata: dict[str, Any], spec: dict[str, Any]) -> Iterator[Li
             )
 
 
-def _metrics(spec: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any] | None]]:
+def _list_metrics(spec: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any] | None]]:
     for metric in spec.get("metrics", ()):
         for source in _SOURCES:
             identifier = metric.get(source, {}).get("metric", {})

@@ -59,8 +59,8 @@ def check_conflicts(admissions: Sequence[Admission]) -> list[list[LintWarning]]:
     return found
 
 
-def _same_kind(one: Admission, other: Admission) -> bool:
-    kinds = [admission.stored["spec"]["scaleTargetRef"]["kind"] for admission in (one, other)]
+def _same_kind(first: Admission, other: Admission) -> bool:
+    kinds = [admission.stored["spec"]["scaleTargetRef"]["kind"] for admission in (first, other)]
     return names.matches_kind(*kinds) or names.matches_kind(*reversed(kinds))
 
 
@@ -78,9 +78,9 @@ def index_workloads(documents: Iterable[Document]) -> Workloads:
     return found
 
 
-def check_workload(admission: Admission, known: Workloads, gates: Gates) -> Iterator[LintWarning]:
+def check_workload(admission: Admission, available: Workloads, gates: Gates) -> Iterator[LintWarning]:
     """Yield warnings about the HPA's scale target, if its manifest is part of the input."""
-    workload = _find_target(admission, known)
+    workload = _find_target(admission, available)
     if workload is None:
         return
     replicas = find(workload.root, _REPLICAS)
@@ -89,7 +89,7 @@ def check_workload(admission: Admission, known: Workloads, gates: Gates) -> Iter
             "replicas-set",
             _REPLICAS,
             f"every apply resets {_format_workload(workload)} to {replicas.value.text} replicas, overriding "
-            f"HPA {_name(admission)}; remove spec.replicas",
+            f"HPA {_get_name(admission)}; remove spec.replicas",
             workload.file,
             replicas.line,
         )
@@ -134,11 +134,11 @@ def _check_metric(context: _MetricContext) -> Iterator[LintWarning]:
     pods = context.pods
     containers = [container for container in pods.running if context.container in ("", container.name)]
     if not containers:
-        known = ", ".join(container.name for container in pods.running)
+        available = ", ".join(container.name for container in pods.running)
         yield LintWarning(
             "container-missing",
             (*context.path, "container"),
-            f"{_format_workload(context.workload)} has no container {context.container} (found: {known}), so "
+            f"{_format_workload(context.workload)} has no container {context.container} (found: {available}), so "
             "this metric will fail unless the container is injected; correct the name",
         )
         return
@@ -163,7 +163,7 @@ def _warn_missing_request(context: _MetricContext, container: Container, subject
     return LintWarning(
         "request-missing",
         (*container.path, "resources", "requests"),
-        f"{subject} has no {context.resource} request, so HPA {_name(context.admission)} "
+        f"{subject} has no {context.resource} request, so HPA {_get_name(context.admission)} "
         "cannot compute utilization; add a request unless a LimitRange sets a default",
         context.workload.file,
         container.line,
@@ -204,14 +204,14 @@ def _tolerance_up(admission: Admission, gates: Gates) -> float:
     return _DEFAULT_TOLERANCE
 
 
-def _find_target(admission: Admission, known: Workloads) -> Document | None:
+def _find_target(admission: Admission, available: Workloads) -> Document | None:
     """Find the target's manifest in the HPA's namespace. An omitted namespace matches if it is unambiguous."""
     reference = admission.stored["spec"]["scaleTargetRef"]
     group = reference.get("apiVersion", "").rpartition("/")[0]
     namespace = admission.stored["metadata"].get("namespace", "")
     candidates = [
         document
-        for document in known.get((group, reference["kind"].lower(), reference["name"]), [])
+        for document in available.get((group, reference["kind"].lower(), reference["name"]), [])
         if names.matches_kind(reference["kind"], document.kind)
     ]
     namespaces = [get_string(document.root, "metadata", "namespace") for document in candidates]
@@ -226,7 +226,7 @@ def _format_workload(workload: Document) -> str:
     return f"{workload.kind} {get_string(workload.root, 'metadata', 'name')}"
 
 
-def _name(admission: Admission) -> str:
+def _get_name(admission: Admission) -> str:
     return str(admission.stored["metadata"].get("name", ""))
 
 

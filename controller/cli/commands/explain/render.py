@@ -29,7 +29,7 @@ def render_explanation(response: ExplainResponse, width: int) -> Iterator[Text]:
     if response.partial:
         yield from _wrap(f"partial: {response.partial}", width, style="yellow")
     for sync in response.syncs[:-1]:
-        yield from _wrap(f"{_time(sync)}  {_summary(sync)}", width, indent=len(_time(sync)) + 2)
+        yield from _wrap(f"{_format_time(sync)}  {_format_summary(sync)}", width, indent=len(_format_time(sync)) + 2)
     if len(response.syncs) > 1:
         yield Text("")
     yield from _render_sync(response, response.syncs[-1], width)
@@ -38,7 +38,7 @@ def render_explanation(response: ExplainResponse, width: int) -> Iterator[Text]:
 def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Iterator[Text]:
     yield Text.assemble((response.hpa, "bold"), f"  {sync.time}")
     explained = sync.explained
-    yield from _wrap(_summary(sync), width, style=_color(sync))
+    yield from _wrap(_format_summary(sync), width, style=_choose_color(sync))
     if explained is None:
         return
     if explained.not_written:
@@ -104,8 +104,8 @@ def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
             if not metric.error:
                 yield f"{metric.name}: samples have no timestamp{_format_origin(metric)}"
             continue
-        youngest, oldest = metric.ages_s
-        age = f"{youngest:g} s" if youngest == oldest else f"{youngest:g} to {oldest:g} s"
+        newest, oldest = metric.ages_s
+        age = f"{newest:g} s" if newest == oldest else f"{newest:g} to {oldest:g} s"
         yield f"{metric.name}: samples were {age} old{_format_origin(metric)}"
 
 
@@ -146,18 +146,18 @@ def _wrap(text: str, width: int, *, indent: int = 2, style: str = "") -> Iterato
         yield Text(part, style=style)
 
 
-def _summary(sync: SyncReport) -> str:
+def _format_summary(sync: SyncReport) -> str:
     if sync.explained is not None:
         return sync.explained.summary
     change = f"{sync.replicas}" if sync.scaled_to is None else f"{sync.replicas} → {sync.scaled_to}"
     return f"{change}: {sync.why}"
 
 
-def _color(sync: SyncReport) -> str:
+def _choose_color(sync: SyncReport) -> str:
     if sync.desired is None:
         return "red"
     return "green" if sync.scaled_to is not None else ""
 
 
-def _time(sync: SyncReport) -> str:
+def _format_time(sync: SyncReport) -> str:
     return sync.time[11:19] + "Z"

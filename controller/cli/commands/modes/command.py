@@ -39,10 +39,10 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Show or change the modes."""
     mode = _COMMANDS.get(args.command)
-    everywhere = getattr(args, "all", False)
-    if args.namespaces and everywhere:
+    all_namespaces = getattr(args, "all", False)
+    if args.namespaces and all_namespaces:
         return print_error(f"{args.command}: specify namespaces or --all, not both", EXIT_USAGE)
-    if mode in ("write", "shadow") and not args.namespaces and not everywhere:
+    if mode in ("write", "shadow") and not args.namespaces and not all_namespaces:
         return print_error(f"{args.command}: specify namespaces or --all", EXIT_USAGE)
     for namespace in args.namespaces:
         if not is_namespace(namespace):

@@ -54,11 +54,11 @@ async def set_mode(location: ControllerLocation, name: str, mode: Mode, namespac
     """
     async with connect_cluster(location, AlwaysLeading()) as (_, client):
         namespace = await _find_namespace(client, location)
-        before = _data(await _get(client, namespace, name))
-        data: dict[str, str | None] = {f"{MODE_KEY}.{chosen}": mode for chosen in namespaces}
+        before = _decode_data(await _get(client, namespace, name))
+        data: dict[str, str | None] = {f"{MODE_KEY}.{target}": mode for target in namespaces}
         if not namespaces:
-            own = [key for key in before if key.startswith(f"{MODE_KEY}.")]
-            data = {MODE_KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(own))
+            override_keys = [key for key in before if key.startswith(f"{MODE_KEY}.")]
+            data = {MODE_KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(override_keys))
         body = msgspec.json.encode({"data": data})
         response = await client.call(
             lambda api: api.core_v1.patch_namespaced_config_map(
@@ -106,10 +106,10 @@ async def _check_namespaces(client: RestClient, namespaces: tuple[str, ...]) -> 
 
 
 def _decode_modes(body: bytes) -> Modes:
-    return parse_modes(_data(body))
+    return parse_modes(_decode_data(body))
 
 
-def _data(body: bytes) -> Mapping[str, str]:
+def _decode_data(body: bytes) -> Mapping[str, str]:
     return decode_response(body, ConfigMap, RESPONSE).data or {}
 
 

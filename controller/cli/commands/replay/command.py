@@ -106,7 +106,7 @@ def _replay(
                 item.resolve(source, args.name, "choose it with --name NAMESPACE/NAME") for item in requests
             )
             frames = _FrameFilter(source, args.name, _variants_to_run(args.output, variants, report), report)
-            for line in _lines(args.output, source, frames, variants, args.name or source.hpa):
+            for line in _format_output(args.output, source, frames, variants, args.name or source.hpa):
                 print_lines(line)
             shown += frames.count
             seen |= frames.seen
@@ -153,7 +153,7 @@ def _variants_to_run(output: str, variants: tuple[Variant, ...], report: Report 
     return variants if output == "json" and report is None else (AS_RECORDED, *variants)
 
 
-def _lines(
+def _format_output(
     output: str, source: ReplaySource, frames: _FrameFilter, variants: tuple[Variant, ...], hpa: str
 ) -> Iterator[str]:
     """Format the frames. `hpa` is empty if they may belong to several HPAs."""

@@ -34,7 +34,7 @@ def json_lines(
 
 def timeline_lines(source: ReplaySource, frames: Iterator[Frame], hpa: str, *, bars: bool) -> Iterator[str]:
     """Yield a heading and one line per sync. Lines include the HPA's key if `hpa` is empty."""
-    yield _heading(source, hpa)
+    yield _format_heading(source, hpa)
     for frame in frames:
         [sync] = frame.syncs
         scaled_to = None if sync.outcome is None else sync.outcome.scaled_to
@@ -46,7 +46,7 @@ def comparison_lines(
 ) -> Iterator[str]:
     """Yield the syncs in which a variant differs from the recording, then a summary of each variant."""
     named = not hpa
-    yield _heading(source, hpa)
+    yield _format_heading(source, hpa)
     yield CAVEAT
     for letter, variant in _assign_letters(variants):
         yield f"  {letter}: {variant.label}"
@@ -61,16 +61,16 @@ def comparison_lines(
     failed: RecordingError | None = None
     try:
         for frame in frames:
-            found = compare_variants(frame)
+            row = compare_variants(frame)
             for stats, sync in zip(all_stats, frame.syncs[1:], strict=True):
-                stats.add(found, sync.decision)
-            if not found.differs:
+                stats.add(row, sync.decision)
+            if not row.differs:
                 skipped += 1
                 continue
             if skipped:
                 yield _format_skipped(skipped)
             skipped = 0
-            yield from _row_lines(found, named=named)
+            yield from _row_lines(row, named=named)
     except RecordingError as error:
         failed = error
     if skipped:
@@ -87,18 +87,18 @@ def summary_lines(label: str, stats: VariantStats, *, named: bool) -> Iterator[s
     if first is None or decision is None:
         yield f"{label}: {stats.describe_agreement()}"
     else:
-        of = f" of {first.hpa}" if named else ""
+        subject = f" of {first.hpa}" if named else ""
         yield (
             f"{label}: differs in {stats.differing} of {stats.syncs} syncs, "
-            f"first at {timeline.format_time(first.t)}{of}: "
-            f"{_count(decision.desired)} instead of {_count(first.desired)} ({decision.reason}); "
+            f"first at {timeline.format_time(first.t)}{subject}: "
+            f"{_format_count(decision.desired)} instead of {_format_count(first.desired)} ({decision.reason}); "
             f"{stats.describe_range()}"
         )
     if stats.missing_metrics:
         yield f"   partial: {stats.missing_metrics} of these syncs need a metric that was not recorded"
 
 
-def _heading(source: ReplaySource, hpa: str) -> str:
+def _format_heading(source: ReplaySource, hpa: str) -> str:
     return printable(f"{source.name}: {', '.join(filter(None, (hpa, source.about)))}", _HEADING_MAX)
 
 
@@ -106,23 +106,23 @@ def _assign_letters(variants: Sequence[Variant]) -> list[tuple[str, Variant]]:
     return list(zip(LETTERS, variants, strict=False))
 
 
-def _row_lines(found: Row, *, named: bool) -> Iterator[str]:
-    hpa = f"{found.hpa:<24} " if named else ""
+def _row_lines(row: Row, *, named: bool) -> Iterator[str]:
+    hpa = f"{row.hpa:<24} " if named else ""
     cells = []
-    for decision in found.variants:
-        by = f" ({decision.delta:+d})" if decision.delta else ""
-        cells.append(f"  {_count(decision.desired) + by:<10}")
-    start = f"{timeline.format_time(found.t):>9}  {hpa}{_count(found.replicas):>8}  {_count(found.desired):>8}"
-    if len(found.variants) == 1:
-        yield f"{start}{cells[0]}  {found.variants[0].reason}"
+    for decision in row.variants:
+        delta = f" ({decision.delta:+d})" if decision.delta else ""
+        cells.append(f"  {_format_count(decision.desired) + delta:<10}")
+    start = f"{timeline.format_time(row.t):>9}  {hpa}{_format_count(row.replicas):>8}  {_format_count(row.desired):>8}"
+    if len(row.variants) == 1:
+        yield f"{start}{cells[0]}  {row.variants[0].reason}"
         return
     yield f"{start}{''.join(cells)}".rstrip()
-    for letter, decision in zip(LETTERS, found.variants, strict=False):
+    for letter, decision in zip(LETTERS, row.variants, strict=False):
         if decision.differs:
             yield f"{'':>9}  {letter}: {decision.reason}"
 
 
-def _count(replicas: int | None) -> str:
+def _format_count(replicas: int | None) -> str:
     return "?" if replicas is None else str(replicas)
 
 

@@ -143,17 +143,17 @@ def _add_pod_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def _parse_multiple(text: str) -> float:
-    times = non_negative_number(text)
-    if times > VALUE_MAX:
+    multiple = non_negative_number(text)
+    if multiple > VALUE_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is more than {VALUE_MAX:,}")
-    return times
+    return multiple
 
 
 def _parse_capacity(text: str) -> float:
-    times = _parse_multiple(text)
-    if times == 0:
+    multiple = _parse_multiple(text)
+    if multiple == 0:
         raise argparse.ArgumentTypeError(f"{text!r} must be greater than 0")
-    return times
+    return multiple
 
 
 def _parse_replicas(text: str) -> int:
@@ -177,14 +177,14 @@ def run(args: argparse.Namespace) -> int:
     syncs = runner.syncs(length_ns, period_ns)
     key = configs[0].autoscaler.key
     description = format_heading(key, loads, model, length_ns, period_ns)
-    for line in _lines(args.output, description, labels, syncs, runner.builders, key):
+    for line in _format_output(args.output, description, labels, syncs, runner.builders, key):
         print_lines(line)
     if runner.report is None:
         return EXIT_OK
     return write_report(args.report, runner.report.render(f"Simulation of {key}", description, runner.builders))
 
 
-def _lines(
+def _format_output(
     output: str, description: str, labels: Sequence[str], syncs: Syncs, builders: Sequence[SummaryBuilder], key: str
 ) -> Iterator[str]:
     """Yield the output. The summary builders are complete only after `syncs` has been consumed."""

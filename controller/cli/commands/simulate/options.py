@@ -67,14 +67,14 @@ def build_configurations(
     manifest = Manifest(file, _GATES)
     settings = override_settings(Settings(gates=resolve_gates(version)), assignments)
     key = _select_hpa(manifest, name)
-    configs = [Configuration(_label(assignments) or BASELINE, _build_autoscaler(key, manifest, settings))]
+    configs = [Configuration(_build_label(assignments) or BASELINE, _build_autoscaler(key, manifest, settings))]
     for text, parts in zip(variants, requested, strict=True):
         changes, files = split_variant(parts)
         if len(files) > 1 or "" in files:
             raise VariantError(f"{text!r}: expected exactly one manifest, as in hpa=FILE")
         changed = override_settings(settings, changes)
         other = Manifest(files[0], _GATES) if files else manifest
-        label = _label([*assignments, *parts])
+        label = _build_label([*assignments, *parts])
         if any(config.label == label for config in configs):
             raise UsageError(f"--variant {text}: specified twice")
         configs.append(Configuration(label, _build_autoscaler(key, other, changed)))
@@ -92,8 +92,8 @@ def build_model(args: argparse.Namespace, configs: Sequence[Configuration]) -> t
     names = {load_key(metric) for config in configs for metric in config.autoscaler.metrics}
     texts: dict[str, str] = {}
     for text in args.loads:
-        name, named, curve = text.partition("=")
-        if not named or text.startswith("@"):
+        name, separator, curve = text.partition("=")
+        if not separator or text.startswith("@"):
             name, curve = "", text
         elif not name:
             raise UsageError(f"--load {text}: expected a metric name before =")
@@ -123,8 +123,8 @@ def duration_ns(args: argparse.Namespace, model: WorkloadModel) -> int:
     length_ns: int = model.end_ns if args.duration is None else args.duration
     step_ns = min(args.horizontal_pod_autoscaler_sync_period, model.resolution_ns, TICK_NS)
     if length_ns > step_ns * STEPS_MAX:
-        most = format_duration(step_ns * STEPS_MAX)
-        raise UsageError(f"{format_duration(length_ns)} is too long to simulate; use a --duration of at most {most}")
+        maximum = format_duration(step_ns * STEPS_MAX)
+        raise UsageError(f"{format_duration(length_ns)} is too long to simulate; use a --duration of at most {maximum}")
     return length_ns
 
 
@@ -136,11 +136,11 @@ def initial_replicas(requested: int | None, autoscaler: Autoscaler, model: Workl
     return min(max(math.ceil(model.demand(0)), autoscaler.replicas_min, 1), autoscaler.spec.replicas_max)
 
 
-def _label(parts: Sequence[str]) -> str:
+def _build_label(parts: Sequence[str]) -> str:
     """Join the assignments, keeping the last value of each name."""
-    held = {part.partition("=")[0]: part for part in parts}
+    by_name = {part.partition("=")[0]: part for part in parts}
     # File names may not be valid Unicode.
-    return ", ".join(held.values()).encode("utf-8", "backslashreplace").decode()
+    return ", ".join(by_name.values()).encode("utf-8", "backslashreplace").decode()
 
 
 def _select_hpa(manifest: Manifest, name: str) -> str:
@@ -171,8 +171,8 @@ def _build_autoscaler(key: str, manifest: Manifest, settings: Settings) -> Autos
 
 def _default_load(autoscaler: Autoscaler) -> str:
     """Return a wave that covers most of the HPA's replica range."""
-    least = max(autoscaler.replicas_min, 1)
-    return f"{least}~{max(float(least), _DEFAULT_PEAK * autoscaler.spec.replicas_max):g}/30m"
+    minimum = max(autoscaler.replicas_min, 1)
+    return f"{minimum}~{max(float(minimum), _DEFAULT_PEAK * autoscaler.spec.replicas_max):g}/30m"
 
 
 def _load_curve(name: str, text: str) -> Curve:

@@ -48,14 +48,14 @@ class Report:
         body = (
             f"<p>{html.escape(description)}</p>",
             '<div class="chart" id="simulation"></div>',
-            *self._table(builders),
+            *self._render_table(builders),
         )
-        return render_page(title, "\n".join(body), {"simulation": self._figure()})
+        return render_page(title, "\n".join(body), {"simulation": self._build_figure()})
 
-    def _table(self, builders: Sequence[SummaryBuilder]) -> Iterator[str]:
+    def _render_table(self, builders: Sequence[SummaryBuilder]) -> Iterator[str]:
         yield (
             "<table><tr><th></th>"
-            + "".join(f'<th class="n">{head.lower()}</th>' for head in HEADERS)
+            + "".join(f'<th class="n">{header.lower()}</th>' for header in HEADERS)
             + "<th></th></tr>"
         )
         for letter, label, builder in zip(LETTERS, self._labels, builders, strict=False):
@@ -63,13 +63,13 @@ class Report:
             yield f"<tr><td>{letter}</td>{numbers}<td>{html.escape(label)}</td></tr>"
         yield "</table>"
 
-    def _figure(self) -> dict[str, Any]:
+    def _build_figure(self) -> dict[str, Any]:
         lines = [trace("load (pods needed)", self._times_s, self._loads, {"color": "#aaaaaa", "width": 4})]
         for index, (letter, series) in enumerate(zip(LETTERS, self._series, strict=False)):
-            lines.extend(self._lines(letter, series, COLORS[index % len(COLORS)]))
+            lines.extend(self._build_traces(letter, series, COLORS[index % len(COLORS)]))
         return {"data": lines, "layout": layout("seconds since the start", "replicas", "usage / target")}
 
-    def _lines(self, letter: str, series: _Series, color: str) -> Iterator[dict[str, Any]]:
+    def _build_traces(self, letter: str, series: _Series, color: str) -> Iterator[dict[str, Any]]:
         """Yield the traces of one variant, which share a legend entry."""
         group = {"legendgroup": letter}
         hidden = {**group, "showlegend": False}

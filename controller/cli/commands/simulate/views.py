@@ -43,26 +43,26 @@ def json_lines(key: str, labels: Sequence[str], syncs: Syncs, builders: Sequence
                 "why": timeline.format_reasons(step.decision),
                 "outcome": build_outcome(step.conclusion),
             }
-            yield _json(body, label, labels)
+            yield _encode(body, label, labels)
     for label, builder in zip(labels, builders, strict=True):
-        yield _json({"simulation": key, "summary": builder.summary()}, label, labels)
+        yield _encode({"simulation": key, "summary": builder.summary()}, label, labels)
 
 
 def timeline_lines(syncs: Syncs) -> Iterator[str]:
     """Yield a line for each sync that rescales or is limited differently from the previous sync."""
     yield f"{'TIME':>9}  {'LOAD':>6}  {'READY':>5}  {'OF TARGET':>9}  {'REPLICAS':<12}  REASON"
-    known: tuple[object, ...] | None = None
+    previous: tuple[object, ...] | None = None
     skipped = 0
     for [step] in syncs:
-        found = _kind(step.decision)
-        if step.conclusion.scaled_to is None and found == known:
+        current = _constraint_key(step.decision)
+        if step.conclusion.scaled_to is None and current == previous:
             skipped += 1
             continue
         if skipped:
             yield _format_skipped(skipped)
-        skipped, known = 0, found
+        skipped, previous = 0, current
         yield (
-            f"{_start(step)}  {step.ready:>5}  {_format_ratio(step.decision):>9}  "
+            f"{_format_time_and_load(step)}  {step.ready:>5}  {_format_ratio(step.decision):>9}  "
             f"{timeline.format_change(step.conclusion.scaled_to, step.decision):<12}  "
             f"{timeline.format_reasons(step.decision)}"
         )
@@ -84,7 +84,7 @@ def comparison_lines(labels: Sequence[str], syncs: Syncs) -> Iterator[str]:
             yield _format_skipped(skipped)
         skipped = 0
         cells = (f"  {timeline.format_change(step.conclusion.scaled_to, step.decision):<9}" for step in steps)
-        yield f"{_start(steps[0])}{''.join(cells)}".rstrip()
+        yield f"{_format_time_and_load(steps[0])}{''.join(cells)}".rstrip()
     if skipped:
         yield _format_skipped(skipped)
 
@@ -93,7 +93,7 @@ def summary_lines(builders: Sequence[SummaryBuilder]) -> Iterator[str]:
     """Summarize a single variant in sentences, or several variants in a table."""
     summaries = [builder.summary() for builder in builders]
     if len(summaries) == 1:
-        yield from _sentences(summaries[0])
+        yield from _describe_summary(summaries[0])
         return
     rows = [("", *HEADERS), *((f"{letter}:", *cells(item)) for letter, item in zip(LETTERS, summaries, strict=False))]
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
@@ -113,33 +113,33 @@ def cells(summary: Summary) -> tuple[str, ...]:
         str(summary.scale_ups),
         str(summary.scale_downs),
         str(summary.reversals),
-        _length(summary.short_s),
+        _format_seconds(summary.short_s),
         "none ready" if summary.worst is None else f"{summary.worst:.0%}",
         f"{summary.lost:.1%}",
     )
 
 
-def _sentences(summary: Summary) -> Iterator[str]:
+def _describe_summary(summary: Summary) -> Iterator[str]:
     yield (
         f"{summary.replicas_least} to {summary.replicas_most} replicas, {summary.replicas_mean:.1f} on average, "
-        f"{summary.pod_hours:.1f} pod-hours; scaled up {_times(summary.scale_ups)} and down "
-        f"{_times(summary.scale_downs)}, with {summary.reversals} {plural('reversal', summary.reversals)}"
+        f"{summary.pod_hours:.1f} pod-hours; scaled up {_format_times(summary.scale_ups)} and down "
+        f"{_format_times(summary.scale_downs)}, with {summary.reversals} {plural('reversal', summary.reversals)}"
     )
     worst = "no pod was ready" if summary.worst is None else f"pods ran at {summary.worst:.0%} of the target"
     yield (
-        f"overloaded for {_length(summary.short_s)} of {_length(summary.duration_s)}; at the peak, {worst}; "
+        f"overloaded for {_format_seconds(summary.short_s)} of {_format_seconds(summary.duration_s)}; at the peak, {worst}; "
         f"{summary.lost:.1%} of the load was not served"
     )
 
 
-def _kind(decision: Decision) -> tuple[object, ...]:
+def _constraint_key(decision: Decision) -> tuple[object, ...]:
     """Return a key that is equal for decisions with the same code path and constraints."""
     stabilization, limit = decision.stabilization, decision.limit
-    held = stabilization is not None and stabilization.stabilized != stabilization.desired
-    return decision.path, held, None if limit is None else limit.reason
+    is_stabilized = stabilization is not None and stabilization.stabilized != stabilization.desired
+    return decision.path, is_stabilized, None if limit is None else limit.reason
 
 
-def _start(step: Step) -> str:
+def _format_time_and_load(step: Step) -> str:
     return f"{format_duration(step.t_ns):>9}  {step.load:>6.1f}"
 
 
@@ -152,15 +152,15 @@ def _format_skipped(count: int) -> str:
     return f"{'':>9}  … {count} {plural('sync', count)} without a change"
 
 
-def _times(count: int) -> str:
+def _format_times(count: int) -> str:
     return f"{count} {plural('time', count)}"
 
 
-def _length(time_s: float) -> str:
+def _format_seconds(time_s: float) -> str:
     return format_duration(round(time_s * NANOSECONDS))
 
 
-def _json(body: dict[str, object], label: str, labels: Sequence[str]) -> str:
+def _encode(body: dict[str, object], label: str, labels: Sequence[str]) -> str:
     if len(labels) > 1:
         body["variant"] = label
     return msgspec.json.encode(body).decode()

@@ -34,21 +34,21 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     scope.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
     parser.add_argument(
-        "-l", "--selector", type=_selector, default="", metavar="SELECTOR", help="label selector, such as app=web"
+        "-l", "--selector", type=_parse_selector, default="", metavar="SELECTOR", help="label selector, such as app=web"
     )
     parser.add_argument(
         "--sort",
         choices=SORTS,
         default="name",
-        help="sort order (default name); ratio (value/target), replicas, change, data (sample age) and lag put the "
-        "highest first, scaled the most recent, and limit the limited HPAs",
+        help="sort key (default name): ratio is value/target, change is the size of the rescale, "
+        "scaled is the last scale time, and data is the sample age",
     )
     parser.add_argument("-w", "--watch", action="store_true", help="refresh the list continuously")
     add_output_flag(parser)
     add_connection_flags(parser)
 
 
-def _selector(text: str) -> str:
+def _parse_selector(text: str) -> str:
     try:
         selectors.parse(text)
     except selectors.SelectorError as error:
@@ -63,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
 
 async def _top(args: argparse.Namespace) -> None:
     namespace, latest, errors = "", TopResponse(()), WatchErrorReporter()
-    screen = args.watch and args.output == "text" and sys.stdout.isatty()
+    is_full_screen = args.watch and args.output == "text" and sys.stdout.isatty()
 
     async def fetch(controller: ControllerClient) -> tuple[bytes, TopResponse]:
         nonlocal namespace
@@ -73,7 +73,7 @@ async def _top(args: argparse.Namespace) -> None:
         return await get_json(controller, f"{PATH}?{encoded}" if encoded else PATH, TopResponse)
 
     def on_error(reason: str) -> None:
-        if screen:
+        if is_full_screen:
             _show(args, latest, namespace, warning=f"stale data; retrying: {reason}")
         else:
             errors(reason)
@@ -90,10 +90,10 @@ async def _top(args: argparse.Namespace) -> None:
 
 def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, warning: str = "") -> None:
     size = shutil.get_terminal_size((120, 40))
-    screen = args.watch and sys.stdout.isatty()
+    is_full_screen = args.watch and sys.stdout.isatty()
     warnings = [warning] * bool(warning) + [f"partial: {response.partial}"] * bool(response.partial)
     rows, hidden = sort_rows(response.rows, args.sort), 0
-    if screen:
+    if is_full_screen:
         warnings = [_truncate(text, size.columns) for text in warnings]
         room = max(1, size.lines - 3 - len(warnings))
         rows, hidden = rows[:room], max(0, len(rows) - room)
@@ -107,7 +107,7 @@ def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, wa
     lines[:0] = [Text(text, style="yellow") for text in warnings]
     if hidden:
         lines.append(Text(f"… and {hidden} more", style="bold"))
-    if screen:
+    if is_full_screen:
         sys.stdout.write(_CLEAR_SCREEN)
     if not sys.stdout.isatty():
         sys.stdout.write("".join(f"{line.plain}\n" for line in lines))

@@ -21,8 +21,8 @@ SORTS: Final[dict[str, Callable[[Row], tuple[float | str, ...]]]] = {
     "name": lambda row: (row.namespace, row.name),
     "ratio": lambda row: (-(row.ratio if row.ratio is not None else -1.0), row.namespace, row.name),
     "replicas": lambda row: (-(row.replicas or 0), row.namespace, row.name),
-    "change": lambda row: (-_change(row), row.namespace, row.name),
-    "scaled": lambda row: (_last(row.last_scale_s), row.namespace, row.name),
+    "change": lambda row: (-_replica_delta(row), row.namespace, row.name),
+    "scaled": lambda row: (_none_last(row.last_scale_s), row.namespace, row.name),
     "data": lambda row: (-(row.data_age_s or 0.0), row.namespace, row.name),
     "lag": lambda row: (-(row.lag_s or 0.0), row.namespace, row.name),
     "limit": lambda row: (not row.limited_by, row.limited_by, row.namespace, row.name),
@@ -32,7 +32,7 @@ SORTS: Final[dict[str, Callable[[Row], tuple[float | str, ...]]]] = {
 
 def render_table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text]:
     """Yield the header and one line per row. Narrow terminals lose the notes first, then the last columns."""
-    cells = [_cells(row, namespaced=namespaced) for row in rows]
+    cells = [_format_cells(row, namespaced=namespaced) for row in rows]
     titles = (
         "NAMESPACE/NAME" if namespaced else "NAME",
         "REPLICAS",
@@ -44,26 +44,26 @@ def render_table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterat
         "LAG",
     )
     widths = [max(len(title), *(len(values[column]) for values in cells), 0) for column, title in enumerate(titles)]
-    room = width - sum(widths) - 2 * (len(titles) - 1)
-    if room < 0:
+    spare = width - sum(widths) - 2 * (len(titles) - 1)
+    if spare < 0:
         # Shorten metric names before HPA names.
-        for column, least in ((3, 12), (0, 16), (3, 6)):
-            cut = min(-room, max(0, widths[column] - least))
+        for column, minimum in ((3, 12), (0, 16), (3, 6)):
+            cut = min(-spare, max(0, widths[column] - minimum))
             widths[column] -= cut
-            room += cut
+            spare += cut
     shown = list(range(len(titles)))
-    while room < 0 and len(shown) > _COLUMNS_MIN:
-        room += widths[shown.pop()] + 2
-    notes = width >= WIDE and any(map(_note, rows))
-    head = "  ".join(_fit(titles[column], widths[column]) for column in shown)
-    yield Text(f"{head}  NOTE" if notes else head.rstrip(), style="bold")
+    while spare < 0 and len(shown) > _COLUMNS_MIN:
+        spare += widths[shown.pop()] + 2
+    notes = width >= WIDE and any(map(_format_note, rows))
+    header = "  ".join(_fit(titles[column], widths[column]) for column in shown)
+    yield Text(f"{header}  NOTE" if notes else header.rstrip(), style="bold")
     for row, values in zip(rows, cells, strict=True):
         line = "  ".join(_fit(values[column], widths[column]) for column in shown)
-        note = _note(row) if notes else ""
-        left = width - len(line) - 2
-        if note and left >= 20:  # noqa: PLR2004  # A shorter note would be unreadable.
-            line += "  " + (note if len(note) <= left else note[: left - 1] + "…")
-        yield Text(line.rstrip(), style=_style(row))
+        note = _format_note(row) if notes else ""
+        remaining = width - len(line) - 2
+        if note and remaining >= 20:  # noqa: PLR2004  # A shorter note would be unreadable.
+            line += "  " + (note if len(note) <= remaining else note[: remaining - 1] + "…")
+        yield Text(line.rstrip(), style=_choose_style(row))
 
 
 def sort_rows(rows: Sequence[Row], by: str) -> list[Row]:
@@ -71,7 +71,7 @@ def sort_rows(rows: Sequence[Row], by: str) -> list[Row]:
     return sorted(rows, key=SORTS[by])
 
 
-def _cells(row: Row, *, namespaced: bool) -> tuple[str, ...]:
+def _format_cells(row: Row, *, namespaced: bool) -> tuple[str, ...]:
     name = f"{row.namespace}/{row.name}" if namespaced else row.name
     if row.synced_s is None:
         return (name, "?", "", "error" if row.error else "not synced yet", row.limited_by, "", "", "")
@@ -103,7 +103,7 @@ def format_age(seconds: float | None) -> str:
     return f"{int(seconds)}s"
 
 
-def _note(row: Row) -> str:
+def _format_note(row: Row) -> str:
     notes = [row.error] if row.error else []
     if row.twin:
         notes.insert(0, "also scaled by another hpa-controller")
@@ -112,7 +112,7 @@ def _note(row: Row) -> str:
     return printable("; ".join(notes))
 
 
-def _style(row: Row) -> str:
+def _choose_style(row: Row) -> str:
     if row.limited_by in ("failed", "error"):
         return "red"
     if row.limited_by in _WARNING_LIMITS or row.not_written or row.twin:
@@ -120,11 +120,11 @@ def _style(row: Row) -> str:
     return "green" if row.desired is not None and row.desired != row.replicas else ""
 
 
-def _change(row: Row) -> int:
+def _replica_delta(row: Row) -> int:
     return 0 if row.desired is None or row.replicas is None else abs(row.desired - row.replicas)
 
 
-def _last(seconds: float | None) -> float:
+def _none_last(seconds: float | None) -> float:
     return float("inf") if seconds is None else seconds
 
 
