@@ -39,7 +39,7 @@ class Availability:
         if election is None or election.leading:
             return ""
         if not election.holder:
-            return "no instance holds the Lease, so no HPAs are being synced"
+            return "there is no leader, so no HPAs are being synced"
         if election.holder == self._identity:
             return "this instance failed to renew its Lease and stopped syncing; check its connection to the API server"
         return f"this instance is a standby; the leader is {election.holder}"

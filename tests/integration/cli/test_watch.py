@@ -41,7 +41,7 @@ def test_explain_reports_deletion(cluster: FakeCluster, controller: FakeControll
     steps.append(controller.hpas.clear)
     lines = run_cli("explain", "shop/web", "-w", cluster.flag()).lines
     [warning] = [line for line in lines if line.startswith("partial:")]
-    assert "deleted" in warning
+    assert "not found" in warning
 
 
 def test_watch_survives_outages_and_reports_each_once(cluster: FakeCluster, steps: Steps) -> None:

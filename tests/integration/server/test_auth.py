@@ -111,7 +111,7 @@ async def test_review_cache_is_bounded() -> None:
         for number in range(CACHE_SIZE + 5):
             assert await reviews.authorize(f"guess-{number}", "/metrics") == "unknown"
         reviewer.specs.clear()
-        await reviews.admission("guess-0", "/metrics")
+        await reviews.authorize("guess-0", "/metrics")
         assert reviewer.specs == [{"token": "guess-0"}]
 
 

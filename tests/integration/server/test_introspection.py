@@ -12,6 +12,8 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from controller.analysis.explain.response import PATH as EXPLAIN
+from controller.api.gates import resolve_gates
+from controller.api.spec import Settings
 from controller.server.routes.explain import explain_route
 from controller.server.routes.record import PATH as RECORD
 from controller.server.routes.record import PENDING_MAX, STREAMS_MAX
@@ -134,3 +136,12 @@ async def test_record_limits_concurrent_clients() -> None:
             async with http.get(url) as response:
                 status = response.status
         assert status == 200
+
+
+async def test_record_ends_when_emulated_version_changes() -> None:
+    broadcaster = make_broadcaster()
+    async with listen({RECORD: broadcaster.route(lambda _: "")}) as port, aiohttp.ClientSession() as http:
+        response = await http.get(f"http://127.0.0.1:{port}/record/shop/web")
+        await response.content.readline()
+        broadcaster(replace(make_sync(), settings=Settings(gates=resolve_gates("1.37"))))
+        assert "version changed" in json.loads(await asyncio.wait_for(response.read(), DEADLINE_S))["error"]

@@ -1,6 +1,7 @@
 """Storage, eviction and replay of logged syncs."""
 
 import pytest
+from hypothesis import given
 from msgspec.structs import replace
 
 from controller.api.gates import resolve_gates
@@ -9,6 +10,8 @@ from controller.api.spec import Settings
 from controller.server.observers.sync_log import SyncLog
 from tests.support.control_loop.fixture import record_syncs
 from tests.support.control_loop.objects import CPU, KEY, autoscaler
+from tests.support.introspection import make_sync
+from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
 
 pytestmark = pytest.mark.looptime
 
@@ -56,3 +59,13 @@ async def test_integers_beyond_64_bits_round_trip() -> None:
     observation = replace(sync.observation, readings=(ExternalReading((2**70, -(2**70))),))
     log(replace(sync, observation=observation))
     assert [entry.decode().observation for entry in log.get_recent(KEY, 1)] == [observation]
+
+
+@profile(25)
+@given(arbitrary_inputs())
+def test_any_spec_round_trips(inputs: SyncInputs) -> None:
+    sync, log = make_sync(), SyncLog()
+    log(replace(sync, autoscaler=replace(sync.autoscaler, spec=inputs.autoscaler.spec)))
+    [entry] = log.get_recent(KEY, 1)
+    # Compare representations, because a tolerance can be NaN.
+    assert repr(entry.decode().autoscaler.spec) == repr(inputs.autoscaler.spec)
