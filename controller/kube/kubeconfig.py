@@ -28,6 +28,7 @@ from controller.util.timestamps import NANOSECONDS
 _SECTIONS: Final = ("clusters", "contexts", "users")
 _PATH_FIELDS: Final = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
 _PATH_SHOWN_MAX: Final = 250
+_TOKEN_FIELDS: Final[tuple[str, ...]] = ("token", "tokenFile")
 
 T = TypeVar("T")
 
@@ -47,7 +48,7 @@ def load_in_cluster(environment: Mapping[str, str], directory: Path) -> RestConf
     namespace = "default"
     with suppress(OSError, ValueError):
         namespace = (directory / "namespace").read_text().strip() or namespace
-    return RestConfig(loaded.host, "in-cluster config", {"tokenFile": token_file}, namespace, loaded.ssl_ca_cert)
+    return RestConfig(str(loaded.host), "in-cluster config", {"tokenFile": token_file}, namespace, loaded.ssl_ca_cert)
 
 
 def load_kubeconfig(paths: str, context_name: str | None) -> RestConfig:
@@ -169,7 +170,7 @@ def _read_pem(entry: Mapping[str, Any], name: str) -> str:
 
 def _select_credentials(user: dict[str, Any], cluster: dict[str, Any], *, has_certificate: bool) -> dict[str, Any]:
     """Choose one authentication method. As in client-go, static credentials take precedence over `exec`."""
-    if tokens := {name: str(user[name]) for name in ("token", "tokenFile") if name in user}:
+    if tokens := {name: str(user[name]) for name in user if name in _TOKEN_FIELDS}:
         return tokens
     if "username" in user:
         return {"username": user["username"], "password": user.get("password", "")}

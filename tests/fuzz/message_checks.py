@@ -13,7 +13,7 @@ MESSAGES_MAX: Final = 2_000
 _LOCATION: Final = re.compile(r"at `\$\.|^fuzz\.(jsonl|yaml):([1-9]| the file is empty)|\(byte [0-9]+\)")
 _WHOLE_DOCUMENT: Final = re.compile(
     r"^(Expected `|Object missing required field|Object contains|Input data was truncated|nested too deeply|"
-    r"Invalid UTF-8|a bookmark without|Number out of range|a line is longer|'utf-8' codec|metrics of pod )"
+    r"Invalid UTF-8|a bookmark without|Number out of range|a watch event is longer|'utf-8' codec|metrics of pod )"
 )
 """Messages about the whole document, which need no field path."""
 

@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from tests.support.raw_server import RawServer, Received, answer, serving
+from tests.support.raw_server import RawServer, Received, http_response, serving
 
 AT_S = 1_767_225_600.25
 
@@ -61,7 +61,7 @@ class FakePrometheus:
             if callable(override):
                 await override(received, writer)
             else:
-                writer.write(answer(_success(self.series)) if override is None else override)
+                writer.write(http_response(_success(self.series)) if override is None else override)
             return
         query = requested["query"][0]
         self.queries.append(query)
@@ -71,7 +71,7 @@ class FakePrometheus:
             return
         if isinstance(given, list):
             given = {"resultType": "vector", "result": given}
-        writer.write(given if isinstance(given, bytes) else answer(_success(given)))
+        writer.write(given if isinstance(given, bytes) else http_response(_success(given)))
 
 
 def _success(data: Any) -> bytes:

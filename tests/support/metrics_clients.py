@@ -21,7 +21,7 @@ from controller.metrics.prometheus.server_settings import ServerSettings
 from controller.metrics.registry import Dependencies, PrometheusFactory
 from tests.support.fake_prometheus import FakePrometheus
 from tests.support.kube_clients import LoopClock, connected_to
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 RULES = """\
 rules:
@@ -57,7 +57,7 @@ DISCOVERY: dict[str, Any] = {
 
 async def _api(received: Received, writer: asyncio.StreamWriter) -> None:
     body = DISCOVERY.get(received.target)
-    writer.write(answer(msgspec.json.encode(body)) if body else answer(b"{}", status="404 Not Found"))
+    writer.write(http_response(msgspec.json.encode(body)) if body else http_response(b"{}", status="404 Not Found"))
 
 
 def web_pods(namespace: str, selector: Selector) -> tuple[Pod, ...]:

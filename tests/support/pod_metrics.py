@@ -16,7 +16,7 @@ from controller.metrics.resource.client import ResourceMetricsClient
 from controller.metrics.resource.cluster_usage import ClusterUsage
 from controller.metrics.resource.demand import DemandTracker
 from tests.support.kube_clients import connected_to
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 PERIOD_S: Final = 15.0
 ALL: Final = "/apis/metrics.k8s.io/v1beta1/pods"
@@ -86,7 +86,7 @@ class Cluster:
             requested = selectors.parse(parse_qs(query)["labelSelector"][0])
             items = [item for item in items if requested.matches({"app": item["metadata"]["name"].rpartition("-")[0]})]
         self.items_sent += len(items)
-        writer.write(answer(json.dumps({"kind": "PodMetricsList", "items": items}).encode()))
+        writer.write(http_response(json.dumps({"kind": "PodMetricsList", "items": items}).encode()))
 
     def pop_requests(self) -> Counter[str]:
         """Count the requests since the last call, by kind."""

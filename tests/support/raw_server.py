@@ -32,7 +32,7 @@ Responder = Callable[[Received, asyncio.StreamWriter], Awaitable[None]]
 """Responds to one request. Closing the writer ends the connection."""
 
 
-def answer(body: bytes, *headers: str, status: str = "200 OK") -> bytes:
+def http_response(body: bytes, *headers: str, status: str = "200 OK") -> bytes:
     """Build a complete HTTP response."""
     lines = (f"HTTP/1.1 {status}", "Content-Type: application/json", f"Content-Length: {len(body)}", *headers, "", "")
     return "\r\n".join(lines).encode() + body
@@ -42,7 +42,7 @@ def chunk(body: bytes) -> bytes:
     return f"{len(body):x}\r\n".encode() + body + b"\r\n"
 
 
-async def silent(_: Received, __: asyncio.StreamWriter) -> None:
+async def never_respond(_: Received, __: asyncio.StreamWriter) -> None:
     """Never respond."""
     await asyncio.Event().wait()
 
@@ -50,8 +50,8 @@ async def silent(_: Received, __: asyncio.StreamWriter) -> None:
 class RawServer:
     """Records requests in order and counts accepted connections."""
 
-    def __init__(self, say: Responder) -> None:
-        self.say = say
+    def __init__(self, respond: Responder) -> None:
+        self.respond = respond
         self.requests: list[Received] = []
         self.connections = 0
         self.url = ""
@@ -73,7 +73,7 @@ class RawServer:
                 if received is None:
                     return
                 self.requests.append(received)
-                await self.say(received, writer)
+                await self.respond(received, writer)
                 await writer.drain()
         except (ConnectionError, asyncio.IncompleteReadError):
             pass
@@ -101,9 +101,9 @@ async def _read(reader: asyncio.StreamReader) -> Received | None:
 
 
 @asynccontextmanager
-async def serving(say: Responder | bytes, tls: ssl.SSLContext | None = None) -> AsyncIterator[RawServer]:
+async def serving(respond: Responder | bytes, tls: ssl.SSLContext | None = None) -> AsyncIterator[RawServer]:
     """Run a server on loopback. A `bytes` argument is the response to every request."""
-    server = RawServer(_always(say) if isinstance(say, bytes) else say)
+    server = RawServer(_always(respond) if isinstance(respond, bytes) else respond)
     listener = await asyncio.start_server(server.handle, "127.0.0.1", 0, ssl=tls, limit=2**20)
     port = listener.sockets[0].getsockname()[1]
     server.url = f"{'http' if tls is None else 'https'}://127.0.0.1:{port}"
@@ -116,21 +116,21 @@ async def serving(say: Responder | bytes, tls: ssl.SSLContext | None = None) -> 
 
 
 def _always(data: bytes) -> Responder:
-    async def say(_: Received, writer: asyncio.StreamWriter) -> None:
+    async def respond(_: Received, writer: asyncio.StreamWriter) -> None:
         writer.write(data)
 
-    return say
+    return respond
 
 
 def cut_after(data: bytes) -> Responder:
     """Return a responder that sends the bytes and closes the connection."""
 
-    async def say(_: Received, writer: asyncio.StreamWriter) -> None:
+    async def respond(_: Received, writer: asyncio.StreamWriter) -> None:
         writer.write(data)
         await writer.drain()
         writer.close()
 
-    return say
+    return respond
 
 
 async def wait_until(condition: Callable[[], object]) -> None:

@@ -99,11 +99,12 @@ class ApiClient(client.ApiClient):
         self, path: str, protocol: str, authorization: str | None
     ) -> aiohttp.ClientWebSocketResponse:
         """Open a WebSocket. The library's `WsApiClient` would ignore `proxy-url` and `tls-server-name`."""
-        return await self.rest_client.pool_manager.ws_connect(
+        socket: aiohttp.ClientWebSocketResponse = await self.rest_client.pool_manager.ws_connect(
             URL(self._config.server + path, encoded=True),
             protocols=(protocol,),
             **self._build_options({"User-Agent": USER_AGENT}, authorization),
         )
+        return socket
 
     def _build_options(self, headers: dict[str, str], authorization: str | None) -> dict[str, Any]:
         merged = CIMultiDict((*headers.items(), *self._config.headers))  # Impersonate-Group may repeat.

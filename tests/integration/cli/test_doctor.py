@@ -10,7 +10,7 @@ import pytest
 from tests.integration.cli.fakes import FakeCluster, Servers
 from tests.support.cli import run_cli
 from tests.support.introspection import FakeController
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 HPAS = "/horizontalpodautoscalers"
 METRICS_API = "/apis/metrics.k8s.io/v1beta1"
@@ -117,9 +117,9 @@ def test_hpa_list_is_paginated(cluster: FakeCluster, servers: Servers) -> None:
         query = dict(parse_qsl(url.query))
         if url.path.endswith(HPAS) and "limit" in query:
             token = {"": "a", "a": "b", "b": ""}[query.get("continue", "")]
-            writer.write(answer(json.dumps(hpas() | {"metadata": {"continue": token}}).encode()))
+            writer.write(http_response(json.dumps(hpas() | {"metadata": {"continue": token}}).encode()))
         else:
-            writer.write(answer(b"{}", status="404 Not Found"))
+            writer.write(http_response(b"{}", status="404 Not Found"))
 
     cluster.url = servers.start(serving(handle)).url
     assert run_cli("doctor", cluster.flag()).lines[-1].startswith("3 HPAs checked")

@@ -22,7 +22,7 @@ from controller.lab.apiserver.server import LabServer
 from tests.support.control_loop.fakes import FakeMonitor
 from tests.support.control_loop.tasks import now_s
 from tests.support.kube_clients import always, connected_to, half
-from tests.support.raw_server import WAIT_S, RawServer, Received, answer, serving
+from tests.support.raw_server import WAIT_S, RawServer, Received, http_response, serving
 
 WEB = Reference("Deployment", "web", "apps/v1")
 LEGACY = Reference("ReplicationController", "old", "v1")
@@ -154,7 +154,7 @@ SCALE = msgspec.json.encode({"metadata": {"name": "web", "resourceVersion": "8"}
 def discovery_response(received: Received, *resources: str) -> bytes | None:
     """Return the discovery response for resources of kind Widget, or None for other requests."""
     if received.target == "/apis/example.com":
-        return answer(b'{"versions":[{"version":"v1"}],"preferredVersion":{"version":"v1"}}')
+        return http_response(b'{"versions":[{"version":"v1"}],"preferredVersion":{"version":"v1"}}')
     if received.target == "/apis/example.com/v1":
         names = resources or ("gadgets", "gadgets/scale", "widgets", "widgets/scale")
         listed = [
@@ -163,15 +163,15 @@ def discovery_response(received: Received, *resources: str) -> bytes | None:
             else {"name": name, "kind": "Widget"}
             for name in names
         ]
-        return answer(msgspec.json.encode({"resources": listed}))
+        return http_response(msgspec.json.encode({"resources": listed}))
     return None
 
 
 async def serve_widgets(received: Received, writer: asyncio.StreamWriter) -> None:
     """Serve a scale under `widgets` and a 404 under `gadgets`."""
     found = "/widgets/" in received.target
-    missing = answer(b'{"message":"no such gadget"}', status="404 Not Found")
-    writer.write(discovery_response(received) or (answer(SCALE) if found else missing))
+    missing = http_response(b'{"message":"no such gadget"}', status="404 Not Found")
+    writer.write(discovery_response(received) or (http_response(SCALE) if found else missing))
 
 
 def build_client(client: Any) -> CachedScaleClient:
@@ -209,7 +209,7 @@ async def test_mixed_case_kind_is_rejected() -> None:
 async def test_missing_target_reports_first_error() -> None:
     async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
         plural = received.target.split("/")[-3]
-        missing = answer(b'{"message":"no such %s"}' % plural.encode(), status="404 Not Found")
+        missing = http_response(b'{"message":"no such %s"}' % plural.encode(), status="404 Not Found")
         writer.write(discovery_response(received) or missing)
 
     async with serving(handle) as server, connected_to(server.url) as client:
@@ -224,7 +224,9 @@ async def test_missing_target_reports_first_error() -> None:
 
 async def test_write_stops_at_server_error() -> None:
     async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
-        writer.write(discovery_response(received) or answer(b'{"message":"no"}', status="500 Internal Server Error"))
+        writer.write(
+            discovery_response(received) or http_response(b'{"message":"no"}', status="500 Internal Server Error")
+        )
 
     async with serving(handle) as server, connected_to(server.url) as client:
         with pytest.raises(ServerFailure):
@@ -234,7 +236,9 @@ async def test_write_stops_at_server_error() -> None:
 
 async def test_missing_scale_subresource_is_reported() -> None:
     async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
-        missing = answer(b'{"message":"the server could not find the requested resource"}', status="404 Not Found")
+        missing = http_response(
+            b'{"message":"the server could not find the requested resource"}', status="404 Not Found"
+        )
         writer.write(discovery_response(received, "widgets") or missing)
 
     async with serving(handle) as server, connected_to(server.url) as client:
@@ -244,7 +248,10 @@ async def test_missing_scale_subresource_is_reported() -> None:
 
 
 async def test_discovery_error_and_invalid_reference_have_different_causes() -> None:
-    async with serving(answer(b"{}", status="500 Internal Server Error")) as server, connected_to(server.url) as client:
+    async with (
+        serving(http_response(b"{}", status="500 Internal Server Error")) as server,
+        connected_to(server.url) as client,
+    ):
         found = (await build_client(client).read("shop", WIDGET, live=True)).scale
         assert isinstance(found, ScaleFailure)
         assert found.message.startswith("unable to determine resource for scale target: ")
@@ -255,7 +262,7 @@ async def test_discovery_error_and_invalid_reference_have_different_causes() -> 
 
 
 async def test_malformed_scale_is_a_failure() -> None:
-    async with serving(answer(b'{"metadata":7}')) as server, connected_to(server.url) as client:
+    async with serving(http_response(b'{"metadata":7}')) as server, connected_to(server.url) as client:
         found = (await build_client(client).read("shop", WEB, live=True)).scale
         assert isinstance(found, ScaleFailure)
         assert found.message.startswith("the scale of deployments.apps 'web' cannot be decoded: ")
@@ -263,7 +270,7 @@ async def test_malformed_scale_is_a_failure() -> None:
 
 @pytest.mark.parametrize("body", [b"nonsense", SCALE.replace(b'"8"', b'"opaque"')], ids=["malformed", "opaque-version"])
 async def test_write_succeeds_without_numeric_resource_version(body: bytes) -> None:
-    async with serving(answer(body)) as server, connected_to(server.url) as client:
+    async with serving(http_response(body)) as server, connected_to(server.url) as client:
         harness = Harness(client)
         await harness.scales.write("shop", WEB, Scale(3, 3, "", "uid"), 5, always)
         assert [item.target for item in server.requests] == ["/apis/apps/v1/namespaces/shop/deployments/web/scale"]
@@ -274,7 +281,7 @@ async def test_may_send_blocks_write() -> None:
     def frozen() -> None:
         raise WriteBlocked("frozen")
 
-    async with serving(answer(SCALE)) as server, connected_to(server.url) as client:
+    async with serving(http_response(SCALE)) as server, connected_to(server.url) as client:
         with pytest.raises(WriteBlocked):
             await build_client(client).write("shop", WEB, Scale(3, 3, "", "uid"), 5, frozen)
         assert server.requests == []

@@ -18,15 +18,18 @@ from controller.kube.rest.connection import Connection
 from controller.kube.status import KubeStatusWriter
 from controller.util.version import USER_AGENT
 from tests.support.kube_clients import SetClock, SetLeadership, always, build_config, client_on, connected_to
-from tests.support.raw_server import CHUNKED, Received, answer, chunk, cut_after, serving
+from tests.support.raw_server import CHUNKED, Received, chunk, cut_after, http_response, serving
 
-OK = answer(b"{}")
+OK = http_response(b"{}")
 
 
 async def test_status_update_preserves_metadata_and_omits_spec() -> None:
     metadata = b'"metadata":{"name":"web","namespace":"shop","uid":"u","resourceVersion":"7","future":[1.50,null]}'
     hpa, _ = decode_watched_autoscaler(b"{" + metadata + b',"spec":{"maxReplicas":3}}')
-    async with serving(answer(b'{"metadata":{"resourceVersion":"8"}}')) as server, connected_to(server.url) as client:
+    async with (
+        serving(http_response(b'{"metadata":{"resourceVersion":"8"}}')) as server,
+        connected_to(server.url) as client,
+    ):
         assert await KubeStatusWriter(client).write(hpa, Status(), always) == "8"
     [request] = server.requests
     assert request.target == "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers/web/status"
@@ -124,7 +127,7 @@ async def test_lease_timeout_abandons_unresponsive_pooled_connections() -> None:
         (b"", "connection closed"),
         (b"SSH-2.0\r\n\r\n", "invalid HTTP"),
         (OK[:-1], "truncated"),
-        (answer(b"", "Location: /login", status="302 Found"), "redirect to /login"),
+        (http_response(b"", "Location: /login", status="302 Found"), "redirect to /login"),
     ],
     ids=["empty", "not HTTP", "truncated", "redirect"],
 )
@@ -147,7 +150,7 @@ async def test_oversized_response_is_not_read_to_end(monkeypatch: pytest.MonkeyP
 
 async def test_get_in_parts_bounds_part_size() -> None:
     body, parts = bytes(range(256)) * 4000, list[memoryview]()
-    async with serving(answer(body)) as server, connected_to(server.url) as client:
+    async with serving(http_response(body)) as server, connected_to(server.url) as client:
         await client.get_in_parts("/x", RequestClass.RESOURCE_METRICS, parts.append)
     assert b"".join(parts) == body
     assert max(map(len, parts)) <= PART_BYTES_MAX

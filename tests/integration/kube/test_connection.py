@@ -22,7 +22,7 @@ from controller.kube.rest.connection import CERTIFICATE_POLL_S
 from controller.kube.rest.error_mapping import UntrustedCertificate
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
 from tests.support.kube_clients import SetClock, connected
-from tests.support.raw_server import RawServer, Received, answer, serving, wait_until
+from tests.support.raw_server import RawServer, Received, http_response, serving, wait_until
 
 ISSUERS = {"root": "root", "other": "other", "cluster": "root", "server": "cluster", "old": "root", "new": "root"}
 CLIENT_FILES = {"client-certificate": "old.crt", "client-key": "old.key"}
@@ -61,7 +61,9 @@ class Cluster:
         if request.target == "/slow":
             await self.release.wait()
         if request.target != "/hang":
-            writer.write(answer(name.encode(), status="401 No" if request.target == f"/reject-{name}" else "200 OK"))
+            writer.write(
+                http_response(name.encode(), status="401 No" if request.target == f"/reject-{name}" else "200 OK")
+            )
 
     def connect(self, cluster: dict[str, Any], user: dict[str, Any] | None = None) -> Any:
         defaults = {"server": self.server.url, "certificate-authority": "cluster.crt", "tls-server-name": "api.example"}

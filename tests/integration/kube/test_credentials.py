@@ -13,7 +13,7 @@ from controller.kube.errors import AuthError, CredentialsError, TransportError
 from controller.kube.flowcontrol import RequestClass
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
 from tests.support.kube_clients import SetClock, connected
-from tests.support.raw_server import Received, answer, serving, wait_until
+from tests.support.raw_server import Received, http_response, serving, wait_until
 
 
 async def test_token_file_is_reread_and_last_token_survives_errors(tmp_path: Path) -> None:
@@ -32,7 +32,9 @@ async def test_token_file_is_reread_and_last_token_survives_errors(tmp_path: Pat
 @pytest.mark.parametrize("uses_plugin", [False, True])
 async def test_401_reloads_credentials_and_retries_once(tmp_path: Path, *, uses_plugin: bool) -> None:
     async def respond(request: Received, writer: asyncio.StreamWriter) -> None:
-        writer.write(answer(b"{}", status="200 OK" if request.header("authorization") == "Bearer new" else "401 No"))
+        writer.write(
+            http_response(b"{}", status="200 OK" if request.header("authorization") == "Bearer new" else "401 No")
+        )
 
     path = tmp_path / "token"
     path.write_text(exec_credential("old") if uses_plugin else "old")
@@ -122,7 +124,7 @@ async def test_login_outlasts_request_timeout_and_error_names_plugin(
 )
 async def test_nothing_is_sent_if_plugin_fails(tmp_path: Path, user: dict[str, Any], message: str) -> None:
     async with (
-        serving(answer(b"{}")) as server,
+        serving(http_response(b"{}")) as server,
         connected(load_config(tmp_path, {"server": server.url}, user)) as client,
     ):
         with pytest.raises(TransportError, match=message):

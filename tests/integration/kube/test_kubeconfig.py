@@ -11,7 +11,7 @@ from controller.kube.errors import ConfigurationError
 from controller.kube.flowcontrol import RequestClass
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config, write_kubeconfig
 from tests.support.kube_clients import connected
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 
 def jwt(expiry_s: int) -> str:
@@ -24,7 +24,7 @@ def oidc_user(token: str) -> dict[str, Any]:
 
 async def send_as(directory: Path, user: dict[str, Any] | None) -> Received:
     async with (
-        serving(answer(b"{}")) as server,
+        serving(http_response(b"{}")) as server,
         connected(load_config(directory, {"server": server.url}, user)) as client,
     ):
         await client.call(lambda api: api.version.get_code(), RequestClass.DISCOVERY)

@@ -12,7 +12,7 @@ from controller.kube.list_watch import Collection, KubeListWatch
 from controller.kube.scale import WATCHED
 from controller.kube.watch_events import Bookmark, Put, Removed, WatchEvent
 from tests.support.kube_clients import connected_to
-from tests.support.raw_server import CHUNKED, WAIT_S, answer, chunk, serving
+from tests.support.raw_server import CHUNKED, WAIT_S, chunk, http_response, serving
 
 POD: dict[str, Any] = {"metadata": {"name": "a", "namespace": "shop", "resourceVersion": "7"}}
 MALFORMED = POD | {"status": {"startTime": "yesterday"}}
@@ -66,7 +66,7 @@ async def test_idle_watch_times_out() -> None:
 
 async def test_list_sends_options_and_skips_malformed_items() -> None:
     body = msgspec.json.encode({"metadata": {"resourceVersion": "9", "continue": "next"}, "items": [MALFORMED, POD]})
-    async with serving(answer(body)) as server, connected_to(server.url) as client:
+    async with serving(http_response(body)) as server, connected_to(server.url) as client:
         for resource in WATCHED.values():
             for namespace, scope in (("", ""), ("shop", "/namespaces/shop")):
                 collection = Collection(resource.plural, namespace)

@@ -14,7 +14,7 @@ from controller.metrics.throttled_log import PERIOD_S
 from tests.integration.lab.harness import Run, in_fast_time, running
 from tests.integration.lab.scenarios import BEGIN, cpu, external, of_deployment, scenario
 from tests.support.fake_prometheus import FakePrometheus, fake_prometheus, sample
-from tests.support.raw_server import Received, answer
+from tests.support.raw_server import Received, http_response
 
 LONG_S: Final = 36_000.0
 SYNCS: Final = 10
@@ -26,7 +26,7 @@ _STATES = itertools.count()
 
 async def _redirected(_: Received, writer: asyncio.StreamWriter) -> None:
     """To a page that is made for each request, as logins have it."""
-    writer.write(answer(b"", f"Location: http://sso.example/login?state={next(_STATES)}", status="302 Found"))
+    writer.write(http_response(b"", f"Location: http://sso.example/login?state={next(_STATES)}", status="302 Found"))
 
 
 async def _half_open(_: Received, __: asyncio.StreamWriter) -> None:
@@ -41,7 +41,7 @@ async def _slow(_: Received, writer: asyncio.StreamWriter) -> None:
         await asyncio.sleep(1)
 
 
-MANY = answer(
+MANY = http_response(
     msgspec.json.encode(
         {
             "status": "success",
@@ -57,13 +57,13 @@ CASES: Final[dict[str, tuple[Any, str, str]]] = {
     "matrix": ({"resultType": "matrix", "result": []}, "line %s: the query returned a matrix, expected a vector", ""),
     "string": ({"resultType": "string", "result": [1, "a"]}, "line %s: the query returned a string, expected a vector", ""),
     "many": (MANY, "line %s: the query returned 50000 series, more than 20000: add an aggregation", ""),
-    "refused": (answer(REFUSED, status="400 Bad Request"), "line %s: Prometheus rejected the query (bad_data): ", ""),
+    "refused": (http_response(REFUSED, status="400 Bad Request"), "line %s: Prometheus rejected the query (bad_data): ", ""),
     "nan": ([sample("NaN")], "line %s returned NaN or infinity", ""),
     "infinite": ([sample("-Inf"), sample("3", n="2")], "line %s returned NaN or infinity", ""),
-    "incomplete": (answer(INCOMPLETE), "the response may be incomplete: store-1 is away", ""),
+    "incomplete": (http_response(INCOMPLETE), "the response may be incomplete: store-1 is away", ""),
     "redirected": (_redirected, "a redirect to http://sso.example/login, which is not followed", ""),
-    "html": (answer(b"<html>Log in</html>"), "is not a Prometheus response, beginning with '<html>Log in</html>'", ""),
-    "gateway": (answer(b"no", status="502 Bad Gateway"), "returned HTTP status 502: no", ""),
+    "html": (http_response(b"<html>Log in</html>"), "is not a Prometheus response, beginning with '<html>Log in</html>'", ""),
+    "gateway": (http_response(b"no", status="502 Bad Gateway"), "returned HTTP status 502: no", ""),
     "half-open": (_half_open, "no response within 40 s", "timeout"),
     "slow": (_slow, "no response within 40 s", "timeout"),
 }  # fmt: skip

@@ -16,7 +16,7 @@ from tests.integration.lab.harness import Run, in_fast_time, running
 from tests.integration.lab.scenarios import external, scenario
 from tests.support.certificates import make_certificate
 from tests.support.fake_prometheus import FakePrometheus, sample
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 from tests.support.tls_server import serving_tls
 
 SPEED: Final = 12.0
@@ -47,7 +47,7 @@ class Guarded:
         self.seen = received.header("authorization"), certificate.get("serialNumber")
         self.fake.responses["depth"] = [sample(self.value)]
         if received.target.startswith("/json"):
-            writer.write(answer(f'{{"value": {self.value}}}'.encode(), "Connection: close"))
+            writer.write(http_response(f'{{"value": {self.value}}}'.encode(), "Connection: close"))
         else:
             await self.fake.handle(received, writer)
         await writer.drain()

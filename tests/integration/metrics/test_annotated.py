@@ -22,7 +22,7 @@ from tests.support.metrics_clients import (
     open_annotation_client,
     pods_query,
 )
-from tests.support.raw_server import answer
+from tests.support.raw_server import http_response
 
 AnnotatedQuery = PodsQuery | ObjectQuery | ExternalQuery
 UP = 'up{namespace="default"}'
@@ -77,7 +77,9 @@ async def test_wrong_result_shape_is_explained() -> None:
     assert "2 values, expected one" in await read_failure(deployment_query("rps"), [sample("1", a="1"), sample("2")])
     assert "no data" in await read_failure(deployment_query("rps"), [])
     assert "NaN or infinity" in await read_failure(external_query("depth"), [sample("1", a="1"), sample("+Inf")])
-    response = answer(b'{"status":"error","errorType":"execution","error":"no"}', status="422 Unprocessable Entity")
+    response = http_response(
+        b'{"status":"error","errorType":"execution","error":"no"}', status="422 Unprocessable Entity"
+    )
     assert "rejected the query (execution): no" in await read_failure(external_query("depth"), response)
 
 
@@ -184,7 +186,7 @@ def test_ungrouped_series_apply_to_every_result() -> None:
 async def test_failed_age_lookup_keeps_value() -> None:
     async with fake_prometheus() as fake, open_annotation_client(fake, sample_times=True) as source:
         up = 'up{namespace="default"}'
-        fake.responses = {up: [sample("3")], f"min(timestamp({up}))": answer(b"", status="502 Bad Gateway")}
+        fake.responses = {up: [sample("3")], f"min(timestamp({up}))": http_response(b"", status="502 Bad Gateway")}
         assert await source.read(with_promql(external_query("depth"), "up")) == ExternalReading((3000,), None)
 
 

@@ -14,7 +14,7 @@ from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult
 from controller.metrics.http_json import VALUES_MAX, HttpJsonMetricsClient
 from tests.support.certificates import make_certificate
 from tests.support.metrics_clients import deployment_query, external_query, pods_query
-from tests.support.raw_server import RawServer, answer, serving
+from tests.support.raw_server import RawServer, http_response, serving
 from tests.support.tls_server import serving_tls
 
 
@@ -45,18 +45,18 @@ async def read_metric(
     ],
 )
 async def test_external_values_are_converted_to_milli_units(body: bytes, path: str, expected: tuple[int, ...]) -> None:
-    found, server = await read_metric(answer(body), external_query("a/b c"), path)
+    found, server = await read_metric(http_response(body), external_query("a/b c"), path)
     assert found == ExternalReading(expected)
     assert server.requests[0].target == "/default/a%2Fb%20c"
 
 
 async def test_object_metric_requires_one_value() -> None:
     url = "/{kind}/{name}?m={metric}"
-    found, server = await read_metric(answer(b'{"value": 3}'), deployment_query("rps"), url=url)
+    found, server = await read_metric(http_response(b'{"value": 3}'), deployment_query("rps"), url=url)
     assert found == ObjectReading(3000)
     assert server.requests[0].target == "/Deployment/web?m=rps"
     for body in (b'{"value": []}', b'{"value": [1, 2]}'):
-        found, _ = await read_metric(answer(body), deployment_query("rps"), "$.value[*]")
+        found, _ = await read_metric(http_response(body), deployment_query("rps"), "$.value[*]")
         assert isinstance(found, ReadFailure)
 
 
@@ -71,7 +71,7 @@ async def test_object_metric_requires_one_value() -> None:
     ],
 )
 async def test_oldest_timestamp_is_used(times: bytes, expected_s: float | None) -> None:
-    body = answer(b'{"value": 3, "at": [' + times + b"]}")
+    body = http_response(b'{"value": 3, "at": [' + times + b"]}")
     expected_ns = None if expected_s is None else round(expected_s * 1000) * 10**6
     found, _ = await read_metric(body, external_query("depth"), timestamp="$.at[*]")
     assert found == ExternalReading((3000,), expected_ns)
@@ -90,14 +90,14 @@ async def test_oldest_timestamp_is_used(times: bytes, expected_s: float | None) 
     ],
 )
 async def test_partial_timestamps_give_unknown_age(queues: bytes, expected_s: int | None) -> None:
-    body = answer(b'{"q": [' + queues + b"]}")
+    body = http_response(b'{"q": [' + queues + b"]}")
     found, _ = await read_metric(body, external_query("depth"), "$.q[*].n", timestamp="$.q[*].at")
     assert isinstance(found, ExternalReading)
     assert found.timestamp_ns == (None if expected_s is None else expected_s * 10**9)
 
 
 async def test_single_timestamp_covers_all_values() -> None:
-    body = answer(b'{"at": 1700000000, "q": [1, 2, 3]}')
+    body = http_response(b'{"at": 1700000000, "q": [1, 2, 3]}')
     found, _ = await read_metric(body, external_query("depth"), "$.q[*]", timestamp="$.at")
     assert found == ExternalReading((1000, 2000, 3000), 1_700_000_000 * 10**9)
 
@@ -105,7 +105,7 @@ async def test_single_timestamp_covers_all_values() -> None:
 @pytest.mark.parametrize("time", [b'"yesterday"', b"true", b"{}", b"1e30", b"1700000000000"])
 async def test_invalid_timestamp_is_a_failure(time: bytes) -> None:
     found, _ = await read_metric(
-        answer(b'{"value": 3, "at": ' + time + b"}"), external_query("depth"), timestamp="$.at"
+        http_response(b'{"value": 3, "at": ' + time + b"}"), external_query("depth"), timestamp="$.at"
     )
     assert isinstance(found, ReadFailure)
     assert "timestamp" in found.message
@@ -113,10 +113,10 @@ async def test_invalid_timestamp_is_a_failure(time: bytes) -> None:
 
 async def test_selector_requires_placeholder() -> None:
     query = external_query("depth", LabelSelector((("queue", "orders"),)))
-    found, server = await read_metric(answer(b'{"value": 3}'), query)
+    found, server = await read_metric(http_response(b'{"value": 3}'), query)
     assert isinstance(found, ReadFailure)
     assert server.requests == []
-    found, server = await read_metric(answer(b'{"value": 3}'), query, url="/{metric}?s={selector}")
+    found, server = await read_metric(http_response(b'{"value": 3}'), query, url="/{metric}?s={selector}")
     assert found == ExternalReading((3000,))
     assert server.requests[0].target == "/depth?s=queue%3Dorders"
 
@@ -124,26 +124,28 @@ async def test_selector_requires_placeholder() -> None:
 async def test_token_is_read_from_file(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("one\n")
-    _, server = await read_metric(answer(b'{"value": 3}'), external_query("depth"), token_file=str(token))
+    _, server = await read_metric(http_response(b'{"value": 3}'), external_query("depth"), token_file=str(token))
     assert server.requests[0].header("authorization") == "Bearer one"
-    found, _ = await read_metric(answer(b'{"value": 3}'), external_query("depth"), token_file=str(tmp_path / "none"))
+    found, _ = await read_metric(
+        http_response(b'{"value": 3}'), external_query("depth"), token_file=str(tmp_path / "none")
+    )
     assert isinstance(found, ReadFailure)
 
 
 @pytest.mark.parametrize(
     ("response", "part"),
     [
-        (answer(b"<html>"), "is not valid JSON"),
-        (answer(b'{"value": true}'), "matched a boolean, expected a number"),
-        (answer(b'{"value": null}'), "null"),
-        (answer(b'{"value": "soon"}'), "invalid number"),
-        (answer(b'{"value": 1e999}'), "a number of 1000 digits is out of bounds"),
-        (answer(b'{"value": %b.0}' % (b"9" * 900_000)), "a number of 900000 digits is out of bounds"),
-        (answer(b'{"value": 1e9999999999999999999999}'), "is not valid JSON"),
-        (answer(b"[" * 5000), "is not valid JSON"),
-        (answer(b'"' + b"x" * 1_100_000 + b'"'), "is larger than"),
-        (answer(b"", status="500 Internal Server Error"), "HTTP status 500"),
-        (answer(b"", "Location: /", status="302 Found"), "HTTP status 302"),
+        (http_response(b"<html>"), "is not valid JSON"),
+        (http_response(b'{"value": true}'), "matched a boolean, expected a number"),
+        (http_response(b'{"value": null}'), "null"),
+        (http_response(b'{"value": "soon"}'), "invalid number"),
+        (http_response(b'{"value": 1e999}'), "a number of 1000 digits is out of bounds"),
+        (http_response(b'{"value": %b.0}' % (b"9" * 900_000)), "a number of 900000 digits is out of bounds"),
+        (http_response(b'{"value": 1e9999999999999999999999}'), "is not valid JSON"),
+        (http_response(b"[" * 5000), "is not valid JSON"),
+        (http_response(b'"' + b"x" * 1_100_000 + b'"'), "is larger than"),
+        (http_response(b"", status="500 Internal Server Error"), "HTTP status 500"),
+        (http_response(b"", "Location: /", status="302 Found"), "HTTP status 302"),
     ],
     ids=lambda value: value if isinstance(value, str) else "response",
 )
@@ -156,7 +158,7 @@ async def test_invalid_response_is_a_failure(response: bytes, part: str) -> None
 
 async def test_value_count_is_limited() -> None:
     def values(count: int) -> bytes:
-        return answer(b'{"value":[%b]}' % b",".join([b"1"] * count))
+        return http_response(b'{"value":[%b]}' % b",".join([b"1"] * count))
 
     found, _ = await read_metric(values(VALUES_MAX + 1), external_query("depth"), "$.value[*]")
     assert found == ReadFailure(f"the JSONPath matched {VALUES_MAX + 1} values, more than {VALUES_MAX}")
@@ -164,13 +166,13 @@ async def test_value_count_is_limited() -> None:
 
 async def test_deep_document_is_a_failure() -> None:
     deep = b'{"a":' * 300 + b"1" + b"}" * 300
-    found, _ = await read_metric(answer(deep), external_query("depth"), path="$..a")
+    found, _ = await read_metric(http_response(deep), external_query("depth"), path="$..a")
     assert found == ReadFailure("the JSONPath cannot be applied: recursion limit exceeded (at character 2)")
 
 
 async def test_large_document_is_parsed_once() -> None:
     entries = b",".join(b'{"n":%d}' % number for number in range(9)).ljust(40_000)
-    async with serving(answer(b'{"q":[%b]}' % entries)) as server:
+    async with serving(http_response(b'{"q":[%b]}' % entries)) as server:
         options = {"url": f"{server.url}/all", "value": "$.q[*].n"}
         source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 60.0)
         try:
@@ -184,9 +186,9 @@ async def test_large_document_is_parsed_once() -> None:
 
 
 async def test_404_and_pods_metrics_are_not_found() -> None:
-    found, _ = await read_metric(answer(b"", status="404 Not Found"), external_query("depth"))
+    found, _ = await read_metric(http_response(b"", status="404 Not Found"), external_query("depth"))
     assert isinstance(found, MetricNotFound)
-    found, _ = await read_metric(answer(b"{}"), pods_query("rps"))
+    found, _ = await read_metric(http_response(b"{}"), pods_query("rps"))
     assert isinstance(found, MetricNotFound)
 
 
@@ -218,7 +220,7 @@ async def test_ca_file_is_reloaded(tmp_path: Path) -> None:
     trusted, other = make_certificate(tmp_path / "ours"), make_certificate(tmp_path / "other")
     ca_file = tmp_path / "ca.crt"
     ca_file.write_bytes(Path(other.certificate).read_bytes())  # noqa: ASYNC240
-    async with serving(answer(b'{"value": 3}'), serving_tls(trusted)) as server:
+    async with serving(http_response(b'{"value": 3}'), serving_tls(trusted)) as server:
         options = {"url": f"{server.url}/{{metric}}", "value": "$.value", "ca-file": str(ca_file)}
         source = HttpJsonMetricsClient(options, asyncio.get_running_loop().time, 0.0)
         try:

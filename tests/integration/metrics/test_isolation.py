@@ -17,7 +17,7 @@ from tests.support.control_loop.tasks import running
 from tests.support.kube_clients import connected_to
 from tests.support.lab.clock import run_in_virtual_time
 from tests.support.metrics_clients import build_dependencies, external_query, pods_query
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 EMPTY = {
     "items": [],
@@ -41,7 +41,7 @@ async def open_router(source: str, qps: float = 0.0) -> AsyncIterator[MetricsRou
     async def handle(request: Received, writer: asyncio.StreamWriter) -> None:
         if "hanging" in request.target:
             await asyncio.Event().wait()
-        writer.write(answer(msgspec.json.encode(EMPTY)))
+        writer.write(http_response(msgspec.json.encode(EMPTY)))
 
     async with serving(handle) as server, connected_to(server.url, qps=qps, burst=1) as client:
         settings = SourceSettings(

@@ -12,7 +12,7 @@ from controller.metrics.prometheus.rules import LABEL_FIELDS, GroupResource, Res
 from controller.metrics.prometheus.templates import Template
 from tests.support.kube_clients import connected_to
 from tests.support.metrics_clients import DISCOVERY
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 PODS = GroupResource("", "pods")
 
@@ -29,9 +29,9 @@ class Groups:
         if received.target == "/apis/apps/v1":
             self.requested += 1
             if self.broken:
-                writer.write(answer(b"{}", status="503 Service Unavailable"))
+                writer.write(http_response(b"{}", status="503 Service Unavailable"))
                 return
-        writer.write(answer(msgspec.json.encode(body)))
+        writer.write(http_response(msgspec.json.encode(body)))
 
 
 def test_exact_group_wins_over_prefix() -> None:

@@ -17,7 +17,7 @@ from controller.metrics.prometheus.responses import SERIES_MAX, SeriesFamily, de
 from controller.metrics.prometheus.server_settings import ServerSettings, check_settings
 from tests.support.fake_prometheus import AT_S, fake_prometheus, sample
 from tests.support.metrics_clients import RULES, deployment_query, external_query, open_rules_client, pods_query
-from tests.support.raw_server import Received, answer
+from tests.support.raw_server import Received, http_response
 
 PODS = 'sum(http_rps{namespace="default",pod=~"web-0|web-1"}) by (pod)'
 DEPLOYMENT = 'sum(http_rps{namespace="default",deployment="web"}) by (deployment)'
@@ -175,19 +175,24 @@ async def test_empty_result_differs_from_not_found(tmp_path: Path) -> None:
         ([{"metric": {}}], "invalid response"),
         ({"resultType": "vector", "result": [{"metric": {}, "value": [1, "abc"]}]}, "invalid response"),
         ([sample("1", n=str(n)) for n in range(SERIES_MAX + 1)], f"returned {SERIES_MAX + 1} series"),
-        (answer(b"<html>Log in</html>"), "not a Prometheus response, beginning with '<html>"),
-        (answer(b"", "Location: http://sso/", status="302 Found"), "redirect to http://sso/, which is not followed"),
-        (answer(b"no", status="401 Unauthorized"), "HTTP status 401: no"),
+        (http_response(b"<html>Log in</html>"), "not a Prometheus response, beginning with '<html>"),
         (
-            answer(b'{"status":"error","errorType":"bad_data","error":"parse error"}', status="400 Bad Request"),
+            http_response(b"", "Location: http://sso/", status="302 Found"),
+            "redirect to http://sso/, which is not followed",
+        ),
+        (http_response(b"no", status="401 Unauthorized"), "HTTP status 401: no"),
+        (
+            http_response(b'{"status":"error","errorType":"bad_data","error":"parse error"}', status="400 Bad Request"),
             "rejected the query (bad_data): parse error",
         ),
         (
-            answer(b'{"status":"success","warnings":["store-1 is away"],"data":{"resultType":"vector","result":[]}}'),
+            http_response(
+                b'{"status":"success","warnings":["store-1 is away"],"data":{"resultType":"vector","result":[]}}'
+            ),
             "may be incomplete: store-1 is away",
         ),
         (
-            answer(b'{"status":"success","isPartial":true,"data":{"resultType":"vector","result":[]}}'),
+            http_response(b'{"status":"success","isPartial":true,"data":{"resultType":"vector","result":[]}}'),
             "may be incomplete: some of the storage nodes",
         ),
     ],
@@ -202,7 +207,9 @@ async def test_unusable_response_is_a_failure(tmp_path: Path, data: object, part
     ("status", "body"), [(503, b'{"status":"success"}'), (401, b'{"status":"error"}'), (400, b"use HTTPS")]
 )
 async def test_http_error_is_quoted(tmp_path: Path, status: int, body: bytes) -> None:
-    reading = await read_with_result(external_query("depth"), QUEUE, answer(body, status=f"{status} Error"), tmp_path)
+    reading = await read_with_result(
+        external_query("depth"), QUEUE, http_response(body, status=f"{status} Error"), tmp_path
+    )
     assert isinstance(reading, ReadFailure)
     assert f"status {status}" in reading.message
     assert body.decode() in reading.message
@@ -212,7 +219,9 @@ async def test_http_error_is_quoted(tmp_path: Path, status: int, body: bytes) ->
 @pytest.mark.parametrize(("status", "error_type"), [(400, "bad_data"), (422, "422"), (503, "timeout")])
 async def test_only_query_errors_name_the_rule(tmp_path: Path, status: int, error_type: str) -> None:
     body = msgspec.json.encode({"status": "error", "errorType": error_type, "error": "details"})
-    reading = await read_with_result(external_query("depth"), QUEUE, answer(body, status=f"{status} Error"), tmp_path)
+    reading = await read_with_result(
+        external_query("depth"), QUEUE, http_response(body, status=f"{status} Error"), tmp_path
+    )
     assert isinstance(reading, ReadFailure)
     assert "details" in reading.message
     assert ("line 7" in reading.message) == (status < 500)
@@ -223,7 +232,7 @@ async def test_promql_info_in_warnings_is_ignored(tmp_path: Path) -> None:
     data = {"resultType": "vector", "result": [sample("2")]}
 
     def response(*warnings: str) -> bytes:
-        return answer(msgspec.json.encode({"status": "success", "data": data, "warnings": warnings}))
+        return http_response(msgspec.json.encode({"status": "success", "data": data, "warnings": warnings}))
 
     assert await read_with_result(external_query("depth"), QUEUE, response(notice), tmp_path) == ExternalReading(
         (2000,)
@@ -297,7 +306,7 @@ async def test_metric_without_rule_is_not_found(tmp_path: Path) -> None:
 
 async def test_incomplete_discovery_is_a_failure(tmp_path: Path) -> None:
     async with fake_prometheus() as fake:
-        fake.series, fake.override = SERIES, answer(b"starting", status="503 Service Unavailable")
+        fake.series, fake.override = SERIES, http_response(b"starting", status="503 Service Unavailable")
         async with open_rules_client(fake, tmp_path) as source:
             reading = await source.read(pods_query("other"))
             assert isinstance(reading, ReadFailure)
@@ -312,7 +321,7 @@ async def test_hanging_discovery_does_not_block_known_metrics(tmp_path: Path) ->
 
     async with fake_prometheus() as fake:
         fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
-        fake.listings = {"slow": answer(b"", status="502 Bad Gateway")}
+        fake.listings = {"slow": http_response(b"", status="502 Bad Gateway")}
         settings = ServerSettings(fake.url, timeout_s=600.0)
         rules = RULES + SLOW_RULE
         async with open_rules_client(fake, tmp_path, rules=rules, server=settings, relist_s=0.01) as source:
@@ -334,7 +343,7 @@ async def test_outage_keeps_discovered_metrics(tmp_path: Path) -> None:
         fake.series, fake.responses = SERIES, {QUEUE: [sample("3")]}
         async with open_rules_client(fake, tmp_path, relist_s=0.01) as source:
             assert isinstance(await source.read(external_query("depth")), ExternalReading)
-            fake.override = answer(b"", status="502 Bad Gateway")
+            fake.override = http_response(b"", status="502 Bad Gateway")
             for _ in range(3):
                 await asyncio.sleep(0.05)
                 assert isinstance(await source.read(external_query("depth")), ReadFailure)

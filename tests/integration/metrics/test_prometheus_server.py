@@ -11,10 +11,10 @@ from controller.metrics.prometheus.server import QUERY_BYTES_MAX, PrometheusServ
 from controller.metrics.prometheus.server_settings import ServerSettings
 from controller.metrics.throttled_log import PERIOD_S, ThrottledLogger
 from tests.support.certificates import make_certificate
-from tests.support.raw_server import Received, answer, serving, silent
+from tests.support.raw_server import Received, http_response, never_respond, serving
 from tests.support.tls_server import serving_tls
 
-EMPTY = answer(b'{"status":"success","data":{"resultType":"vector","result":[]}}')
+EMPTY = http_response(b'{"status":"success","data":{"resultType":"vector","result":[]}}')
 
 
 async def test_ca_file_is_verified_and_reloaded(tmp_path: Path) -> None:
@@ -138,7 +138,7 @@ async def test_size_limit_is_higher_for_listings() -> None:
 
     async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
         body = next(body for path, body in bodies.items() if path in received.target)
-        writer.write(answer(body.ljust(length)))
+        writer.write(http_response(body.ljust(length)))
 
     async with serving(handle) as served:
         server = PrometheusServer(ServerSettings(served.url, timeout_s=60))
@@ -162,7 +162,7 @@ async def test_query_after_close_is_not_sent() -> None:
 
 
 async def test_listing_timeout_is_three_times_query_timeout() -> None:
-    async with serving(silent) as served:
+    async with serving(never_respond) as served:
         server = PrometheusServer(ServerSettings(served.url, timeout_s=0.05))
         try:
             with pytest.raises(PrometheusError, match=r"no response within 0\.05 s"):

@@ -9,7 +9,7 @@ from controller.api.observed import ReadFailure
 from controller.metrics.cache import TTL_MAX_S
 from controller.metrics.resource.demand import DemandTracker
 from tests.support.pod_metrics import PERIOD_S, cpu_by_pod, open_harness
-from tests.support.raw_server import answer
+from tests.support.raw_server import http_response
 
 
 async def test_cluster_list_matches_namespace_lists() -> None:
@@ -53,7 +53,7 @@ async def test_spread_syncs_need_five_lists_per_period() -> None:
 async def test_failed_cluster_list_falls_back_and_retries_unless_forbidden(status: str) -> None:
     async with open_harness(namespaces=10) as source:
         cluster = source.cluster
-        cluster.errors["cluster"] = answer(b'{"message":"no"}', status=status)
+        cluster.errors["cluster"] = http_response(b'{"message":"no"}', status=status)
         with capture_logs() as logs:
             first = await source.round()
             cluster.pop_requests()
@@ -174,7 +174,7 @@ async def test_failed_selector_request_fails_only_its_hpa() -> None:
     async with open_harness(namespaces=1, hpas=500) as source:
         await source.read("team-0", "web-0")
         source.cluster.now_s += PERIOD_S
-        source.cluster.errors["selected"] = answer(b'{"message":"not you"}', status="503 Service Unavailable")
+        source.cluster.errors["selected"] = http_response(b'{"message":"not you"}', status="503 Service Unavailable")
         reading = await source.read("team-0", "web-0")
         assert isinstance(reading, ReadFailure)
         assert "not you" in reading.message

@@ -20,7 +20,7 @@ from controller.metrics.sample_age import SampleAgeFilter
 from controller.metrics.throttled_log import LoggingClient, ThrottledLogger
 from tests.support.kube_clients import connected_to
 from tests.support.metrics_clients import FakeAgeMonitor, deployment_query, external_query, pods_query
-from tests.support.raw_server import Received, answer, serving
+from tests.support.raw_server import Received, http_response, serving
 
 
 class StubClient:
@@ -133,13 +133,13 @@ async def test_404_distinguishes_missing_metric_from_missing_object(message: str
         match received.target:
             case "/apis/custom.metrics.k8s.io":
                 body = b'{"versions":[{"version":"v1beta2"}],"preferredVersion":{"version":"v1beta2"}}'
-                writer.write(answer(body))
+                writer.write(http_response(body))
             case "/apis/apps":
-                writer.write(answer(b'{"versions":[{"version":"v1"}]}'))
+                writer.write(http_response(b'{"versions":[{"version":"v1"}]}'))
             case "/apis/apps/v1":
-                writer.write(answer(b'{"resources":[{"name":"deployments","kind":"Deployment"}]}'))
+                writer.write(http_response(b'{"resources":[{"name":"deployments","kind":"Deployment"}]}'))
             case _:
-                writer.write(answer(_status(message), status="404 Not Found"))
+                writer.write(http_response(_status(message), status="404 Not Found"))
 
     time_s = asyncio.get_running_loop().time
     async with serving(handle) as api, connected_to(api.url) as client:
@@ -150,13 +150,16 @@ async def test_404_distinguishes_missing_metric_from_missing_object(message: str
 
 async def test_unregistered_api_is_not_found_but_500_is_a_failure() -> None:
     time_s = asyncio.get_running_loop().time
-    async with serving(answer(_status("no such path"), status="404 Not Found")) as api, connected_to(api.url) as client:
+    async with (
+        serving(http_response(_status("no such path"), status="404 Not Found")) as api,
+        connected_to(api.url) as client,
+    ):
         custom = CustomMetricsClient(client, Discovery(client, time_s), time_s, 0.0, 60.0)
         assert isinstance(await custom.read(pods_query("rps")), MetricNotFound)
         assert isinstance(
             await ExternalMetricsClient(client, time_s, 0.0).read(external_query("depth")), MetricNotFound
         )
-    async with serving(answer(b"", status="500 Internal Server Error")) as api, connected_to(api.url) as client:
+    async with serving(http_response(b"", status="500 Internal Server Error")) as api, connected_to(api.url) as client:
         assert isinstance(await ExternalMetricsClient(client, time_s, 0.0).read(external_query("depth")), ReadFailure)
 
 
@@ -165,7 +168,7 @@ async def test_external_metric_name_is_lowercased() -> None:
 
     async def handle(received: Received, writer: asyncio.StreamWriter) -> None:
         requested.append(received.target)
-        writer.write(answer(b'{"items":[{"metricName":"queuedepth","value":"4"}]}'))
+        writer.write(http_response(b'{"items":[{"metricName":"queuedepth","value":"4"}]}'))
 
     time_s = asyncio.get_running_loop().time
     async with serving(handle) as api, connected_to(api.url) as client:
