@@ -48,6 +48,8 @@ _WARNINGS = (
     "default,ignore:unclosed transport:ResourceWarning,ignore:unclosed <socket.socket:ResourceWarning"
     ",ignore:unclosed resource <TCPTransport:ResourceWarning"
 )
+# Python warnings are not JSON, so enabling them makes `logs` fail the test. Cached bytecode saves seconds per start.
+_ENVIRONMENT = {"PYTHONWARNINGS": _WARNINGS, "PYTHONDONTWRITEBYTECODE": ""}
 
 
 class ControllerProcess:
@@ -105,9 +107,8 @@ class ControllerProcess:
             f"--record={recordings_of(plane, name)}",
             *flags,
         ]
-        # Python warnings are not JSON, so enabling them makes `logs` fail the test.
         process = ServerProcess(
-            name, command, plane.files.logs / f"{name}.log", {"PYTHONWARNINGS": _WARNINGS, **(environment or {})}
+            name, command, plane.files.logs / f"{name}.log", {**_ENVIRONMENT, **(environment or {})}
         )
         controller = cls(plane, user or name, process)
         process.start()
