@@ -96,7 +96,7 @@ async def test_syncs_proceed_after_load_timeout(
     warnings(capsys)
     cluster.start(first_s=1)
     await asyncio.sleep(LOAD_TIMEOUT_S + 4)
-    assert len(cluster.asked) == 2
+    assert len(cluster.proposals) == 2
     assert sum("failed to load" in line for line in warnings(capsys)) == 1
     await cluster.stop()
     assert get_checkpointer(cluster).saves["error"] > 0
