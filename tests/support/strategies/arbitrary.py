@@ -29,7 +29,7 @@ def profile(examples: int) -> hypothesis.settings:
     )
 
 
-class SyncInputs(Struct, frozen=True):
+class DrawnInputs(Struct, frozen=True):
     """The inputs of `decide`."""
 
     autoscaler: Autoscaler
@@ -205,7 +205,7 @@ _OVERLAPS: Final = _mostly(st.just(("default/web",)), st.sampled_from(((), ("def
 
 
 @st.composite
-def arbitrary_inputs(draw: st.DrawFn) -> SyncInputs:
+def arbitrary_inputs(draw: st.DrawFn) -> DrawnInputs:
     """Draw arbitrary inputs, occasionally with missing or mismatched readings."""
     pairs = draw(st.lists(_METRICS_WITH_READINGS, min_size=draw(st.sampled_from((0, 1, 1, 1))), max_size=3))
     readings = tuple(reading for _, reading in pairs)
@@ -227,7 +227,7 @@ def arbitrary_inputs(draw: st.DrawFn) -> SyncInputs:
         overlapping=draw(_OVERLAPS),
     )
     autoscaler = Autoscaler(draw(_TEXTS), draw(_TEXTS), hpa_spec, draw(_SETTINGS))
-    return SyncInputs(autoscaler, observation, draw(_HISTORIES))
+    return DrawnInputs(autoscaler, observation, draw(_HISTORIES))
 
 
 WRITES: Final[st.SearchStrategy[Write]] = st.one_of(st.just(Written()), st.builds(WriteFailed, _TEXTS))

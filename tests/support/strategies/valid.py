@@ -21,7 +21,7 @@ from tests.support.builders import (
     settings,
     status,
 )
-from tests.support.strategies.arbitrary import SyncInputs
+from tests.support.strategies.arbitrary import DrawnInputs
 
 REPLICAS_LIMIT: Final = 40
 _AGES_S: Final = st.integers(1, 900)
@@ -80,7 +80,7 @@ def valid_inputs(
     behaviors: st.SearchStrategy[Behavior | None] = st.none() | BEHAVIORS,  # noqa: B008  # Strategies are immutable.
     *,
     failures: bool = True,
-) -> SyncInputs:
+) -> DrawnInputs:
     """Draw a valid HPA with arbitrary replicas, proposals and history."""
     replicas_min = draw(st.none() | st.integers(0, 6))
     replicas_max = max(replicas_min or 1, 1) + draw(st.integers(0, REPLICAS_LIMIT))
@@ -94,4 +94,4 @@ def valid_inputs(
         settings=settings(scale_to_zero=draw(st.booleans()), downscale_stabilization_s=draw(st.sampled_from((0, 300)))),
     )
     observed = observation_proposing(wanted, draw(st.integers(0, replicas_max + 2)), zeroed=draw(st.booleans()))
-    return SyncInputs(autoscaler, observed, draw(HISTORIES))
+    return DrawnInputs(autoscaler, observed, draw(HISTORIES))

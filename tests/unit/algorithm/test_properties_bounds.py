@@ -10,22 +10,22 @@ from controller.api.observed import Scale
 from controller.api.spec import Autoscaler, Policy, Rules
 from controller.api.status import Status
 from tests.support.builders import behavior, by_pods, external_metric, history, hpa, monotonic_ns, now, rules
-from tests.support.strategies.arbitrary import SyncInputs, profile
+from tests.support.strategies.arbitrary import DrawnInputs, profile
 from tests.support.strategies.valid import BEHAVIORS, REPLICAS_LIMIT, observation_proposing, valid_inputs
 
 
-def run_decide(inputs: SyncInputs) -> Decision:
+def run_decide(inputs: DrawnInputs) -> Decision:
     return decide(inputs.autoscaler, inputs.observation, inputs.history, now())
 
 
-def current_replicas(inputs: SyncInputs) -> int:
+def current_replicas(inputs: DrawnInputs) -> int:
     assert isinstance(inputs.observation.scale, Scale)
     return inputs.observation.scale.replicas
 
 
 @profile(60)
 @given(valid_inputs())
-def test_desired_is_within_bounds_unless_paused(inputs: SyncInputs) -> None:
+def test_desired_is_within_bounds_unless_paused(inputs: DrawnInputs) -> None:
     decision = run_decide(inputs)
     if decision.path is Path.PAUSED:
         assert decision.desired == 0
@@ -59,7 +59,7 @@ def policy_limit(rules: Rules, past: History, replicas: int, *, upwards: bool) -
 
 @profile(60)
 @given(valid_inputs(BEHAVIORS))
-def test_desired_respects_policies(inputs: SyncInputs) -> None:
+def test_desired_respects_policies(inputs: DrawnInputs) -> None:
     decision, replicas = run_decide(inputs), current_replicas(inputs)
     assume(decision.path is Path.METRICS and not decision.lifted_to_min)
     assert decision.desired is not None
@@ -72,7 +72,7 @@ def test_desired_respects_policies(inputs: SyncInputs) -> None:
 
 @profile(60)
 @given(valid_inputs(st.none()))
-def test_without_behavior_down_is_not_limited(inputs: SyncInputs) -> None:
+def test_without_behavior_down_is_not_limited(inputs: DrawnInputs) -> None:
     decision, replicas = run_decide(inputs), current_replicas(inputs)
     assume(decision.path is Path.METRICS and decision.stabilization is not None and not decision.lifted_to_min)
     assert decision.desired is not None
@@ -84,7 +84,7 @@ def test_without_behavior_down_is_not_limited(inputs: SyncInputs) -> None:
 
 @profile(60)
 @given(valid_inputs(BEHAVIORS), st.integers(1, 30))
-def test_out_of_range_replicas_bypass_policies(inputs: SyncInputs, beyond: int) -> None:
+def test_out_of_range_replicas_bypass_policies(inputs: DrawnInputs, beyond: int) -> None:
     autoscaler = inputs.autoscaler
     above = decide(
         autoscaler, observation_proposing((1,), autoscaler.spec.replicas_max + beyond), inputs.history, now()

@@ -24,7 +24,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.support.strategies.arbitrary import SyncInputs, profile
+from tests.support.strategies.arbitrary import DrawnInputs, profile
 from tests.support.strategies.valid import BEHAVIORS, HISTORIES, REPLICAS_LIMIT, valid_inputs
 from tests.support.syncs import proposal
 
@@ -51,7 +51,7 @@ def test_without_behavior_stabilization_only_raises(wanted: int, past: History) 
 
 @profile(60)
 @given(valid_inputs())
-def test_failed_metric_prevents_scale_down(inputs: SyncInputs) -> None:
+def test_failed_metric_prevents_scale_down(inputs: DrawnInputs) -> None:
     decision = decide(inputs.autoscaler, inputs.observation, inputs.history, now())
     evaluation, observed = decision.evaluation, inputs.observation.scale
     assert isinstance(observed, Scale)

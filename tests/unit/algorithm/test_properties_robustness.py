@@ -6,7 +6,7 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.result import Path, Write, Written
 from controller.api.observed import Scale
 from tests.support.builders import now
-from tests.support.strategies.arbitrary import WRITES, SyncInputs, arbitrary_inputs, profile
+from tests.support.strategies.arbitrary import WRITES, DrawnInputs, arbitrary_inputs, profile
 
 
 def test_decide_and_conclude_never_raise() -> None:
@@ -14,7 +14,7 @@ def test_decide_and_conclude_never_raise() -> None:
 
     @profile(220)
     @given(arbitrary_inputs(), WRITES)
-    def any_sync(inputs: SyncInputs, write: Write) -> None:
+    def any_sync(inputs: DrawnInputs, write: Write) -> None:
         decision = decide(inputs.autoscaler, inputs.observation, inputs.history, now())
         previous = inputs.observation.status
         result = conclude(inputs.autoscaler, previous, decision, write if decision.rescales else None, now(1))
@@ -31,7 +31,7 @@ def test_decide_and_conclude_never_raise() -> None:
 
 @profile(15)
 @given(arbitrary_inputs(), WRITES)
-def test_algorithm_is_pure(inputs: SyncInputs, write: Write) -> None:
+def test_algorithm_is_pure(inputs: DrawnInputs, write: Write) -> None:
 
     def decided() -> str:
         decision = decide(inputs.autoscaler, inputs.observation, inputs.history, now())

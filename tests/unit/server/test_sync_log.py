@@ -11,7 +11,7 @@ from controller.server.observers.sync_log import SyncLog
 from tests.support.control_loop.fixture import record_syncs
 from tests.support.control_loop.objects import CPU, KEY, autoscaler
 from tests.support.introspection import make_sync
-from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
+from tests.support.strategies.arbitrary import DrawnInputs, arbitrary_inputs, profile
 
 pytestmark = pytest.mark.looptime
 
@@ -63,7 +63,7 @@ async def test_integers_beyond_64_bits_round_trip() -> None:
 
 @profile(25)
 @given(arbitrary_inputs())
-def test_any_spec_round_trips(inputs: SyncInputs) -> None:
+def test_any_spec_round_trips(inputs: DrawnInputs) -> None:
     sync, log = make_sync(), SyncLog()
     log(replace(sync, autoscaler=replace(sync.autoscaler, spec=inputs.autoscaler.spec)))
     [entry] = log.get_recent(KEY, 1)

@@ -49,7 +49,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
+from tests.support.strategies.arbitrary import DrawnInputs, arbitrary_inputs, profile
 from tests.support.strategies.valid import BEHAVIORS, HISTORIES, valid_inputs
 
 HISTORY = history((3, -15))
@@ -414,7 +414,7 @@ _PODS = st.builds(
 
 
 @st.composite
-def busy_worlds(draw: st.DrawFn) -> SyncInputs:
+def busy_worlds(draw: st.DrawFn) -> DrawnInputs:
     """Generate HPAs with mixed pod states, metric types and histories."""
     count = draw(st.integers(1, 8))
     target_pods: tuple[Pod, ...] = tuple(pod(f"web-{index}", **draw(_PODS)) for index in range(count))
@@ -438,14 +438,14 @@ def busy_worlds(draw: st.DrawFn) -> SyncInputs:
         behavior=draw(st.none() | BEHAVIORS),
         settings=settings(tolerance=draw(st.sampled_from((0.0, 0.1, 0.3)))),
     )
-    return SyncInputs(
+    return DrawnInputs(
         autoscaler, observation(scale(count), *readings, pods=target_pods, status=status()), draw(HISTORIES)
     )
 
 
 @profile(120)
 @given(busy_worlds() | valid_inputs())
-def test_alternatives_match_real_syncs(world: SyncInputs) -> None:
+def test_alternatives_match_real_syncs(world: DrawnInputs) -> None:
     inputs = SyncInputs(world.autoscaler, world.observation, world.history, now())
     check(inputs)
     check_predictions(inputs)
@@ -453,13 +453,13 @@ def test_alternatives_match_real_syncs(world: SyncInputs) -> None:
 
 @profile(30)
 @given(arbitrary_inputs())
-def test_alternatives_hold_for_extreme_inputs(world: SyncInputs) -> None:
+def test_alternatives_hold_for_extreme_inputs(world: DrawnInputs) -> None:
     check(SyncInputs(world.autoscaler, world.observation, world.history, now()))
 
 
 @profile(20)
 @given(busy_worlds())
-def test_verify_rejects_wrong_outcome(world: SyncInputs) -> None:
+def test_verify_rejects_wrong_outcome(world: DrawnInputs) -> None:
     inputs = SyncInputs(world.autoscaler, world.observation, world.history, now())
     for item in find_alternatives(inputs, inputs.decide()).found:
         assert verify(inputs, item)

@@ -40,7 +40,7 @@ from tests.support.builders import (
     usage,
     value,
 )
-from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
+from tests.support.strategies.arbitrary import DrawnInputs, arbitrary_inputs, profile
 
 PAST = history((3, -15))
 
@@ -330,7 +330,7 @@ def test_unchanged_status_needs_no_write() -> None:
 
 @profile(40)
 @given(arbitrary_inputs())
-def test_any_sync_can_be_explained_and_encoded(world: SyncInputs) -> None:
+def test_any_sync_can_be_explained_and_encoded(world: DrawnInputs) -> None:
     report = explain_sync(SyncInputs(world.autoscaler, world.observation, world.history, now()), None, search=False)
     assert report.summary.endswith(".")
     encoded = msgspec.json.encode(report)

@@ -26,7 +26,7 @@ from tests.support.builders import (
     usage,
     wall_ns,
 )
-from tests.support.strategies.arbitrary import SyncInputs, arbitrary_inputs, profile
+from tests.support.strategies.arbitrary import DrawnInputs, arbitrary_inputs, profile
 from tests.support.syncs import sync
 
 PERIOD_S = 15.0
@@ -139,7 +139,7 @@ def test_unsynced_hpa_has_only_name() -> None:
 
 @profile(30)
 @given(arbitrary_inputs())
-def test_any_sync_has_a_row(world: SyncInputs) -> None:
+def test_any_sync_has_a_row(world: DrawnInputs) -> None:
     row = make_row(world.autoscaler, world.observation)
     assert (row.error != "") == (
         sync(world.autoscaler, world.observation, history((9, -20))).decision.error not in (None, "")

@@ -38,14 +38,14 @@ from tests.support.builders import (
 )
 from tests.support.recordings import v2
 from tests.support.recordings.v2 import BEGAN, CPU, WRITE_NS
-from tests.support.strategies.arbitrary import WRITES, SyncInputs, arbitrary_inputs, profile
+from tests.support.strategies.arbitrary import WRITES, DrawnInputs, arbitrary_inputs, profile
 
 _HEADER: Final = msgspec.json.Decoder(Header)
 _TICK: Final = msgspec.json.Decoder(Tick)
 LATER: Final = Now(now().wall_ns + WRITE_NS, now().monotonic_ns + WRITE_NS)
 
 
-def encode_sync(inputs: SyncInputs, write: Write) -> tuple[bytes, Write | None]:
+def encode_sync(inputs: DrawnInputs, write: Write) -> tuple[bytes, Write | None]:
     """Run a sync and return its encoded line and write result."""
     observed, autoscaler = inputs.observation, inputs.autoscaler
     decision = decide(autoscaler, observed, inputs.history, now())
@@ -80,7 +80,7 @@ def strip_unrecorded(observed: Observation) -> Observation:
 
 @profile(80)
 @given(inputs=arbitrary_inputs(), write=WRITES)
-def test_tick_round_trips_and_replays(inputs: SyncInputs, write: Write) -> None:
+def test_tick_round_trips_and_replays(inputs: DrawnInputs, write: Write) -> None:
     assume(has_finite_tolerances(inputs.autoscaler))
     line, write_result = encode_sync(inputs, write)
     assert line.endswith(b"\n")
@@ -105,7 +105,7 @@ def test_reading_origins_and_dropped_samples_round_trip() -> None:
     )
     metrics = (cpu(60), pods_metric(10_000), external_metric(average_milli=1000), object_metric(value_milli=1000))
     autoscaler, observed = hpa(*metrics), observation(scale(3), *readings)
-    line, _ = encode_sync(SyncInputs(autoscaler, observed, history()), Written())
+    line, _ = encode_sync(DrawnInputs(autoscaler, observed, history()), Written())
     tick = _TICK.decode(line)
     assert tick.readings == readings
     outcome, decision = replay_tick(tick, autoscaler.settings)
@@ -132,7 +132,7 @@ def test_infinite_spec_tolerance_is_clamped(
         up=replace(spec.DEFAULT_RULES_UP, tolerance=up), down=replace(spec.DEFAULT_RULES_DOWN, tolerance=down)
     )
     line, _ = encode_sync(
-        SyncInputs(hpa(cpu(50), behavior=both), observation(scale(2), usage(1, 1)), history()), Written()
+        DrawnInputs(hpa(cpu(50), behavior=both), observation(scale(2), usage(1, 1)), history()), Written()
     )
     found = _TICK.decode(line).spec.behavior
     assert found is not None
@@ -153,7 +153,7 @@ def test_pods_share_request_templates() -> None:
     observed = observation(
         scale(3), usage(500, 500, 500), pods=(*pods(2, requests=huge), *pods(1, first=2, requests=small))
     )
-    line, _ = encode_sync(SyncInputs(CPU, observed, history()), Written())
+    line, _ = encode_sync(DrawnInputs(CPU, observed, history()), Written())
     tick = _TICK.decode(line)
     assert tick.templates == (huge, small)
     assert [pod.template for pod in tick.pods] == [0, 0, 1]
@@ -162,5 +162,5 @@ def test_pods_share_request_templates() -> None:
 def test_labels_and_uid_are_not_recorded() -> None:
     target = Scale(2, 2, "app=web", uid="uid-planted", version="version-planted")
     planted: tuple[Pod, ...] = pods(2, labels={"app": "web", "note": "label-planted"})
-    line, _ = encode_sync(SyncInputs(CPU, observation(target, usage(500, 500), pods=planted), history()), Written())
+    line, _ = encode_sync(DrawnInputs(CPU, observation(target, usage(500, 500), pods=planted), history()), Written())
     assert b"planted" not in line
