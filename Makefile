@@ -1,4 +1,4 @@
-# `make` prints this help; the targets below set up everything they need.
+# Run `make` for help. Each target installs its own dependencies.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -16,7 +16,7 @@ help: ## Show this help
 # --- environments --------------------------------------------------------------------------------
 
 $(VENV)/.runtime: requirements/build.txt requirements/runtime.txt pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is " + sys.version.split()[0] + "; try make PYTHON=python3.11") if sys.version_info < (3, 11) else None'
+	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is required, found " + sys.version.split()[0] + "; try make PYTHON=python3.11") if sys.version_info < (3, 11) else None'
 	$(PYTHON) -m venv $(VENV)
 	$(PIP) install --require-hashes --requirement requirements/build.txt --requirement requirements/runtime.txt
 	$(PIP) install --no-build-isolation --no-deps --editable .
@@ -35,14 +35,14 @@ install: ## Install hpa-controller and kubectl-hpa under PREFIX (default ~/.loca
 	ln -sf ../lib/hpa-controller/bin/hpa-controller ../lib/hpa-controller/bin/kubectl-hpa $(PREFIX)/bin/
 	@$(PREFIX)/bin/hpa-controller version
 
-# --- everyday ------------------------------------------------------------------------------------
+# --- development ---------------------------------------------------------------------------------
 
 .PHONY: run
-run: $(VENV)/.runtime ## Start a cluster that moves, on this machine, with the controller at work (Ctrl-C ends it)
+run: $(VENV)/.runtime ## Run the controller against a local simulated cluster (flags in LAB)
 	@$(BIN)/hpa-controller lab $(LAB)
 
 .PHONY: test
-test: $(VENV)/.development ## Run the tests that need no cluster (at most three minutes)
+test: $(VENV)/.development ## Run the tests that need no cluster (select some with TESTS)
 	$(BIN)/python -m pytest $(or $(TESTS),--numprocesses=auto --dist=loadscope)
 
 .PHONY: check
@@ -61,45 +61,41 @@ e2e: $(VENV)/.development e2e-tools ## Run the tests against the real control pl
 	$(BIN)/python -m pytest $(or $(TESTS),$(E2E_PARALLEL) tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda)
 
 .PHONY: image-check
-image-check: $(VENV)/.development e2e-tools ## Do the Dockerfile's steps without a container engine (two minutes; needs root or subordinate ids)
+image-check: $(VENV)/.development e2e-tools ## Test the Dockerfile without a container engine (needs root or subordinate IDs)
 	$(BIN)/python -m pytest tests/e2e/image
 
 .PHONY: e2e-long
-e2e-long: $(VENV)/.development e2e-tools ## Kill and break things on the real control plane, soak it, run beside KEDA (two hours; needs Go)
+e2e-long: $(VENV)/.development e2e-tools ## Run the fault injection, soak and KEDA tests (about two hours; needs Go)
 	$(BIN)/python -m tests.e2e.chaos.faults $(E2E_LONG)
 	$(BIN)/python -m tests.e2e.chaos.soak $(SOAK)
 	$(BIN)/python -m tests.support.cluster.build keda-operator keda-metrics-apiserver
 	$(BIN)/python -m pytest tests/e2e/keda
 
 .PHONY: side-by-side
-side-by-side: $(VENV)/.development e2e-tools ## Play all scenarios beside the built-in controller; writes docs/side-by-side.md
-	$(BIN)/python -m pytest tests/conformance/side_by_side --side-by-side-report=docs/side-by-side.md
+side-by-side: $(VENV)/.development e2e-tools ## Compare scenarios with the built-in controller and update the results page (needs Go)
+	$(BIN)/python -m pytest tests/conformance/side_by_side --side-by-side-report=docs/reference/side-by-side.md
 
 .PHONY: reference
-reference: $(VENV)/.development ## Decide beside Kubernetes' own code in random worlds, judge manifests, read rules: 10,000 each (needs Go)
+reference: $(VENV)/.development ## Run randomized differential tests against upstream's code (needs Go)
 	$(PYTHON) -m tests.support.cluster.build hpa-reference
 	$(BIN)/python -m tests.conformance.reference $(REFERENCE)
 
 .PHONY: e2e-tools
-e2e-tools: ## Build what e2e runs, if the cache lacks it (needs Go)
+e2e-tools: ## Build and cache the binaries for the end-to-end tests (needs Go)
 	$(PYTHON) -m tests.support.cluster.install_helm
 	$(PYTHON) -m tests.support.cluster.build
 
-.PHONY: bench
-bench: $(VENV)/.development ## Measure what things cost, as ratios to a yardstick of the same run
-	$(BIN)/python -m tests.benchmarks.micro $(BENCH)
-
 .PHONY: bench-cluster
-bench-cluster: $(VENV)/.development e2e-tools ## Measure beside the built-in controller on the real control plane, an hour (needs Go)
+bench-cluster: $(VENV)/.development e2e-tools ## Benchmark against the built-in controller on a real control plane (needs Go)
 	$(BIN)/python -m tests.benchmarks.cluster $(BENCH_CLUSTER)
 
 .PHONY: fuzz
 fuzz: $(VENV)/.development ## Fuzz the decoders and a running controller (options in FUZZ)
 	$(BIN)/python -m tests.fuzz $(FUZZ)
 
-.PHONY: chart-docs
-chart-docs: $(VENV)/.development ## Generate the chart values reference from values.yaml
-	$(BIN)/python -m tests.repo.chart.values_reference
+.PHONY: docs
+docs: $(VENV)/.development ## Build the documentation site in site/; fails on broken links
+	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build --strict
 
 .PHONY: format
 format: $(VENV)/.development ## Format the code and apply safe lint fixes
@@ -107,7 +103,7 @@ format: $(VENV)/.development ## Format the code and apply safe lint fixes
 	$(BIN)/ruff check --fix .
 
 .PHONY: lock
-lock: $(VENV)/.development ## Resolve the lock files anew
+lock: $(VENV)/.development ## Regenerate the lock files
 	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/build.txt requirements/build.in
 	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/runtime.txt pyproject.toml
 	$(BIN)/uv pip compile $(COMPILE) --output-file requirements/development.txt requirements/development.in
@@ -115,4 +111,4 @@ COMPILE := --quiet --universal --python-version 3.11 --generate-hashes --no-emit
 
 .PHONY: clean
 clean: ## Remove the environment and caches
-	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) site .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

@@ -16,7 +16,7 @@ from tests.support.cluster.server_process import run_process
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 
-GUIDE = (Path(__file__).parents[2] / "docs" / "replace-the-built-in-controller.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs/guides/replace-the-built-in-controller.md").read_text()
 OFF = "-horizontal-pod-autoscaler-controller"
 LISTS = sorted(set(re.findall(rf"(?:controllers=|controllers: \"|value: \")(\*[\w,*-]*{OFF})", GUIDE)))
 _DISABLED = '"Warning: controller is disabled" controller="{}"'

@@ -1,4 +1,4 @@
-"""Print the JSON schema of `/explain` responses, for `docs/explain-schema.json`."""
+"""Print the JSON schema of `/explain` responses, for `docs/reference/explain-schema.json`."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The response of `/explain/{namespace}/{name}`. `docs/explain-schema.json` is generated from these types."""
+"""The response of `/explain/{namespace}/{name}`. `docs/reference/explain-schema.json` is generated from these types."""
 
 from inspect import cleandoc
 from typing import Any, Final

@@ -99,7 +99,9 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the figures there, after each cell")
     parser.add_argument("--plots", type=Path, metavar="FILE", help="write a page with plots there")
-    parser.add_argument("--write-docs", type=Path, metavar="FILE", help="replace the figures in docs/performance.md")
+    parser.add_argument(
+        "--write-docs", type=Path, metavar="FILE", help="replace the figures in docs/concepts/performance.md"
+    )
     parser.add_argument(
         "--from", dest="read", type=Path, metavar="FILE", help="measure nothing; take figures from there"
     )

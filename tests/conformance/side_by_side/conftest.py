@@ -1,4 +1,4 @@
-"""The option that writes docs/side-by-side.md."""
+"""The option that writes docs/reference/side-by-side.md."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ import yaml
 
 from controller.api.gates import GATES, RELEASES
 from controller.util.version import __version__
-from tests.repo.chart.values_reference import REFERENCE, render_reference
+from tests.repo.chart.values_reference import render_reference
 from tests.support.chart import ALERTS, CHART, DASHBOARD, ROOT, SCHEMA, VALUES, flatten, schema_paths
 
 RUNBOOKS = ROOT / "docs" / "runbooks"
@@ -16,10 +16,6 @@ RUNBOOKS = ROOT / "docs" / "runbooks"
 
 def test_app_version_matches_controller() -> None:
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == __version__
-
-
-def test_reference_is_up_to_date() -> None:
-    assert REFERENCE.read_text() == render_reference(), "run `make chart-docs`"
 
 
 def test_every_schema_value_is_documented() -> None:

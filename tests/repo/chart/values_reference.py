@@ -1,4 +1,4 @@
-"""Generate the chart's values reference from the comments in values.yaml. Run by `make chart-docs`.
+"""Generate the chart's values reference from the comments in values.yaml. Used by `make docs`.
 
 `## Title` starts a section, and `# -- Description` documents the next key.
 """
@@ -6,22 +6,13 @@
 import json
 import re
 
-from tests.support.chart import CHART, ROOT, VALUES, flatten
-
-REFERENCE = ROOT / "docs" / "reference" / "chart-values.md"
-_INTRODUCTION = """# Chart values
-
-<!-- Generated from values.yaml by `make chart-docs`. Do not edit. -->
-
-Any value may be omitted or set to null.
-Null selects the default, unless the description says that it removes a setting.
-"""
+from tests.support.chart import CHART, VALUES, flatten
 
 
 def render_reference() -> str:
     """Return the reference as Markdown, with one table per section."""
     defaults = dict(flatten(VALUES))
-    markdown, description = _INTRODUCTION, ""
+    markdown, description = "", ""
     parents: list[str] = []
     for line in (CHART / "values.yaml").read_text().splitlines():
         marker, _, content = line.strip().partition(" ")
@@ -36,8 +27,3 @@ def render_reference() -> str:
                 markdown += f"| `{path}` | `{json.dumps(defaults[path])}` | {description}|\n"
             description = ""
     return markdown
-
-
-if __name__ == "__main__":
-    REFERENCE.parent.mkdir(exist_ok=True)
-    REFERENCE.write_text(render_reference())

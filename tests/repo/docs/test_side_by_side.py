@@ -1,4 +1,4 @@
-"""docs/side-by-side.md tells of the scenarios there are; only playing them anew can say what came of them."""
+"""docs/reference/side-by-side.md tells of the scenarios there are; only playing them anew can say what came of them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from tests.conformance.side_by_side.broken.builds import BUILDS
 from tests.conformance.side_by_side.findings import COMMAND, Findings, parse_broken_builds, parse_steps, parse_verdicts
 from tests.conformance.side_by_side.scenarios import SCENARIOS
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "side-by-side.md"
-STALE = f"docs/side-by-side.md does not tell of the scenarios there are; `{COMMAND}` plays them and writes it"
+DOCUMENT = Path(__file__).parents[3] / "docs/reference/side-by-side.md"
+STALE = f"docs/reference/side-by-side.md does not tell of the scenarios there are; `{COMMAND}` plays them and writes it"
 
 
 def test_the_document_has_every_step_of_every_scenario() -> None:

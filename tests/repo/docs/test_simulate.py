@@ -1,4 +1,4 @@
-"""docs/simulate.md shows what `simulate` says."""
+"""docs/guides/simulate.md shows what `simulate` says."""
 
 import re
 import shlex
@@ -8,7 +8,7 @@ import pytest
 
 from controller.cli.main import main
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "simulate.md"
+DOCUMENT = Path(__file__).parents[3] / "docs/guides/simulate.md"
 SHOWN = re.findall(r"^```\n\$ hpa-controller (simulate .+)\n((?:.+\n)+)```$", DOCUMENT.read_text(), re.MULTILINE)
 
 

@@ -127,7 +127,7 @@ async def test_default_load_is_added_only_without_explicit_loads(tmp_path: Path)
 
 
 async def test_documented_examples_load(tmp_path: Path) -> None:
-    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs" / "lab.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/guides/lab.md").read_text(), re.DOTALL)
     assert blocks
     for block in blocks:
         lab = Lab(load_scenario(write(tmp_path, block)), tmp_path)

@@ -1,4 +1,4 @@
-"""Regenerate docs/recording-format-2.schema.json: `python -m tests.unit.analysis.recording.schema`."""
+"""Regenerate docs/reference/recording-format-2.schema.json: `python -m tests.unit.analysis.recording.schema`."""
 
 from pathlib import Path
 from typing import Any, Final
@@ -7,7 +7,7 @@ import msgspec
 
 from controller.analysis.recording.format_v2 import Header, Tick
 
-PATH: Final = Path(__file__).parents[4] / "docs" / "recording-format-2.schema.json"
+PATH: Final = Path(__file__).parents[4] / "docs/reference/recording-format-2.schema.json"
 
 
 def schema() -> bytes:

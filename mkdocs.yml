@@ -1,0 +1,63 @@
+site_name: hpa-controller
+site_description: A standalone Kubernetes Horizontal Pod Autoscaler controller
+# Plain .html links also work when the site is opened from disk.
+use_directory_urls: false
+
+theme:
+  name: material
+  # The site loads nothing from other hosts.
+  font: false
+  features: [content.code.copy, navigation.footer, navigation.tabs]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+
+hooks: [tests/repo/docs/mkdocs_hooks.py]
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: {permalink: true}
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+# These pages are listed in the README of their directory.
+not_in_nav: |
+  /runbooks/HPA*.md
+  /decisions/0*.md
+
+nav:
+  - Getting started:
+      - Overview: README.md
+      - getting-started/quickstart.md
+      - getting-started/install.md
+  - Guides:
+      - guides/replace-the-built-in-controller.md
+      - guides/prometheus.md
+      - guides/modes.md
+      - guides/explain.md
+      - guides/lint.md
+      - guides/simulate.md
+      - guides/record-and-replay.md
+      - guides/lab.md
+      - guides/plugins.md
+      - runbooks/README.md
+  - Concepts:
+      - architecture.md
+      - concepts/performance.md
+      - concepts/reliability.md
+      - concepts/security.md
+      - decisions/README.md
+  - Reference:
+      - reference/cli.md
+      - reference/chart-values.md
+      - reference/metrics.md
+      - reference/metrics-sources.md
+      - reference/differences.md
+      - reference/behaviour.md
+      - reference/recording-format.md
+      - reference/side-by-side.md
