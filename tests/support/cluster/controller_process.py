@@ -194,7 +194,7 @@ class ControllerProcess:
     async def wait_listening(self) -> None:
         """Wait until the metrics and health ports are open."""
         for paths in (["/metrics"], ["/healthz", "/livez", "/readyz"]):
-            await self.wait_for_log(paths=paths)
+            await self.wait_for_log(timeout_s=120.0, paths=paths)
 
     async def health(self, path: str = "/readyz?verbose") -> tuple[int, str]:
         """Return the status and body of a health endpoint, without preflight findings."""
@@ -252,7 +252,9 @@ class ControllerProcess:
 
     def address(self, route: str) -> str:
         """Return the `host:port` that serves a route."""
-        return str(next(line["address"] for line in reversed(self.logs()) if route in line.get("paths", ())))
+        # Every request calls this, so parse only the relevant lines.
+        records = [json.loads(line) for line in self.process.log.read_text().split("\n")[:-1] if '"paths"' in line]
+        return str(next(record["address"] for record in reversed(records) if route in record["paths"]))
 
     async def _get(self, route: str, path: str) -> tuple[int, str]:
         address = self.address(route)

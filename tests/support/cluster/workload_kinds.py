@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cluster.api_client import APPLY_PATCH, ApiClient, ApiError
+from tests.support.cluster.api_client import ApiClient, ApiError
 from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ SWARM = WorkloadKind("e2e.example.com/v1", "Swarm", "swarms", ready_counters=("r
 
 
 async def create_custom_kind(admin: ApiClient, kind: WorkloadKind) -> None:
-    """Apply the kind's CRD and wait until it is served."""
+    """Create the kind's CRD and wait until it is served."""
     group, version = kind.api_version.split("/")
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     if kind.has_selector:
@@ -127,7 +127,7 @@ async def create_custom_kind(admin: ApiClient, kind: WorkloadKind) -> None:
         },
     }
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    await admin.patch(f"{definitions}/{name}?fieldManager=e2e&force=true", definition, APPLY_PATCH)
+    await admin.create(definitions, definition)
 
     async def served() -> bool:
         resources = await admin.get(f"/apis/{kind.api_version}")

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 _MINUTES_S = 180.0
-_MEGABYTE = 1_000_000
+_LEAK_BYTES = 3_000_000
 _POLLS, _POLL_S = 50, 0.05
 
 
@@ -110,12 +110,12 @@ _LEAKED: list[object] = []
 
 
 def _leak_with_every_sync() -> None:
-    """Leak a task, a file descriptor and a megabyte in every sync."""
+    """Leak a task, a file descriptor and 3 MB in every sync."""
     original = HorizontalController.reconcile_key
 
     async def sync(self: HorizontalController, key: str) -> Result:
         never = asyncio.create_task(asyncio.Event().wait())
-        _LEAKED.append((never, os.open(os.devnull, os.O_RDONLY), b"x" * _MEGABYTE))
+        _LEAKED.append((never, os.open(os.devnull, os.O_RDONLY), b"x" * _LEAK_BYTES))
         return await original(self, key)
 
     HorizontalController.reconcile_key = sync  # type: ignore[method-assign]

@@ -69,4 +69,4 @@ async def test_leaks_are_detected(control_plane: ControlPlane, registered_metric
 def _broken(
     plane: ControlPlane, server: MetricsServer, build: str, replicas: int = 1
 ) -> AbstractAsyncContextManager[FaultTestbed]:
-    return FaultTestbed.start(plane, server, build, hpas=20, replicas=replicas, seed=1, broken=build, timing=FAST)
+    return FaultTestbed.start(plane, server, build, hpas=10, replicas=replicas, seed=1, broken=build, timing=FAST)

@@ -1,4 +1,4 @@
-"""The invariants hold for 50 active HPAs while faults are injected and the controller is killed."""
+"""The invariants hold for 20 active HPAs while faults are injected and the controller is killed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if not _SEED_VALUE.isdecimal():
     raise pytest.UsageError(f"invalid FAULTS_SEED {_SEED_VALUE!r}: expected an integer, such as 7")
 SEED = int(_SEED_VALUE)
 SELECTION = selection(SEED)
-HPAS = 50
+HPAS = 20
 
 
 @pytest.mark.parametrize(

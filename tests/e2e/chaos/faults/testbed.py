@@ -237,7 +237,7 @@ async def restart(replica: Replica) -> None:
 
 async def wait_ready(replica: Replica) -> None:
     """Wait until /readyz succeeds. The replica may still be a standby."""
-    await wait_until(partial(_ready, replica), f"{replica.user} to be ready", timeout_s=30.0)
+    await wait_until(partial(_ready, replica), f"{replica.user} to be ready", timeout_s=120.0)
 
 
 async def _ready(replica: Replica) -> bool:

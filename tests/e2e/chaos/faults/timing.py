@@ -39,4 +39,4 @@ class Timing:
 
 NORMAL = Timing(period_s=2.0, lease_s=4.0, renew_s=3.0, retry_s=0.5)
 # A short Lease, for tests that restart the controller often.
-FAST = Timing(period_s=1.0, lease_s=2.0, renew_s=1.5, retry_s=0.3)
+FAST = Timing(period_s=1.0, lease_s=3.0, renew_s=2.5, retry_s=0.3)

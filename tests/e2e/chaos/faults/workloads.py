@@ -25,7 +25,7 @@ PER_REPLICA = 10
 MIN_REPLICAS, MAX_REPLICAS = 1, 30
 TOLERANCE = 0.1 + 1e-9
 _CHANGE_EVERY_S = 0.4
-_FOLLOW_EVERY_S = 0.3
+_FOLLOW_EVERY_S = 0.5
 
 
 class Workloads:
@@ -109,7 +109,7 @@ class Workloads:
     async def _move(self) -> None:
         while True:
             await self._moving.wait()
-            for target in self._rng.sample(self.targets, max(1, len(self.targets) // 10)):
+            for target in self._rng.sample(self.targets, max(2, len(self.targets) // 10)):
                 self._set_load(target, self._rng.randint(MIN_REPLICAS, MAX_REPLICAS))
             await asyncio.sleep(_CHANGE_EVERY_S)
 
