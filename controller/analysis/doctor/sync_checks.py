@@ -123,7 +123,7 @@ def _format_scope(hpas: list[CheckedHPA]) -> str:
     """Format a summary such as `3 HPAs in 2 namespaces (mail, shop)`."""
     names = tuple(sorted({hpa.namespace for hpa in hpas}))
     shown, more = ", ".join(names[:_NAMESPACES_SHOWN]), len(names) - _NAMESPACES_SHOWN
-    hpas = f"{len(hpas)} {plural('HPA', len(hpas))}"
+    count = f"{len(hpas)} {plural('HPA', len(hpas))}"
     return (
-        f"{hpas} in {len(names)} {plural('namespace', len(names))} ({shown}{f' and {more} more' if more > 0 else ''})"
+        f"{count} in {len(names)} {plural('namespace', len(names))} ({shown}{f' and {more} more' if more > 0 else ''})"
     )

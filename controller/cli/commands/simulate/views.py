@@ -127,8 +127,8 @@ def _describe_summary(summary: Summary) -> Iterator[str]:
     )
     worst = "no pod was ready" if summary.worst is None else f"pods ran at {summary.worst:.0%} of the target"
     yield (
-        f"overloaded for {_format_seconds(summary.short_s)} of {_format_seconds(summary.duration_s)}; at the peak, {worst}; "
-        f"{summary.lost:.1%} of the load was not served"
+        f"overloaded for {_format_seconds(summary.short_s)} of {_format_seconds(summary.duration_s)}; "
+        f"at the peak, {worst}; {summary.lost:.1%} of the load was not served"
     )
 
 
