@@ -1,101 +1,77 @@
-"""The lab and the controller in one event loop whose time runs faster, driven by a test."""
+"""Runs the lab and the production controller in one event loop. Use it with `run_in_virtual_time`."""
 
 import asyncio
 import contextlib
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any
 
 import structlog
 
 from controller.cli.commands.lab.activity import Activity
-from controller.cli.commands.lab.options import build_options, describe_sources, with_prometheus_url
-from controller.cli.commands.lab.runner import LabClockAdapter
-from controller.kube.config import load
-from controller.lab.clock import ScaledLoop
+from controller.cli.commands.lab.options import build_options
+from controller.cli.commands.lab.runner import build_manager
 from controller.lab.lab import Lab
 from controller.lab.scenario.model import Scenario
-from controller.manager.manager import Manager
-from controller.manager.wiring import Components
-from controller.server.observers.sync_log import SyncLog
+from controller.lab.snapshot import Condition
 from tests.support.recordings.checks import check_recordings, check_unchanged
 
-SPEED: Final = 40.0
-_PATIENCE_S: Final = 7200.0
-_LOOK_S: Final = 1.0
-
-T = TypeVar("T")
+_TIMEOUT_S = 900
+_SPEED = 40
+"""Gives the simulation one-second steps, which saves CPU time."""
 
 
-class Run:
-    """A lab with a controller at work in it."""
+@dataclass
+class Harness:
+    lab: Lab
+    activity: Activity
+    logs: list[Any]
 
-    def __init__(self, lab: Lab, board: Activity, traces: SyncLog) -> None:
-        self.lab = lab
-        self.board = board
-        self.traces = traces
-
-    def desired(self) -> dict[str, int]:
-        """What every HPA's target is to have now."""
+    def replicas(self) -> dict[str, int]:
         return {view.name: view.replicas for view in self.lab.snapshot()}
 
-    async def until(self, reached: Callable[[], bool], what: str) -> None:
-        """Wait; the bound is in the lab's time, so a slow machine does not matter."""
-        loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + _PATIENCE_S
-        while not reached():
-            assert loop.time() < deadline_s, f"{what}; now {self.desired()}, faults {self.lab.active_faults}"
-            await asyncio.sleep(_LOOK_S)
+    def scaling_active(self, name: str) -> Condition:
+        return next(view for view in self.lab.snapshot() if view.name == name).conditions["ScalingActive"]
+
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        for _ in range(_TIMEOUT_S):
+            if condition():
+                return
+            await asyncio.sleep(1)
+        raise AssertionError(f"timed out; HPAs: {self.lab.snapshot()}; last logs: {self.logs[-3:]}")
+
+    async def wait_for_replicas(self, **replicas: int) -> None:
+        await self.wait_until(lambda: replicas.items() <= self.replicas().items())
+
+    def set_demand(self, name: str, pods: int) -> None:
+        # Stay below the whole number, so that rounding in the metrics cannot add a replica.
+        self.lab.set_load("default", name, pods - 0.3)
 
 
 @contextlib.asynccontextmanager
-async def running(
-    scenario: Scenario,
-    faults: Sequence[str] = (),
-    seed: int = 1,
-    *,
-    flags: Sequence[str] = (),
-    speed: float = SPEED,
-) -> AsyncIterator[Run]:
-    """A lab and a controller, stopped at the end; what it has recorded has to replay to what it did.
-
-    `speed` is that of the loop, see `in_fast_time`.
-    """
-    with tempfile.TemporaryDirectory() as folder:
-        recordings = Path(folder) / "recordings"
-        settings = build_options(scenario, (f"--record={recordings}", *flags))
-        board, traces = Activity(settings.sync_period_s), SyncLog()
-        lab = Lab(scenario, Path(folder), speed=speed, faults=faults, seed=seed, listener=board.on_event)
-        async with lab:
-            access = load(str(lab.kubeconfig), environment={})
-            settings = with_prometheus_url(settings, lab.prometheus.url)
-            board.sources = describe_sources(settings)
-            parts = Components(settings, access, clock=LabClockAdapter(lab), observers=(board.on_sync, traces))
-            app, stop = Manager(parts), asyncio.Event()
-            board.introspection_address = parts.server.get_introspection_address
-            tasks = [asyncio.create_task(app.run(stop)), asyncio.create_task(lab.run())]
+async def start_lab(scenario: Scenario, *flags: str, faults: Sequence[str] = ()) -> AsyncIterator[Harness]:
+    """Run a lab with a controller. On exit, check that its recordings replay to the same decisions."""
+    loop = asyncio.get_running_loop()
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        structlog.testing.capture_logs(processors=[lambda _, __, event: {**event, "at_s": loop.time()}]) as logs,
+    ):
+        recordings = Path(directory) / "recordings"
+        options = build_options(scenario, (f"--record={recordings}", *flags))
+        activity, stop = Activity(options.sync_period_s), asyncio.Event()
+        async with Lab(scenario, Path(directory), speed=_SPEED, faults=faults, listener=activity.on_event) as lab:
+            controller = asyncio.create_task(build_manager(lab, options, activity).run(stop))
+            simulation = asyncio.create_task(lab.run())
             try:
-                yield Run(lab, board, traces)
-                assert not any(task.done() for task in tasks), [task for task in tasks if task.done()]
+                yield Harness(lab, activity, logs)
+                assert not controller.done()
             finally:
                 stop.set()
-                await asyncio.wait(tasks[:1], timeout=60)
-                for task in tasks:
-                    task.cancel()
-                await asyncio.gather(*tasks, return_exceptions=True)
-        assert check_recordings(recordings) == board.syncs.total() > 0
+                simulation.cancel()
+                await asyncio.wait_for(controller, _TIMEOUT_S)
+                with contextlib.suppress(asyncio.CancelledError):
+                    await simulation
+        assert check_recordings(recordings) == activity.syncs.total() > 0
         check_unchanged(recordings)
-
-
-def in_fast_time(story: Callable[[], Awaitable[T]], speed: float = SPEED) -> T:
-    """Run a story in a loop of its own, whose time runs faster; the controller's log lines go nowhere.
-
-    Requests do not get faster: a story in which none may take too long needs less speed.
-    """
-
-    async def told() -> T:
-        return await story()
-
-    with structlog.testing.capture_logs(), asyncio.Runner(loop_factory=lambda: ScaledLoop(speed)) as runner:
-        return runner.run(told())

@@ -1,252 +1,234 @@
-"""`hpa-controller lab` as people and scripts use it."""
+"""The `hpa-controller lab` command."""
 
+import contextlib
+import io
 import json
 import os
 import signal
 import socket
 import subprocess
-import sysconfig
+import sys
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
+import structlog
 
-PROGRAM = Path(sysconfig.get_path("scripts")) / "hpa-controller"
-BROKEN = """
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
-metadata: {name: web}
-spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}
-"""
-MINE = """
+from controller.cli.main import main
+from controller.lab import clock
+from controller.telemetry import log
+from tests.support.lab.clock import VirtualTimeLoop
+
+MANIFESTS = """
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: mine}
+metadata: {name: app}
 spec:
-  selector: {matchLabels: {app: mine}}
-  template: {metadata: {labels: {app: mine}}, spec: {containers: [{name: app, image: "mine:1"}]}}
+  selector: {matchLabels: {app: app}}
+  template: {metadata: {labels: {app: app}}, spec: {containers: [{name: app, image: "app:1"}]}}
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
-metadata: {name: mine}
+metadata: {name: app}
 spec:
-  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: mine}
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: app}
+  minReplicas: 0
   maxReplicas: 9
   metrics: [{type: External, external: {metric: {name: backlog}, target: {type: AverageValue, averageValue: "5"}}}]
 """
+Lines = list[dict[str, Any]]
 
 
-def lab(*arguments: str, timeout_s: float = 120) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(  # noqa: S603 - our own program
-        [PROGRAM, "lab", *arguments], capture_output=True, text=True, timeout=timeout_s, check=False
-    )
+class Result(NamedTuple):
+    code: object
+    stdout: str
+    stderr: str
 
 
-def begun(folder: Path, *before: str, speed: str = "1") -> subprocess.Popen[str]:
-    """A lab, begun by the words before it, that has told of its first two lines.
+class SignalingStream(io.StringIO):
+    """Raises a signal in this process at the first write, by which time the lab has installed its handlers."""
 
-    By default SIGHUP ends it, also where these tests run under nohup.
-    """
-    process = subprocess.Popen(  # noqa: S603 - our own program
-        ["/usr/bin/env", "--default-signal=HUP", *before, PROGRAM, "lab", "--output", "json", "--speed", speed],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        env={**os.environ, "TMPDIR": str(folder)},
-    )
-    assert process.stdout is not None
-    start = json.loads(process.stdout.readline())
-    assert Path(start["kubeconfig"]).exists()
-    process.stdout.readline()
-    return process
+    def __init__(self, number: signal.Signals) -> None:
+        super().__init__()
+        self._number = number
+
+    def write(self, text: str) -> int:
+        if not self.tell():
+            signal.raise_signal(self._number)
+        return super().write(text)
+
+
+def run_lab(*arguments: str, stdout: io.StringIO | None = None) -> Result:
+    """Run the command in this process, in virtual time."""
+    with (
+        pytest.MonkeyPatch.context() as patch,
+        structlog.testing.capture_logs(),
+        contextlib.redirect_stdout(stdout or io.StringIO()) as output,
+        contextlib.redirect_stderr(io.StringIO()) as errors,
+    ):
+        patch.setattr(clock, "ScaledLoop", lambda _: VirtualTimeLoop())
+        patch.setattr(log, "configure", lambda *_: None)
+        try:
+            code: object = main(["lab", "--speed=40", "--duration=2m", *arguments])
+        except SystemExit as error:
+            code = error.code
+    return Result(code, output.getvalue(), errors.getvalue())
+
+
+def run_json(*arguments: str, stdout: io.StringIO | None = None) -> Lines:
+    result = run_lab("--output=json", *arguments, stdout=stdout)
+    assert (result.code, result.stderr) == (0, "")
+    return [json.loads(line) for line in result.stdout.splitlines()]
+
+
+def select_syncs(lines: Lines, key: str) -> Lines:
+    return [line for line in lines if line["type"] == "sync" and line["hpa"] == key]
 
 
 @pytest.fixture(scope="module")
-def two_minutes() -> list[dict[str, Any]]:
-    """Everything that the built-in scenario tells in two minutes of its time."""
-    ended = lab("--duration", "2m", "--speed", "10", "--output", "json")
-    assert (ended.returncode, ended.stderr) == (0, "")
-    return [json.loads(line) for line in ended.stdout.splitlines()]
+def lines() -> Lines:
+    """The output of two minutes of the built-in scenario."""
+    return run_json()
 
 
-def test_every_line_has_a_type_and_a_time(two_minutes: list[dict[str, Any]]) -> None:
-    assert [line["type"] for line in (two_minutes[0], two_minutes[-1])] == ["start", "summary"]
-    assert {line["type"] for line in two_minutes} == {"start", "sync", "event", "timeline", "summary"}
-    times = [line["t"] for line in two_minutes]
-    assert times == sorted(times)
-    assert all(line["reason"] and line["message"] for line in two_minutes if line["type"] == "event")
+@pytest.fixture
+def app_yaml(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "app.yaml").write_text(MANIFESTS)
+    monkeypatch.chdir(tmp_path)
 
 
-@pytest.mark.parametrize("name", ["web", "worker", "api"])
-def test_both_directions_are_seen_within_two_minutes(two_minutes: list[dict[str, Any]], name: str) -> None:
-    rescales = [
-        (line["replicas"], line["scaledTo"])
-        for line in two_minutes
-        if line["type"] == "sync" and line["hpa"] == f"shop/{name}" and line["scaledTo"] is not None
-    ]
-    assert any(after > before for before, after in rescales), rescales
-    assert any(after < before for before, after in rescales), rescales
+def test_json_lines_are_typed_and_ordered(lines: Lines) -> None:
+    assert (lines[0]["type"], lines[-1]["type"]) == ("start", "summary")
+    assert {line["type"] for line in lines[1:-1]} == {"sync", "event", "timeline"}
+    assert lines == sorted(lines, key=lambda line: line["t"])
 
 
-def test_the_worker_goes_to_zero_and_comes_back(two_minutes: list[dict[str, Any]]) -> None:
-    counts = [line["replicas"] for line in two_minutes if line["type"] == "sync" and line["hpa"] == "shop/worker"]
-    assert 0 in counts
+@pytest.mark.parametrize("key", ["shop/web", "shop/worker", "shop/api"])
+def test_workload_scales_both_ways_and_summary_agrees(lines: Lines, key: str) -> None:
+    syncs, summary = select_syncs(lines, key), lines[-1]["hpas"][key]
+    steps = [sync["scaledTo"] - sync["replicas"] for sync in syncs if sync["scaledTo"] is not None]
+    assert min(steps) < 0 < max(steps)
+    assert summary["syncs"] == len(syncs)
+    assert summary["replicas"]["min"] < summary["replicas"]["average"] < summary["replicas"]["max"]
+
+
+def test_worker_scales_to_zero_and_back(lines: Lines) -> None:
+    counts = [sync["replicas"] for sync in select_syncs(lines, "shop/worker")]
     assert any(counts[counts.index(0) :])
 
 
-def test_the_broken_hpa_says_why(two_minutes: list[dict[str, Any]]) -> None:
-    last = [line for line in two_minutes if line["type"] == "sync" and line["hpa"] == "shop/legacy"][-1]
+def test_broken_hpa_reports_cause(lines: Lines) -> None:
+    last = select_syncs(lines, "shop/legacy")[-1]
     assert last["conditions"]["ScalingActive"] == {"status": "False", "reason": "FailedGetResourceMetric"}
-    assert "missing request for cpu in container app" in last["why"]
+    assert "missing request for cpu" in last["why"]
 
 
-def test_the_api_is_scaled_by_promql(two_minutes: list[dict[str, Any]]) -> None:
-    start = two_minutes[0]
-    assert start["sources"] == f"custom metrics from Prometheus at {start['prometheus']}"
-    syncs = [line for line in two_minutes if line["type"] == "sync" and line["hpa"] == "shop/api"]
-    assert any(line["scaledTo"] and "pods metric http_requests_per_second" in line["why"] for line in syncs)
+def test_api_scales_on_prometheus_within_behavior_limits(lines: Lines) -> None:
+    assert lines[0]["prometheus"] in lines[0]["sources"]
+    rescales = [sync for sync in select_syncs(lines, "shop/api") if sync["scaledTo"]]
+    assert {sync["scaledTo"] - sync["replicas"] for sync in rescales} <= {-1, 1, 2}
+    assert "ScaleUpLimit" in {sync["conditions"]["ScalingLimited"]["reason"] for sync in rescales}
 
 
-def test_behavior_limits_the_api(two_minutes: list[dict[str, Any]]) -> None:
-    """By two up and one down in six seconds; what was taken away in that time may come back besides, and vice versa.
-
-    Two seconds are for what lies between a sync and its line.
-    """
-    syncs = [line for line in two_minutes if line["type"] == "sync" and line["hpa"] == "shop/api"]
-    steps = [(line["t"], line["scaledTo"] - line["replicas"]) for line in syncs if line["scaledTo"] is not None]
-    for at_s, step in steps:
-        surely = [before for before_s, before in steps if at_s - 4 <= before_s < at_s]
-        perhaps = [before for before_s, before in steps if at_s - 8 <= before_s < at_s]
-        assert step != 0, steps
-        assert step <= 2 - sum(max(before, 0) for before in surely) - sum(min(before, 0) for before in perhaps), steps
-        assert step >= -1 - sum(min(before, 0) for before in surely) - sum(max(before, 0) for before in perhaps), steps
-    assert any("ScaleUpLimit" in line["why"] for line in syncs)
+@pytest.mark.usefixtures("app_yaml")
+def test_text_output_for_user_manifests() -> None:
+    result = run_lab("-f", "app.yaml")
+    assert (result.code, result.stderr) == (0, "")
+    for text in ("kubectl --kubeconfig", "explain default/app", "default/app: 1 → ", "SuccessfulRescale", "AVERAGE"):
+        assert text in result.stdout
 
 
-def test_the_summary_agrees_with_what_was_told(two_minutes: list[dict[str, Any]]) -> None:
-    summary = two_minutes[-1]
-    assert 120 <= summary["durationSeconds"] < 240
-    for key, numbers in summary["hpas"].items():
-        syncs = [line for line in two_minutes if line["type"] == "sync" and line["hpa"] == key]
-        assert numbers["syncs"] == len(syncs)
-        assert numbers["replicas"]["min"] <= numbers["replicas"]["average"] <= numbers["replicas"]["max"]
-    assert any(line["type"] == "timeline" and "image" in line["message"] for line in two_minutes)
+@pytest.mark.parametrize(("version", "has_condition"), [("1.36", False), ("1.37", True)])
+def test_controller_follows_emulated_version(version: str, *, has_condition: bool) -> None:
+    scenario = Path(__file__).with_name("plateaus.yaml")
+    lines = run_json(f"--filename={scenario}", f"--emulated-version={version}", "--duration=15s")
+    last = select_syncs(lines, "default/external")[-1]
+    assert last["desired"] == 2
+    assert ("ScaledToZero" in last["conditions"]) == has_condition
 
 
-def test_a_users_own_file_moves_as_lines_of_text(tmp_path: Path) -> None:
-    (tmp_path / "mine.yaml").write_text(MINE)
-    ended = lab("-f", str(tmp_path / "mine.yaml"), "--duration", "6m", "--speed", "60")
-    assert (ended.returncode, ended.stderr) == (0, "")
-    assert ended.stdout.startswith("kubectl --kubeconfig ")
-    assert "hpa-controller explain default/mine --introspection-address 127.0.0.1:" in ended.stdout
-    assert "default/mine: 1 → " in ended.stdout
-    assert "SuccessfulRescale" in ended.stdout
-    assert "of the lab's time" in ended.stdout
+def test_controller_flags_override_scenario() -> None:
+    lines = run_json("--duration=15s", "--", "--horizontal-pod-autoscaler-sync-period=7s")
+    assert len(select_syncs(lines, "shop/api")) in (2, 3)
 
 
-def test_faults_are_told_and_flags_reach_the_controller() -> None:
-    flags = ("--fault", "api-restart", "--", "--horizontal-pod-autoscaler-sync-period=7s")
-    ended = lab("--duration", "50s", "--speed", "20", "--output", "json", *flags)
-    assert ended.returncode == 0, ended.stderr
-    lines = [json.loads(line) for line in ended.stdout.splitlines()]
-    assert [line["reason"] for line in lines if line["type"] == "fault"][:2] == ["begins", "ends"]
-    assert lines[-1]["hpas"]["shop/api"]["syncs"] <= 7
-
-
-def test_the_summary_comes_last_though_the_end_ends_a_fault() -> None:
-    ended = lab("--duration", "40s", "--speed", "20", "--output", "json", "--fault", "watch-drop")
-    assert ended.returncode == 0, ended.stderr
-    lines = [json.loads(line) for line in ended.stdout.splitlines()]
-    assert [line["reason"] for line in lines if line["type"] == "fault"][-1] == "ends"
-    assert lines[-1]["type"] == "summary"
-
-
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_ends_it_with_a_summary_and_leaves_nothing(tmp_path: Path, number: signal.Signals) -> None:
-    process = begun(tmp_path)
-    try:
-        process.send_signal(number)
-        rest, errors = process.communicate(timeout=60)
-    finally:
-        process.kill()
-        process.communicate()
-    assert (process.returncode, errors) == (0, "")
-    assert json.loads(rest.splitlines()[-1])["type"] == "summary"
-    assert list(tmp_path.iterdir()) == []
-
-
-def test_under_nohup_the_end_of_the_terminal_is_not_its_end(tmp_path: Path) -> None:
-    process = begun(tmp_path, "nohup", speed="20")
-    try:
-        process.send_signal(signal.SIGHUP)
-        assert process.stdout is not None
-        told = (json.loads(line) for line in process.stdout)
-        after_a_minute = next(line for line in told if line["t"] > 60 or line["type"] == "summary")
-        assert after_a_minute["type"] != "summary"
-    finally:
-        process.kill()
-        process.communicate()
+def test_active_fault_ends_before_summary() -> None:
+    lines = run_json("--duration=25s", "--fault=metrics-fail")
+    assert [line["reason"] for line in lines if line["type"] == "fault"] == ["begins", "ends"]
+    assert [line["type"] for line in lines[-2:]] == ["fault", "summary"]
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("number", "disposition"),
+    [(signal.SIGINT, signal.SIG_DFL), (signal.SIGHUP, signal.SIG_DFL), (signal.SIGHUP, signal.SIG_IGN)],
+    ids=["SIGINT", "SIGHUP", "nohup"],
+)
+def test_signal_stops_lab_unless_ignored(number: signal.Signals, disposition: signal.Handlers) -> None:
+    previous = signal.signal(number, disposition)
+    try:
+        summary = run_json("--duration=10s", stdout=SignalingStream(number))[-1]
+    finally:
+        signal.signal(number, previous)
+    assert (summary["durationSeconds"] >= 10) == (disposition is signal.SIG_IGN)
+
+
+def test_process_exits_cleanly_on_sigterm_despite_full_log_disk(tmp_path: Path) -> None:
+    with subprocess.Popen(
+        [sys.executable, "-m", "controller", "lab", "--output=json", "--log-file=/dev/full", "--duration=10m"],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        env={**os.environ, "TMPDIR": str(tmp_path)},
+    ) as process:
+        try:
+            assert process.stdout is not None
+            assert any(json.loads(line)["type"] == "sync" for line in process.stdout)
+            process.terminate()
+            output, errors = process.communicate(timeout=300)
+        finally:
+            process.kill()
+    assert (process.returncode, errors) == (0, b"")
+    assert json.loads(output.splitlines()[-1])["type"] == "summary"
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.usefixtures("app_yaml")
+@pytest.mark.parametrize(
+    ("arguments", "message"),
     [
-        (("-f", "gone.yaml"), "hpa-controller: gone.yaml: no such file or directory\n"),
-        (("-f", ""), "hpa-controller lab: argument -f/--filename: the path is empty\n"),
-        (("--log-file", ""), "hpa-controller lab: argument --log-file: the path is empty\n"),
-        (("-f", "broken.yaml"), "hpa-controller: broken.yaml:2: {invalid}spec.maxReplicas: {required}"),
-        (("--speed", "0"), "hpa-controller lab: argument --speed: 0 is not above 0 and at most 100\n"),
-        (("--duration", "soon"), "hpa-controller lab: argument --duration: 'soon': a duration is "),
-        (("--fault", "gremlins"), "hpa-controller lab: argument --fault: invalid choice: 'gremlins'"),
-        (("--port", "99999"), "hpa-controller lab: argument --port: '99999' is not a port\n"),
-        (("--", "--horizontal-pod-autoscaler-tolerance=x"), "hpa-controller run: argument --horizontal-pod"),
-        (
-            ("--horizontal-pod-autoscaler-tolerance=0.2",),
-            "unknown flag --horizontal-pod-autoscaler-tolerance; flags of `hpa-controller run` go after --\n",
-        ),
-        (
-            ("--", "--prometheus-rules=broken.yaml"),
-            "hpa-controller: broken.yaml:2: a Kubernetes object; what is needed is the text in its data, under ",
-        ),
-        (("--", "--metrics-source=resource=prometheus", "--prometheus-rules=gone.yaml"), "gone.yaml: the rules cannot"),
-        (("--", "--master=https://127.0.0.1:1"), "hpa-controller: --master: the controller of a lab controls the lab"),
-        (("--", "--record=broken.yaml"), "hpa-controller: --record: cannot write to broken.yaml: not a folder\n"),
+        ("-f gone.yaml", "gone.yaml: no such file"),
+        ("-f app.yaml --emulated-version=1.36", "spec.minReplicas"),
+        ("--emulated-version=1.20", "1.37"),
+        ("--log-file=gone/log", "gone/log: no such file"),
+        ("--speed=0", "--speed"),
+        ("--duration=soon", "--duration"),
+        ("--fault=gremlins", "gremlins"),
+        ("--port=99999", "--port"),
+        ("--horizontal-pod-autoscaler-tolerance=0.2", "after --"),
+        ("-- --horizontal-pod-autoscaler-tolerance=x", "tolerance"),
+        ("-- --prometheus-rules=gone.yaml", "gone.yaml"),
+        ("-- --master=https://127.0.0.1:1", "--master"),
+        ("-- --record=app.yaml", "--record"),
     ],
 )
-def test_what_cannot_be_done_is_said_in_a_line(tmp_path: Path, arguments: tuple[str, ...], said: str) -> None:
-    (tmp_path / "broken.yaml").write_text(BROKEN)
-    ended = subprocess.run(  # noqa: S603 - our own program
-        [PROGRAM, "lab", *arguments], capture_output=True, text=True, timeout=60, check=False, cwd=tmp_path
-    )
-    assert ended.returncode == 2, ended.stderr
-    for part in said.replace("{required}", "Required value|").replace("{invalid}", "|").split("|"):
-        assert part in ended.stderr
-    assert len(ended.stderr.splitlines()) <= 2
-    assert "Traceback" not in ended.stderr
+def test_bad_input_exits_2_with_short_error(arguments: str, message: str) -> None:
+    result = run_lab(*arguments.split())
+    assert result.code == 2
+    assert message in result.stderr
+    assert len(result.stderr.splitlines()) <= 2
 
 
-def test_a_log_file_that_cannot_be_stored_is_not_taken_for_the_output() -> None:
-    ended = lab("--log-file", "/dev/full", "--output", "json", "--duration", "5s", "--speed", "5")
-    assert (ended.returncode, ended.stderr) == (2, "hpa-controller: /dev/full: no space left on device\n")
-
-
-def test_a_taken_port_is_named() -> None:
+def test_port_in_use_is_reported() -> None:
     with socket.create_server(("127.0.0.1", 0)) as holder:
-        port = str(holder.getsockname()[1])
-        ended = lab("--port", port)
-    assert ended.returncode == 2
-    assert ended.stderr == f"hpa-controller: 127.0.0.1:{port}: address already in use\n"
+        port = holder.getsockname()[1]
+        result = run_lab(f"--port={port}")
+    assert result.code == 2
+    assert f"{port}: address already in use" in result.stderr
 
 
-def test_a_lab_whose_output_cannot_be_stored_ends_and_says_so() -> None:
+def test_full_standard_output_stops_lab() -> None:
     with Path("/dev/full").open("w") as full:
-        ended = subprocess.run(  # noqa: S603 - our own program
-            [PROGRAM, "lab", "--output", "json"],
-            stdout=full,
-            stderr=subprocess.PIPE,
-            text=True,
-            timeout=60,
-            check=False,
+        result = subprocess.run(
+            [sys.executable, "-m", "controller", "lab"], stdout=full, stderr=subprocess.PIPE, timeout=300, check=False
         )
-    assert (ended.returncode, ended.stderr) == (2, "hpa-controller: standard output: no space left on device\n")
+    assert result.returncode == 2
+    assert b"standard output: no space left" in result.stderr

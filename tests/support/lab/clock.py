@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 _POLL_S = 0.001
-_STEP_MIN_S = 1e-6
+_ITERATION_S = 0.0001
 _STEP_MAX_S = 0.25
 
 
@@ -20,14 +20,17 @@ class _IdleSelector(selectors.DefaultSelector):
         events = super().select(0 if timeout == 0 else _POLL_S)
         if timeout and not events and not self.executor_jobs:
             # Take small steps, so that data that is still in the kernel cannot miss a timeout.
-            self.now_s += min(max(timeout, _STEP_MIN_S), _STEP_MAX_S)
+            self.now_s += min(timeout, _STEP_MAX_S)
+        elif events or timeout == 0:
+            # Without this, a busy loop would stop time and no timeout could end it.
+            self.now_s += _ITERATION_S
         return events
 
 
 class VirtualTimeLoop(asyncio.SelectorEventLoop):
-    """An event loop whose time advances only while no callback, socket or executor job has work.
+    """An event loop whose time skips ahead while no callback, socket or executor job has work.
 
-    Computation takes no loop time, so clients and servers in this loop behave the same on a slow machine.
+    A busy iteration takes a fixed loop time, so clients and servers in this loop behave the same on a slow machine.
     """
 
     def __init__(self) -> None:

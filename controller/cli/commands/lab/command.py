@@ -2,15 +2,15 @@
 
 import argparse
 import asyncio
-import io
+import contextlib
 import signal
 import sys
 import tempfile
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import Any, Final, TextIO
+from typing import Final, TextIO
 
-from controller.api.gates import LATEST_VERSION, RELEASES, parse_emulated_version
+from controller.cli.flags import add_emulated_version_flag
 from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
 from controller.lab.scenario.faults import NAMED_FAULTS
 from controller.lab.units import parse_duration_s
@@ -36,13 +36,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help="scenario file or directory with workloads, HPAs and optional Load objects; repeatable "
         "(default: a built-in example)",
     )
-    parser.add_argument(
-        "--emulated-version",
-        type=parse_emulated_version,
-        default=LATEST_VERSION,
-        metavar="VERSION",
-        help=f"Kubernetes version of the cluster: {' or '.join(RELEASES)} (default {LATEST_VERSION})",
-    )
+    add_emulated_version_flag(parser)
     parser.add_argument(
         "--duration",
         type=_parse_duration,
@@ -135,19 +129,15 @@ async def _run_until_signal(work: Callable[[asyncio.Event], Awaitable[None]]) ->
     await work(stop)
 
 
-def _open_log(path: Path) -> TextIO:
-    return io.TextIOWrapper(io.BufferedWriter(_LogFile(path, "a")), encoding="utf-8", line_buffering=True)
-
-
-class _LogFile(io.FileIO):
-    """Adds the file name to write errors, so that they are not mistaken for errors on standard output."""
-
-    def write(self, data: Any) -> int:
-        try:
-            return super().write(data)
-        except OSError as error:
-            error.filename = str(self.name)
-            raise
+@contextlib.contextmanager
+def _open_log(path: Path) -> Iterator[TextIO]:
+    stream = path.open("a", encoding="utf-8")
+    try:
+        yield stream
+    finally:
+        # Logging is best effort, so a full disk must not fail the final flush either.
+        with contextlib.suppress(OSError):
+            stream.close()
 
 
 def _parse_duration(text: str) -> float:

@@ -85,14 +85,10 @@ async def run_lab(options: LabOptions, stop: asyncio.Event, stream: TextIO) -> N
         seed=options.seed,
         listener=activity.on_event,
     )
-    outlet = SafeWriter(stream, stop.set)
-    view = _build_view(options, stream, outlet, activity, lab)
+    writer = SafeWriter(stream, stop.set)
+    view = _build_view(options, stream, writer, activity, lab)
     async with lab:
-        config = load(str(lab.kubeconfig), environment={})
-        run_options = with_prometheus_url(run_options, lab.prometheus.url)
-        activity.sources = describe_sources(run_options)
-        manager = Manager(Components(run_options, config, clock=LabClockAdapter(lab), observers=(activity.on_sync,)))
-        activity.introspection_address = manager.components.server.get_introspection_address
+        manager = build_manager(lab, run_options, activity)
         view.start()
         manager_stop = asyncio.Event()
         controller = asyncio.create_task(manager.run(manager_stop))
@@ -117,8 +113,18 @@ async def run_lab(options: LabOptions, stop: asyncio.Event, stream: TextIO) -> N
             view.stop()
     # Stopping the lab emits events for its active faults, and the summary must come after them.
     view.print_summary(lab.summary())
-    if outlet.error is not None:
-        raise outlet.error
+    if writer.error is not None:
+        raise writer.error
+
+
+def build_manager(lab: Lab, run_options: settings.Options, activity: Activity) -> Manager:
+    """Build a controller that connects to a started lab and reports its syncs to `activity`."""
+    config = load(str(lab.kubeconfig), environment={})
+    run_options = with_prometheus_url(run_options, lab.prometheus.url)
+    activity.sources = describe_sources(run_options)
+    manager = Manager(Components(run_options, config, clock=LabClockAdapter(lab), observers=(activity.on_sync,)))
+    activity.introspection_address = manager.components.server.get_introspection_address
+    return manager
 
 
 async def _refresh(view: View, speed: float) -> None:
@@ -127,9 +133,9 @@ async def _refresh(view: View, speed: float) -> None:
         await asyncio.sleep(_REFRESH_S * speed)
 
 
-def _build_view(options: LabOptions, stream: TextIO, outlet: SafeWriter, activity: Activity, lab: Lab) -> View:
+def _build_view(options: LabOptions, stream: TextIO, writer: SafeWriter, activity: Activity, lab: Lab) -> View:
     if options.output == "json":
-        return JsonView(outlet, activity, lab)
+        return JsonView(writer, activity, lab)
     if stream is sys.stdout and stream.isatty():
         return LiveView(Console(), activity, lab, options.speed)
-    return LineView(outlet, activity, lab)
+    return LineView(writer, activity, lab)

@@ -44,8 +44,8 @@ class View(Protocol):
 class JsonView:
     """Prints one JSON object per line, of type `start`, `sync`, `event`, `timeline`, `fault` or `summary`."""
 
-    def __init__(self, outlet: SafeWriter, activity: Activity, lab: Lab) -> None:
-        self._outlet, self._activity, self._lab = outlet, activity, lab
+    def __init__(self, writer: SafeWriter, activity: Activity, lab: Lab) -> None:
+        self._writer, self._activity, self._lab = writer, activity, lab
 
     def start(self) -> None:
         """Print the `start` object and subscribe to syncs and events."""
@@ -102,14 +102,14 @@ class JsonView:
 
     def _write(self, kind: str, **fields: Any) -> None:
         line = msgspec.json.encode({"type": kind, "t": round(self._lab.elapsed_s, 2), **fields})
-        self._outlet.write(line.decode() + "\n")
+        self._writer.write(line.decode() + "\n")
 
 
 class LineView:
     """Prints a line for each change, for files and pipes."""
 
-    def __init__(self, outlet: SafeWriter, activity: Activity, lab: Lab) -> None:
-        self._outlet, self._activity, self._lab = outlet, activity, lab
+    def __init__(self, writer: SafeWriter, activity: Activity, lab: Lab) -> None:
+        self._writer, self._activity, self._lab = writer, activity, lab
         self._last_lines: dict[str, str] = {}
         self._hint_printed = False
 
@@ -135,7 +135,7 @@ class LineView:
         console = Console(file=io.StringIO(), width=_LINES_WIDTH)
         with console.capture() as capture:
             console.print(summary_table(summary, self._activity, _LINES_WIDTH))
-        self._outlet.write(capture.get())
+        self._writer.write(capture.get())
 
     def _on_update(self, item: SyncView | LabEvent) -> None:
         if isinstance(item, LabEvent):
@@ -150,7 +150,7 @@ class LineView:
             self._write(f"{_format_elapsed(self._lab.elapsed_s)}  {item.key}: {text}")
 
     def _write(self, line: str) -> None:
-        self._outlet.write(line + "\n")
+        self._writer.write(line + "\n")
 
 
 class LiveView:

@@ -1,0 +1,90 @@
+"""The live view, `doctor` and `explain` against the built-in scenario, which has one broken HPA."""
+
+import asyncio
+import io
+import json
+from collections import Counter
+
+import aiohttp
+import pytest
+from rich.console import Console
+
+from controller.cli.commands.lab.activity import Activity
+from controller.cli.commands.lab.tables import explain_command, summary_table
+from controller.cli.commands.lab.views import LiveView
+from controller.cli.main import main as run_cli
+from controller.lab.lab import BUILT_IN
+from controller.lab.scenario.loader import load_scenario
+from controller.lab.snapshot import ReplicaStats, Summary
+from tests.integration.lab.harness import start_lab
+from tests.support.lab.clock import run_in_virtual_time
+
+WARM_UP_S = 22
+
+
+def test_doctor_and_explain_find_missing_request(capsys: pytest.CaptureFixture[str]) -> None:
+    async def main() -> None:
+        async with start_lab(load_scenario(BUILT_IN)) as harness:
+            await asyncio.sleep(WARM_UP_S)
+            doctor = ["doctor", f"--kubeconfig={harness.lab.kubeconfig}", "--output=json"]
+            assert await asyncio.to_thread(run_cli, [*doctor, "--namespace=shop"]) == 1
+            findings = json.loads(capsys.readouterr().out)["findings"]
+            problems = [(item["about"], item["code"]) for item in findings if item["severity"] == "problem"]
+            assert problems == [("shop/legacy", "request-missing")]
+
+            assert await asyncio.to_thread(run_cli, [*doctor, "--namespace=empty"]) == 0
+            assert json.loads(capsys.readouterr().out)["findings"] == []
+
+            hint = explain_command(harness.lab.snapshot(), harness.activity)
+            await asyncio.to_thread(run_cli, hint.split()[1:])
+            assert "missing request for cpu" in " ".join(capsys.readouterr().out.split())
+
+    run_in_virtual_time(main)
+
+
+def test_explain_endpoint_returns_recent_syncs() -> None:
+    async def main() -> None:
+        async with start_lab(load_scenario(BUILT_IN)) as harness:
+            await asyncio.sleep(WARM_UP_S)
+            async with aiohttp.ClientSession(f"http://{harness.activity.introspection_address()}") as session:
+                async with session.get("/explain/shop/web?last=3") as response:
+                    first, second, third = (await response.json())["syncs"]
+                assert first["time"] < second["time"] < third["time"]
+                assert third["spec"]["replicas_max"] == 12
+                assert third["observation"]["pods"]
+                for path, status in (("gone", 404), ("web?last=0", 400), ("web?last=x", 400), ("web?last=101", 400)):
+                    async with session.get(f"/explain/shop/{path}") as response:
+                        assert response.status == status
+
+    run_in_virtual_time(main)
+
+
+def test_live_view_adapts_to_terminal_width() -> None:
+    screens = {}
+
+    async def main() -> None:
+        async with start_lab(load_scenario(BUILT_IN)) as harness:
+            await asyncio.sleep(WARM_UP_S)
+            for width in (40, 80, 200):
+                console = Console(width=width, height=40, file=io.StringIO(), record=True)
+                console.print(LiveView(console, harness.activity, harness.lab, 1).render())
+                screens[width] = console.export_text()
+
+    run_in_virtual_time(main)
+    assert all(len(screen.splitlines()) <= 40 for screen in screens.values())
+    for text in ("explain shop/legacy", "from Prometheus", "req/s", "ScalingActive=False", "SuccessfulRescale", "█"):
+        assert text in screens[80]
+    assert ["HPA", "TARGETS", "READY", "DESIRED"] in [line.split() for line in screens[40].splitlines()]
+    assert "2–12" in screens[200]
+    assert "missing request for cpu" in screens[200]
+
+
+@pytest.mark.parametrize("width", [40, 80])
+def test_summary_wraps_long_names_without_losing_numbers(width: int) -> None:
+    key = "team-payments-production/checkout-frontend-api-gateway-v2"
+    summary = Summary(60, {key: ReplicaStats(minimum=2, maximum=12, ups=13, downs=11)}, Counter())
+    console = Console(width=width, file=io.StringIO(), record=True)
+    console.print(summary_table(summary, Activity(15), width))
+    rows = [line.split() for line in console.export_text().splitlines()[2:-1]]
+    assert "".join(row[0] for row in rows) == key
+    assert {"13", "11", "2–12"} <= set(rows[0])
