@@ -25,7 +25,9 @@ _LOGIN_STATES = itertools.count()
 
 async def redirect(_: Received, writer: asyncio.StreamWriter) -> None:
     """Redirect to a different URL each time, as login proxies do."""
-    writer.write(http_response(b"", f"Location: http://sso.example/login?state={next(_LOGIN_STATES)}", status="302 Found"))
+    writer.write(
+        http_response(b"", f"Location: http://sso.example/login?state={next(_LOGIN_STATES)}", status="302 Found")
+    )
 
 
 async def hang(_: Received, __: asyncio.StreamWriter) -> None:
