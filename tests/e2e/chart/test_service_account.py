@@ -97,7 +97,11 @@ async def test_default_permissions_are_sufficient_and_all_used(
             async with WorkloadSimulator(
                 control_plane.admin, kind, namespace, name, on_pods=set_pod_metrics
             ) as workload:
-                await create(control_plane, namespace, name, kind, metric)
+                await control_plane.admin.create(kind.path(namespace), kind.manifest(name, 2, requests={"cpu": "100m"}))
+                # A new HPA is synced immediately, and would log an error without pods and metrics.
+                await workload.wait_for_replicas(2)
+                hpa = autoscalers.manifest(name, autoscalers.reference(kind, name), [metric])
+                await control_plane.admin.create(autoscalers.path(namespace), hpa)
                 await workload.wait_for_replicas(4)
 
         async def has_event() -> bool:
