@@ -10,6 +10,7 @@ from controller.algorithm.behavior import (
     normalize_desired_replicas,
     normalize_desired_replicas_with_behaviors,
 )
+from controller.algorithm.extensions import pipeline, rollout
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator.arithmetic import MetricContext
 from controller.algorithm.replica_calculator.metrics import compute_replicas_for_metrics
@@ -41,6 +42,12 @@ def decide(autoscaler: Autoscaler, observation: Observation, history: History, n
     `history` comes from the previous sync. `observation` needs pods and readings only if `path_before_metrics`
     returns None.
     """
+    if pipeline.is_needed(autoscaler, observation.status, history):
+        return pipeline.decide_with_extensions(_decide, autoscaler, observation, history, now)
+    return _decide(autoscaler, observation, history, now)
+
+
+def _decide(autoscaler: Autoscaler, observation: Observation, history: History, now: Now) -> Decision:
     scale, status = observation.scale, observation.status
     if isinstance(scale, ScaleFailure):
         return Decision(
@@ -185,6 +192,10 @@ def _decide_from_metrics(
         autoscaler.namespace, scale, observation.pods, settings, tolerances_for_hpa(autoscaler), now
     )
     evaluation = compute_replicas_for_metrics(autoscaler.metrics, observation.readings, context)
+    if "rollout" in autoscaler.safeguards:
+        decision, evaluation = rollout.correct_evaluation(
+            decision, evaluation, autoscaler, observation.readings, context
+        )
     results = evaluation.results
     failures = [result for result in results if isinstance(result, MetricFailure)]
     decision = replace(

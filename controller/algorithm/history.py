@@ -1,8 +1,10 @@
 """The state kept for an HPA between syncs: upstream's `recommendations`, `scaleUpEvents` and `scaleDownEvents`."""
 
+from collections.abc import Mapping
 from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from controller.util.timestamps import NANOSECONDS
 
@@ -27,6 +29,33 @@ class ScaleEvent(msgspec.Struct, frozen=True, gc=False):
     outdated: bool = False
 
 
+class RolloutState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+    """The rollout safeguard's state for one metric.
+
+    Attributes:
+        replicas, ratio: The replica count and usage ratio of the last sync in which all pods were warm.
+        spikes: The usage ratio of each start-up spike, by pod name.
+    """
+
+    replicas: int = 0
+    ratio: float = 0.0
+    spikes: Mapping[str, float] = {}
+
+
+class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+    """The state of the extensions. It is recorded but not checkpointed.
+
+    Attributes:
+        failing_since_ns: The monotonic time at which metrics began to fail, for the fallback.
+        held: Recommendations whose timestamps the outage safeguard advanced by the time without metrics.
+        rollout: The rollout safeguard's state by metric index.
+    """
+
+    failing_since_ns: int | None = None
+    held: tuple[Recommendation, ...] = ()
+    rollout: Mapping[int, RolloutState] = {}
+
+
 class History(msgspec.Struct, frozen=True, gc=False):
     """The recommendations and scale events of one HPA. `recommendations` is None until the scale is first read.
 
@@ -36,17 +65,22 @@ class History(msgspec.Struct, frozen=True, gc=False):
     recommendations: tuple[Recommendation, ...] | None = None
     scale_ups: tuple[ScaleEvent, ...] = ()
     scale_downs: tuple[ScaleEvent, ...] = ()
+    extensions: ExtensionState = ExtensionState()
+
+    def with_extensions(self, **fields: object) -> "History":
+        """Return the history with the given fields of `ExtensionState` replaced."""
+        return replace(self, extensions=replace(self.extensions, **fields))
 
     def with_initial_recommendation(self, replicas: int, monotonic_ns: int) -> "History":
         """Return the history with `replicas` as its first recommendation, unless it is already initialized."""
         if self.recommendations is not None:
             return self
         first = (Recommendation(replicas, monotonic_ns),)
-        return History(first, self.scale_ups, self.scale_downs)
+        return replace(self, recommendations=first)
 
     def with_recommendation(self, recommendation: Recommendation, slot: int | None) -> "History":
         """Return the history with a recommendation stored at index `slot`, or appended if `slot` is None."""
-        return History(_store(self.recommendations or (), recommendation, slot), self.scale_ups, self.scale_downs)
+        return replace(self, recommendations=_store(self.recommendations or (), recommendation, slot))
 
     def with_scale_event(self, change: int, monotonic_ns: int, longest_period_s: int) -> "History":
         """Return the history with a rescale by `change` replicas, which is negative for a scale-down.
@@ -56,8 +90,8 @@ class History(msgspec.Struct, frozen=True, gc=False):
         event = ScaleEvent(abs(change), monotonic_ns)
         cutoff_ns = monotonic_ns - longest_period_s * NANOSECONDS
         if change > 0:
-            return History(self.recommendations, _with_event(self.scale_ups, event, cutoff_ns), self.scale_downs)
-        return History(self.recommendations, self.scale_ups, _with_event(self.scale_downs, event, cutoff_ns))
+            return replace(self, scale_ups=_with_event(self.scale_ups, event, cutoff_ns))
+        return replace(self, scale_downs=_with_event(self.scale_downs, event, cutoff_ns))
 
 
 def get_replicas_change_per_period(events: tuple[ScaleEvent, ...], period_s: int, monotonic_ns: int) -> int:

@@ -79,6 +79,21 @@ class Path(enum.Enum):
     METRICS = "the replica count was calculated from metrics"
 
 
+class Effect(msgspec.Struct, frozen=True, gc=False):
+    """The contribution of an active extension to a decision.
+
+    Attributes:
+        name: The extension, such as `owned-pods`. It becomes a metric label and a condition reason.
+        message: A description for users. Every change of the message causes a status write.
+        floor, ceiling: Bounds on the desired replica count, or None.
+    """
+
+    name: str
+    message: str
+    floor: int | None = None
+    ceiling: int | None = None
+
+
 class Decision(msgspec.Struct, frozen=True, gc=False):
     """The desired replica count and the reasons for it, before anything is written.
 
@@ -93,6 +108,8 @@ class Decision(msgspec.Struct, frozen=True, gc=False):
         selector_problem, evaluation, stabilization, limit: Intermediate results, or None if not reached.
         lifted_to_min: Whether a target at zero is scaled up only because minReplicas was raised.
         error: The sync's error, or None. A scale-up can proceed despite an error.
+        effects: The active extensions, in order of increasing precedence.
+        builtin_desired: `desired` without extensions, from the same inputs. Set only if there are `effects`.
     """
 
     path: Path
@@ -111,6 +128,8 @@ class Decision(msgspec.Struct, frozen=True, gc=False):
     lifted_to_min: bool = False
     error: str | None = None
     cause: Cause = "none"
+    effects: tuple[Effect, ...] = ()
+    builtin_desired: int | None = None
 
     @property
     def rescales(self) -> bool:

@@ -15,6 +15,8 @@ ABLE_TO_SCALE: Final = "AbleToScale"
 SCALING_ACTIVE: Final = "ScalingActive"
 SCALING_LIMITED: Final = "ScalingLimited"
 SCALED_TO_ZERO: Final = "ScaledToZero"
+EXTENSION_ACTIVE: Final = "ExtensionActive"  # Upstream has neither this type nor the next.
+ANNOTATIONS_VALID: Final = "AnnotationsValid"
 
 
 class ConditionUpdate(msgspec.Struct, frozen=True, gc=False):

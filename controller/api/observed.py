@@ -62,6 +62,14 @@ class Readiness(msgspec.Struct, frozen=True, gc=False):
     since_ns: int
 
 
+class Owner(msgspec.Struct, frozen=True, gc=False):
+    """The ownerReference to an object's controller."""
+
+    kind: str
+    name: str
+    uid: str
+
+
 class Pod(msgspec.Struct, frozen=True, gc=False):
     """The pod fields that the algorithm uses. `started_ns` is `status.startTime`; `deleted` means terminating."""
 
@@ -72,6 +80,7 @@ class Pod(msgspec.Struct, frozen=True, gc=False):
     deleted: bool = False
     started_ns: int | None = None
     ready: Readiness | None = None
+    owner: Owner | None = None
 
 
 class Sample(msgspec.Struct, frozen=True, gc=False):
@@ -181,6 +190,19 @@ def _known(at_ns: int | None) -> int | None:
     return None if at_ns == ZERO_TIME_NS else at_ns
 
 
+class ExtensionInputs(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, gc=False):
+    """The inputs that only extensions use. Recordings store all fields.
+
+    Attributes:
+        replica_set_owners: The controller (or None) of each pod's ReplicaSet, by the ReplicaSet's uid. ReplicaSets
+            that were not read are absent.
+        has_exclusive_target: Whether all overlapping HPAs are known to scale other targets.
+    """
+
+    replica_set_owners: Mapping[str, Owner | None] = {}
+    has_exclusive_target: bool = False
+
+
 class Observation(msgspec.Struct, frozen=True, gc=False):
     """The cluster state that one sync read.
 
@@ -199,3 +221,4 @@ class Observation(msgspec.Struct, frozen=True, gc=False):
     readings: tuple[Reading, ...] = ()
     overlapping: tuple[str, ...] = ()
     scale_read_ns: int | None = None
+    extensions: ExtensionInputs = ExtensionInputs()

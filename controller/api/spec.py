@@ -3,7 +3,9 @@
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from controller.api.extensions import NO_EXTENSIONS, Extensions
 from controller.api.selectors import LabelSelector
 from controller.util.timestamps import NANOSECONDS
 
@@ -34,6 +36,7 @@ class Settings(msgspec.Struct, frozen=True, gc=False):
     cpu_initialization_period_ns: int = 300 * NANOSECONDS
     initial_readiness_delay_ns: int = 30 * NANOSECONDS
     gates: Gates = Gates()
+    safeguards: tuple[str, ...] = ()
 
 
 class Reference(msgspec.Struct, frozen=True, gc=False):
@@ -156,13 +159,14 @@ DEFAULT_METRICS: Final[tuple[MetricSpec, ...]] = (ResourceMetric("cpu", Target("
 
 
 class Spec(msgspec.Struct, frozen=True, gc=False):
-    """A HorizontalPodAutoscalerSpec."""
+    """A HorizontalPodAutoscalerSpec, plus the `extensions` that the HPA's annotations configure."""
 
     target: Reference
     replicas_max: int
     replicas_min: int | None = None
     metrics: tuple[MetricSpec, ...] = DEFAULT_METRICS
     behavior: Behavior | None = None
+    extensions: Extensions = NO_EXTENSIONS
 
 
 class Autoscaler(msgspec.Struct, frozen=True, gc=False):
@@ -188,6 +192,17 @@ class Autoscaler(msgspec.Struct, frozen=True, gc=False):
     def metrics(self) -> tuple[MetricSpec, ...]:
         """The metrics to evaluate, which default to 80% CPU utilization."""
         return self.spec.metrics or DEFAULT_METRICS
+
+    @property
+    def safeguards(self) -> tuple[str, ...]:
+        """The enabled safeguards. The annotation overrides the controller flag."""
+        annotated = self.spec.extensions.safeguards
+        return self.settings.safeguards if annotated is None else annotated
+
+    def without_extensions(self) -> "Autoscaler":
+        """Return the configuration as the built-in controller sees it."""
+        spec = replace(self.spec, extensions=NO_EXTENSIONS)
+        return replace(self, spec=spec, settings=replace(self.settings, safeguards=()))
 
     def has_object_or_external_metric(self) -> bool:
         """Return whether any metric works without pods, which scale to zero requires."""

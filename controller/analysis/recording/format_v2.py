@@ -15,7 +15,17 @@ from controller.algorithm.result import SyncResult, Write
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.lines import FORMAT_V2
 from controller.api.codec.status import serialize_status
-from controller.api.observed import Observation, Pod, PodRequests, Readiness, Reading, Scale, ScaleFailure
+from controller.api.observed import (
+    ExtensionInputs,
+    Observation,
+    Owner,
+    Pod,
+    PodRequests,
+    Readiness,
+    Reading,
+    Scale,
+    ScaleFailure,
+)
 from controller.api.spec import Settings, Spec
 from controller.api.status import Status
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
@@ -54,6 +64,7 @@ class RecordedPod(msgspec.Struct, frozen=True, omit_defaults=True):
     deleted: bool = False
     started_ns: int | None = None
     ready: Readiness | None = None
+    owner: Owner | None = None
 
 
 class Tick(msgspec.Struct, omit_defaults=True):
@@ -85,14 +96,19 @@ class Tick(msgspec.Struct, omit_defaults=True):
     scale_read_ns: int | None = None
     outcome: Outcome | None = None
     generation: int = 0
+    extensions: ExtensionInputs = ExtensionInputs()
 
     def observation(self) -> Observation:
         """Rebuild the sync's observation. Raises `IndexError` if a pod's template index is out of range."""
         pods = tuple(
-            Pod(pod.name, {}, pod.phase, self.templates[pod.template], pod.deleted, pod.started_ns, pod.ready)
+            Pod(
+                pod.name, {}, pod.phase, self.templates[pod.template], pod.deleted, pod.started_ns, pod.ready, pod.owner
+            )
             for pod in self.pods
         )
-        return Observation(self.scale, self.status, pods, self.readings, self.overlapping, self.scale_read_ns)
+        return Observation(
+            self.scale, self.status, pods, self.readings, self.overlapping, self.scale_read_ns, self.extensions
+        )
 
 
 def encode_header(
@@ -140,7 +156,7 @@ def encode_tick(
         index = templates.setdefault(id(pod.requests), len(requests))
         if index == len(requests):
             requests.append(pod.requests)
-        pods.append(RecordedPod(pod.name, pod.phase, index, pod.deleted, pod.started_ns, pod.ready))
+        pods.append(RecordedPod(pod.name, pod.phase, index, pod.deleted, pod.started_ns, pod.ready, pod.owner))
     scale = observation.scale
     return _encode_line(
         Tick(
@@ -150,7 +166,7 @@ def encode_tick(
             now=now,
             concluded=concluded,
             spec=_clamp_tolerances(spec),
-            scale=Scale(scale.replicas, scale.status_replicas, scale.selector) if isinstance(scale, Scale) else scale,
+            scale=replace(scale, version="") if isinstance(scale, Scale) else scale,
             status=observation.status,
             history=history,
             templates=tuple(requests),
@@ -162,6 +178,7 @@ def encode_tick(
             restored=restored,
             scale_read_ns=observation.scale_read_ns,
             generation=generation,
+            extensions=observation.extensions,
             outcome=build_outcome(result),
         )
     )

@@ -152,7 +152,7 @@ def _history_before(autoscaler: Autoscaler, tick: Tick, state: _VariantState | N
 
 def _history_after(autoscaler: Autoscaler, tick: Tick, before: History, after: History) -> History:
     """Combine the variant's recommendations with the recorded rescale."""
-    history = History(after.recommendations, before.scale_ups, before.scale_downs)
+    history = replace(after, scale_ups=before.scale_ups, scale_downs=before.scale_downs)
     scaled_to = None if tick.outcome is None else tick.outcome.scaled_to
     if scaled_to is None or not isinstance(tick.scale, Scale):
         return history

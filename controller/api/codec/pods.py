@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from controller.api.codec.errors import DecodeError, convert_field, convert_items, raises_decode_error
+from controller.api.codec.owners import OwnerReference, get_controller_of
 from controller.api.codec.schemas import RAW_NULL, Camel, QuantityText, decode_labels
 from controller.api.observed import Container, Pod, PodRequests, Readiness
 from controller.api.quantity import parse
@@ -21,6 +22,7 @@ class _Metadata(Camel):
     resource_version: str = ""
     deletion_timestamp: str | None = None
     labels: msgspec.Raw = RAW_NULL
+    owner_references: tuple[OwnerReference, ...] | None = None
 
 
 class _Resources(Camel):
@@ -82,6 +84,7 @@ def decode_pod(body: bytes) -> tuple[str, Pod, str]:
         if status.start_time is None
         else convert_field("status.startTime", parse_rfc3339, status.start_time),
         ready=_find_readiness(status.conditions or ()),
+        owner=get_controller_of(metadata.owner_references),
     )
     return sys.intern(metadata.namespace), pod, metadata.resource_version
 

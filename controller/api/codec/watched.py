@@ -4,9 +4,12 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
+from msgspec.structs import replace
+
 from controller.api.codec.autoscalers import decode_autoscaler
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.pods import decode_pod
+from controller.api.extensions import decode_extensions
 from controller.api.objects import HorizontalPodAutoscaler, StatusWrite, WatchedPod
 from controller.api.spec import Reference, Spec
 from controller.api.status import Status
@@ -43,6 +46,8 @@ def decode_watched_autoscaler(
         spec, status = encoded.decode(same_spec)
     except DecodeError as error:
         problem, spec_text = str(error), b""
+    if (extensions := decode_extensions(encoded.metadata)) != spec.extensions:
+        spec = replace(spec, extensions=extensions)
     watched = HorizontalPodAutoscaler(
         sys.intern(identity.namespace),
         sys.intern(identity.name),

@@ -1,0 +1,60 @@
+"""The outage safeguard: missing metrics and unready pods do not lead to a scale-down.
+
+The safeguard keeps its own copy of the recommendations and stops their clock during an outage. Changing the
+originals would also extend the scale-up window.
+"""
+
+from typing import Final
+
+from controller.algorithm.behavior import windows_ns
+from controller.algorithm.details import SingleValueDetails
+from controller.algorithm.history import History, Recommendation
+from controller.algorithm.replica_calculator.pods import get_ready_pods_count
+from controller.algorithm.result import Decision, Effect, Path, Proposal
+from controller.api.observed import Pod
+from controller.api.spec import Autoscaler
+from controller.util.timestamps import NANOSECONDS, Now
+
+SYNC_GAP_MAX_NS: Final = 60 * NANOSECONDS
+"""The most that one sync uses of the window. Longer gaps, such as an API server outage, are time without metrics."""
+
+
+def hold_recommendations(
+    autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...], before: History, now: Now
+) -> tuple[Recommendation, ...]:
+    """Return the recommendations that an outage keeps in the scale-down window, given the history before the sync."""
+    held = before.extensions.held
+    known = (*held, *(before.recommendations or ()))
+    gap_ns = now.monotonic_ns - max((entry.at_ns for entry in known), default=now.monotonic_ns)
+    is_outage = decision.desired is None or _describe_unready(decision, pods) is not None
+    lost_ns = gap_ns if is_outage else gap_ns - SYNC_GAP_MAX_NS
+    if lost_ns > 0:
+        latest = {entry.replicas: entry.at_ns for entry in sorted(known, key=lambda entry: entry.at_ns)}
+        held = tuple(Recommendation(replicas, at_ns + lost_ns) for replicas, at_ns in latest.items())
+    behavior, settings = autoscaler.spec.behavior, autoscaler.settings
+    window_ns = settings.downscale_stabilization_ns if behavior is None else windows_ns(behavior, settings)[1]
+    return tuple(entry for entry in held if entry.at_ns > now.monotonic_ns - window_ns)
+
+
+def get_effect(decision: Decision, pods: tuple[Pod, ...]) -> Effect | None:
+    """Return the minimum that prevents or limits this decision's scale-down, or None."""
+    current, desired = decision.replicas or 0, decision.desired or 0
+    if decision.path is not Path.METRICS or desired >= current:
+        return None
+    if cause := _describe_unready(decision, pods):
+        return Effect("outage", f"not scaling down because {cause}", floor=current)
+    floor = min(current, max((entry.replicas for entry in decision.history.extensions.held), default=0))
+    message = f"keeping {floor} replicas because the outage does not count towards the scale-down window"
+    return Effect("outage", message, floor=floor) if floor > desired else None
+
+
+def _describe_unready(decision: Decision, pods: tuple[Pod, ...]) -> str | None:
+    """Return why pod readiness makes a low proposal meaningless, or None if it does not."""
+    if pods and not get_ready_pods_count(pod for pod in pods if not pod.deleted):
+        return "no pod is ready"
+    for result in decision.evaluation.results if decision.evaluation else ():
+        match result:
+            case Proposal(replicas=replicas, details=SingleValueDetails(ratio=ratio, pods_ready=int())):
+                if ratio > 1 and replicas < (decision.replicas or 0):
+                    return "a metric is above its target and too few pods are ready"
+    return None

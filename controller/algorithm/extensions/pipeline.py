@@ -1,0 +1,106 @@
+"""Apply the extensions around the upstream algorithm, and report their effects in the HPA's status."""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from controller.algorithm.extensions import fallback, outage, owned_pods, pause, schedule
+from controller.algorithm.history import History
+from controller.algorithm.result import Decision, Effect, Path
+from controller.api.conditions import ANNOTATIONS_VALID, EXTENSION_ACTIVE, ConditionUpdate, set_conditions
+from controller.api.events import Event
+from controller.api.extensions import NO_EXTENSIONS
+from controller.api.observed import Observation
+from controller.api.spec import Autoscaler
+from controller.api.status import Status
+from controller.util.timestamps import Now
+
+Decide = Callable[[Autoscaler, Observation, History, Now], Decision]
+
+_PROBLEMS_MAX: Final = 5
+
+
+def is_needed(autoscaler: Autoscaler, status: Status, history: History) -> bool:
+    """Return whether an extension is configured, or has left a condition or state to remove."""
+    return (
+        autoscaler.spec.extensions != NO_EXTENSIONS
+        or bool(autoscaler.settings.safeguards)
+        or history.extensions != History().extensions
+        or any(condition.type in (EXTENSION_ACTIVE, ANNOTATIONS_VALID) for condition in status.conditions)
+    )
+
+
+def decide_with_extensions(
+    decide: Decide, autoscaler: Autoscaler, observation: Observation, history: History, now: Now
+) -> Decision:
+    """Filter the pods, call `decide`, and apply the floors and the pause to its result.
+
+    `decide` applies the rollout safeguard itself, because the correction must precede stabilization.
+    """
+    extensions, safeguards = autoscaler.spec.extensions, autoscaler.safeguards
+    counted, ownership = observation, None
+    if "owned-pods" in safeguards:
+        counted, ownership = owned_pods.filter_pods(autoscaler.spec.target, observation)
+    decision = decide(autoscaler, counted, history, now)
+    updated = decision.history.with_extensions(
+        failing_since_ns=fallback.track_failure(decision, observation.status, now) if extensions.fallback else None,
+        held=outage.hold_recommendations(autoscaler, decision, counted.pods, history, now)
+        if "outage" in safeguards
+        else (),
+        rollout=decision.history.extensions.rollout if "rollout" in safeguards else {},
+    )
+    decision = replace(decision, history=updated)
+
+    effects = [ownership, *decision.effects]
+    # A floor must not start a target that a user stopped, or compete with another HPA for the same pods.
+    if decision.path not in (Path.SCALE_UNREADABLE, Path.PAUSED, Path.SELECTOR_REFUSED):
+        effects += _get_floors(autoscaler, counted, decision, now)
+    effects.append(pause.get_effect(extensions.pause, decision.replicas or 0, now))
+    if active := tuple(effect for effect in effects if effect is not None):
+        builtin = decide(autoscaler.without_extensions(), observation, history, now)
+        decision = _apply_bounds(autoscaler, replace(decision, effects=active, builtin_desired=builtin.desired))
+    return _report(autoscaler, decision, observation.status, now)
+
+
+def _get_floors(
+    autoscaler: Autoscaler, observation: Observation, decision: Decision, now: Now
+) -> Iterator[Effect | None]:
+    """Yield the effect of each extension that raises the minimum. The highest floor wins."""
+    extensions = autoscaler.spec.extensions
+    if "outage" in autoscaler.safeguards:
+        yield outage.get_effect(decision, observation.pods)
+    yield fallback.get_effect(extensions.fallback, decision.history.extensions.failing_since_ns, now)
+    yield schedule.get_effect(extensions.schedule, now)
+
+
+def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:
+    """Apply the effects in order, within minReplicas and maxReplicas. Like those, they bypass `spec.behavior`."""
+    if decision.replicas is None:
+        return decision
+    original = decision.replicas if decision.desired is None else decision.desired
+    desired, reason = original, decision.rescale_reason
+    for effect in decision.effects:
+        if effect.floor is not None and desired < (floor := min(effect.floor, autoscaler.spec.replicas_max)):
+            desired, reason = floor, f"{effect.name}: {effect.message}"
+        if effect.ceiling is not None and desired > (ceiling := max(effect.ceiling, autoscaler.replicas_min)):
+            desired, reason = ceiling, decision.rescale_reason
+    return decision if desired == original else replace(decision, desired=desired, rescale_reason=reason)
+
+
+def _report(autoscaler: Autoscaler, decision: Decision, status: Status, now: Now) -> Decision:
+    """Set or remove the two conditions. An invalid annotation causes an event only until the status mentions it."""
+    active, valid = ConditionUpdate(EXTENSION_ACTIVE, None), ConditionUpdate(ANNOTATIONS_VALID, None)
+    if effects := decision.effects:
+        reason = ",".join(effect.name.title().replace("-", "") for effect in effects)
+        active = ConditionUpdate(EXTENSION_ACTIVE, "True", reason, "; ".join(effect.message for effect in effects))
+    problems = [f"ignoring {key}: {problem}" for key, problem in autoscaler.spec.extensions.problems[:_PROBLEMS_MAX]]
+    if problems:
+        valid = ConditionUpdate(ANNOTATIONS_VALID, "False", "InvalidAnnotation", "; ".join(problems))
+    reported = status.condition(ANNOTATIONS_VALID)
+    events = [Event("Warning", valid.reason, text) for text in problems if not reported or text not in reported.message]
+    return replace(
+        decision,
+        conditions=set_conditions(decision.conditions, (active, valid), now.wall_ns),
+        events=(*decision.events, *events),
+    )

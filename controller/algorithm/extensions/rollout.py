@@ -1,0 +1,172 @@
+"""The rollout safeguard: surge pods, terminating pods and start-up usage do not change the replica count.
+
+Each metric is calculated again without these effects, and the part of upstream's change that the second result
+confirms is kept. Scaling is never suspended and no rollout status is read, so stuck rollouts and custom workloads
+need no special handling.
+"""
+
+from statistics import fmean
+from typing import Final
+
+from msgspec.structs import replace
+
+from controller.algorithm.details import SingleValueDetails
+from controller.algorithm.extensions.owned_pods import FINISHED_PHASES
+from controller.algorithm.extensions.startup import SampledPod, find_spikes, get_ready_fraction, is_ready, is_starting
+from controller.algorithm.history import RolloutState
+from controller.algorithm.replica_calculator.arithmetic import MetricContext, ceil_to_int32, get_per_pod_metric_replicas
+from controller.algorithm.replica_calculator.pods import MetricError, calculate_requests, get_pod_metrics
+from controller.algorithm.result import Decision, Effect, Evaluation, Proposal
+from controller.api import conditions
+from controller.api.observed import Pod, PodsReading, Reading, ResourceReading
+from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, PodsMetric, ResourceMetric, Target
+
+_GROWTH_FACTOR: Final = 1.4
+"""Growth in usage per pod that proves more load. Three times the load on twice the pods gives 1.5."""
+
+
+def correct_evaluation(
+    decision: Decision,
+    evaluation: Evaluation,
+    autoscaler: Autoscaler,
+    readings: tuple[Reading, ...],
+    context: MetricContext,
+) -> tuple[Decision, Evaluation]:
+    """Correct the combined proposal, and add the effect and the new state to the decision.
+
+    The results of the individual metrics, and therefore `status.currentMetrics`, stay as upstream calculates them.
+    """
+    current, proposals = context.scale.replicas, []
+    if current == 0:
+        return decision, evaluation
+    states = dict(decision.history.extensions.rollout)
+    for index, (metric, result) in enumerate(zip(autoscaler.metrics, evaluation.results, strict=True)):
+        corrected: int | None
+        if isinstance(result, Proposal) and isinstance(result.details, SingleValueDetails):
+            corrected = _correct_single_value(result.details, context)
+        else:
+            # Spikes are tracked for a failed metric too. CPU fails while all pods are starting.
+            pods = _sample_pods(metric, readings[index : index + 1], context, autoscaler.spec.extensions.warm_up_ns)
+            resource = metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
+            corrected, states[index] = _correct_per_pod(pods, resource, states.get(index, RolloutState()), context)
+        if isinstance(result, Proposal):
+            # The median is the correction, limited to the range from the current count to upstream's proposal.
+            replicas = result.replicas if corrected is None else sorted((current, corrected, result.replicas))[1]
+            proposals.append((replicas, result.name))
+    decision = replace(decision, history=decision.history.with_extensions(rollout=states))
+    replicas, name = max(proposals, key=lambda proposal: proposal[0], default=(0, ""))
+    if evaluation.replicas in (None, replicas):
+        return decision, evaluation
+    message = f"recommending {replicas} instead of {evaluation.replicas} replicas, to discount {_name_causes(context)}"
+    return (
+        replace(decision, effects=(Effect("rollout", message),)),
+        replace(evaluation, replicas=replicas, name=name, change=conditions.valid_metric_found(name)),
+    )
+
+
+def count_surge_pods(pods: tuple[Pod, ...], replicas: int) -> int:
+    """Count the pods beyond `replicas` that are neither terminating nor finished."""
+    return max(0, len(_get_live_pods(pods)) - replicas)
+
+
+def _correct_single_value(details: SingleValueDetails, context: MetricContext) -> int:
+    """Calculate an Object or External metric from `spec.replicas` instead of the number of pods."""
+    current = context.scale.replicas
+    if details.replicas is None:
+        return _scale_by(details.ratio, context)
+    settled = replace(context, scale=replace(context.scale, status_replicas=current))
+    return get_per_pod_metric_replicas(details.usage_milli, details.target_milli, settled)[0]
+
+
+def _correct_per_pod(
+    pods: list[SampledPod], resource: str, state: RolloutState, context: MetricContext
+) -> tuple[int | None, RolloutState]:
+    """Return the replicas that a per-pod metric needs, or None if upstream's proposal stands, and the new state."""
+    current, threshold, live = context.scale.replicas, 1 + context.tolerance.up, _get_live_pods(context.pods)
+    if not pods:
+        return None, state
+    warm = [entry for entry in pods if not entry.is_starting]
+    if len(warm) == len(live) == current:
+        return None, RolloutState(current, fmean(entry.ratio for entry in warm))
+
+    state = replace(state, spikes=find_spikes(pods, state.spikes, threshold, is_cpu=resource == "cpu"))
+    serving = {pod.name for pod in live if is_ready(pod)} | {entry.pod.name for entry in warm}
+    starting = [entry for entry in pods if entry.is_starting and entry.pod.name in serving]
+    trusted = warm
+    if not any(is_ready(entry.pod) for entry in warm):
+        trusted = warm + [entry for entry in starting if entry.pod.name not in state.spikes]
+        starting = [entry for entry in starting if entry.pod.name in state.spikes]
+    if not trusted:
+        # Workers can report a custom metric, such as their backlog, without ever being ready.
+        return None if not resource and not serving and state.spikes else current, state
+
+    ratio = fmean(entry.ratio for entry in trusted)
+    demand = ratio * len(trusted)
+    for entry in starting:
+        # A starting pod carries at most the load of a warm pod, and only since it became ready.
+        is_distorted = resource == "cpu" or entry.pod.name in state.spikes
+        demand += min(entry.ratio, ratio * (get_ready_fraction(entry.pod, trusted[0].sample) if is_distorted else 1))
+
+    # Requests spread over surge pods but memory does not, so the ratio after the rollout lies between two bounds.
+    size = max(len(serving), current)
+    lowest, highest = demand / size, ratio * size / current
+    if lowest > threshold:
+        return _scale_by(lowest, context), state
+    if state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR:
+        return max(current, _scale_by(ratio if resource == "memory" else highest, context)), state
+    # Right after a pod becomes ready, the other samples still reflect the previous number of pods.
+    return current if len(warm) < len(serving) else min(current, _scale_by(highest, context)), state
+
+
+def _sample_pods(
+    metric: MetricSpec, readings: tuple[Reading, ...], context: MetricContext, warm_up_ns: int
+) -> list[SampledPod]:
+    """Return the live pods that have a sample and a positive target."""
+    pods = _get_live_pods(context.pods)
+    match metric, readings:
+        case PodsMetric(target=target), [PodsReading(samples=samples)]:
+            resource = container = ""
+        case ResourceMetric(name=resource, target=target) | ContainerResourceMetric(name=resource, target=target), [
+            ResourceReading(items=items)
+        ]:
+            container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
+            samples = get_pod_metrics(items, resource, container)
+        case _:
+            return []
+    targets_milli = _get_targets_milli(pods, target, resource, container, context)
+    return [
+        SampledPod(
+            pod, sample, sample.value_milli / target_milli, is_starting(pod, sample, context.settings, warm_up_ns)
+        )
+        for pod in pods
+        if (sample := samples.get(pod.name)) and (target_milli := targets_milli.get(pod.name, 0)) > 0
+    ]
+
+
+def _get_targets_milli(
+    pods: list[Pod], target: Target, resource: str, container: str, context: MetricContext
+) -> dict[str, float]:
+    if target.average_value_milli is not None:
+        return {pod.name: target.average_value_milli for pod in pods}
+    try:
+        requests = calculate_requests(pods, resource, container, pod_level=context.settings.gates.pod_level_resources)
+    except MetricError:
+        return {}
+    return {name: request * (target.average_utilization or 0) / 100 for name, request in requests.items()}
+
+
+def _scale_by(ratio: float, context: MetricContext) -> int:
+    current = context.scale.replicas
+    return current if context.tolerance.is_within(ratio) else ceil_to_int32(ratio * current)
+
+
+def _get_live_pods(pods: tuple[Pod, ...]) -> list[Pod]:
+    return [pod for pod in pods if not pod.deleted and pod.phase not in FINISHED_PHASES]
+
+
+def _name_causes(context: MetricContext) -> str:
+    scale = context.scale
+    has_surge = scale.status_replicas > scale.replicas or count_surge_pods(context.pods, scale.replicas)
+    if any(pod.deleted for pod in context.pods):
+        return "surge, terminating and starting pods" if has_surge else "terminating and starting pods"
+    return "surge and starting pods" if has_surge else "starting pods"

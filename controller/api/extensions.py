@@ -1,0 +1,198 @@
+"""The annotations that enable extensions on an HPA, and their validation.
+
+To add an annotation, add a field to `Extensions` and an entry to `ANNOTATIONS`. `Extensions` is part of `Spec`, so
+the value reaches the algorithm, recordings and `lint` without further code.
+"""
+
+import difflib
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from typing import Annotated, Any, Final, Literal, TypeVar
+from zoneinfo import ZoneInfo
+
+import msgspec
+import yaml
+from cronsim import CronSim, CronSimError
+
+from controller.api.codec.errors import printable
+from controller.api.parse_cache import cache_by_size
+from controller.util.duration import parse_duration
+from controller.util.timestamps import parse_rfc3339
+
+PREFIX: Final = "hpa-controller.io/"
+SAFEGUARDS: Final = ("rollout", "owned-pods", "outage")
+
+_VALUE_CHARACTERS_MAX: Final = 4_096
+_CRON_FIELDS: Final = 5
+
+_T = TypeVar("_T")
+_Replicas = Annotated[int, msgspec.Meta(ge=1, lt=2**31)]
+
+
+class _Value(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """An annotation value in YAML. Subclasses validate in `__post_init__`, which also covers recordings."""
+
+
+class Pause(_Value, frozen=True):
+    """A pause of scaling. `until` is an RFC 3339 time, or None if the pause does not expire."""
+
+    direction: Literal["up", "down", "both"] = "both"
+    until: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.until is not None:
+            parse_rfc3339(self.until)
+
+
+class Fallback(_Value, frozen=True):
+    """The minimum replica count once metrics have failed for `after`, a Go duration."""
+
+    replicas: _Replicas
+    after: str
+
+    def __post_init__(self) -> None:
+        _parse_delay(self.after)
+
+
+class Window(_Value, frozen=True):
+    """A higher minimum from each match of the cron expression `start` until the next match of `end`."""
+
+    start: str
+    end: str
+    min_replicas: _Replicas
+    time_zone: str = "UTC"
+
+    def __post_init__(self) -> None:
+        for expression in (self.start, self.end):
+            if len(expression.split()) != _CRON_FIELDS:
+                raise ValueError(f"cron expression {expression!r} must have five fields")
+            try:
+                CronSim(expression, datetime.fromtimestamp(0, UTC))
+            except CronSimError as error:
+                raise ValueError(f"cron expression {expression!r}: {error}") from error
+        if self.start.split() == self.end.split():
+            raise ValueError("start and end must differ")
+        try:
+            ZoneInfo(self.time_zone)
+        except (KeyError, ValueError, OSError) as error:
+            raise ValueError(f"unknown time zone {self.time_zone!r}") from error
+
+
+class Extensions(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, gc=False):
+    """The parsed annotations of one HPA. Field names are part of the recording format.
+
+    Attributes:
+        problems: The key and error message of each annotation that was ignored.
+        safeguards: Names from `SAFEGUARDS`, or None to use `--safeguards`.
+    """
+
+    problems: tuple[tuple[str, str], ...] = ()
+    safeguards: tuple[str, ...] | None = None
+    warm_up_ns: int = 0
+    pause: Pause | None = None
+    fallback: Fallback | None = None
+    schedule: tuple[Window, ...] = ()
+
+
+NO_EXTENSIONS: Final = Extensions()
+
+
+class Annotation(msgspec.Struct, frozen=True):
+    """An annotation's field in `Extensions`, a parser that raises `ValueError`, and a valid value for messages."""
+
+    field: str
+    parse: Callable[[str], object]
+    example: str
+
+
+def parse_safeguards(text: str) -> tuple[str, ...]:
+    """Parse `all`, `none` or comma-separated safeguard names. Raises `ValueError` for anything else."""
+    names = {name.strip() for name in text.split(",")}
+    if names not in ({"all"}, {"none"}) and not names.issubset(SAFEGUARDS):
+        raise ValueError(f"expected all, none or a list of {', '.join(SAFEGUARDS)}, got {text!r}")
+    return tuple(name for name in SAFEGUARDS if names & {name, "all"})
+
+
+def _parse_delay(text: str) -> int:
+    if (delay_ns := parse_duration(text)) < 0:
+        raise ValueError(f"duration {text!r} must not be negative")
+    return delay_ns
+
+
+def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
+    def parse(text: str) -> _T:
+        try:
+            document = yaml.load(text, yaml.BaseLoader)  # noqa: S506 - BaseLoader builds only strings, lists and dicts
+        except (yaml.YAMLError, RecursionError, OverflowError) as error:
+            raise ValueError(f"invalid YAML: {getattr(error, 'problem', error)}") from error
+        return msgspec.convert(document, schema, strict=False)
+
+    return parse
+
+
+ANNOTATIONS: Final = {
+    "safeguards": Annotation("safeguards", parse_safeguards, "rollout,outage"),
+    "warm-up": Annotation("warm_up_ns", _parse_delay, "90s"),
+    "pause": Annotation("pause", _build_yaml_parser(Pause), '{direction: down, until: "2030-01-31T12:00:00Z"}'),
+    "fallback": Annotation("fallback", _build_yaml_parser(Fallback), "{replicas: 10, after: 5m}"),
+    "schedule": Annotation(
+        "schedule",
+        _build_yaml_parser(tuple[Window, ...]),
+        '[{start: "0 8 * * 1-5", end: "0 18 * * 1-5", timeZone: Europe/Berlin, minReplicas: 10}]',
+    ),
+}
+"""The annotations by name, without `PREFIX`."""
+
+KEYS: Final = tuple(PREFIX + name for name in (*ANNOTATIONS, "queries"))
+"""All valid keys. `controller.api.annotations` parses the queries, which must stay out of the spec."""
+
+
+def parse_extensions(annotations: Mapping[str, str]) -> Extensions:
+    """Parse an HPA's annotations. Invalid values and unknown keys under `PREFIX` are returned in `problems`."""
+    fields: dict[str, Any] = {}
+    problems = []
+    for key, text in sorted(annotations.items()):
+        if not key.startswith(PREFIX):
+            continue
+        name = key.removeprefix(PREFIX)
+        if key not in KEYS:
+            problems.append((key, _describe_unknown(name)))
+        elif name in ANNOTATIONS:
+            value, problem = _parse_value(name, text)
+            if problem:
+                problems.append((key, f"{problem}; example: {ANNOTATIONS[name].example}"))
+            else:
+                fields[ANNOTATIONS[name].field] = value
+    return Extensions(problems=tuple(problems), **fields) if fields or problems else NO_EXTENSIONS
+
+
+class _Metadata(msgspec.Struct):
+    annotations: dict[str, str] | None = None
+
+
+def decode_extensions(metadata: bytes) -> Extensions:
+    """Parse the annotations in an HPA's metadata JSON, like `parse_extensions`."""
+    if PREFIX.encode() not in metadata:
+        return NO_EXTENSIONS
+    try:
+        return parse_extensions(msgspec.json.decode(metadata, type=_Metadata).annotations or {})
+    except ValueError as error:
+        return Extensions(problems=(("metadata.annotations", str(error)),))
+
+
+@cache_by_size(8 * 1024 * 1024)  # Every status write delivers the HPA again.
+def _parse_value(name: str, text: str) -> tuple[object, str]:
+    if len(text) > _VALUE_CHARACTERS_MAX:
+        return None, f"the value is longer than {_VALUE_CHARACTERS_MAX} characters"
+    try:
+        return ANNOTATIONS[name].parse(text.strip()), ""
+    except ValueError as error:
+        return None, printable(str(error), 200)
+
+
+@cache_by_size(8 * 1024 * 1024)
+def _describe_unknown(name: str) -> str:
+    names = [key.removeprefix(PREFIX) for key in KEYS]
+    if similar := difflib.get_close_matches(name.lower(), names, n=1):
+        return f"unknown annotation; did you mean {PREFIX}{similar[0]}?"
+    return f"unknown annotation; expected one of {', '.join(names)}"
