@@ -143,7 +143,7 @@ def test_crashing_pod_backs_off_exponentially() -> None:
     assert restarts(sim) == known
 
 
-@pytest.set_trouble.parametrize(("stop_after", "grace_s", "stays_s"), [("4s", 30, 4), ("90s", 7, 7), ("0s", 30, 0)])
+@pytest.mark.parametrize(("stop_after", "grace_s", "stays_s"), [("4s", 30, 4), ("90s", 7, 7), ("0s", 30, 0)])
 def test_termination_is_bounded_by_grace_period(stop_after: str, grace_s: int, stays_s: float) -> None:
     sim = Simulator()
     create_pod(sim, spec={"terminationGracePeriodSeconds": grace_s}, stop_after=stop_after)
