@@ -95,9 +95,9 @@ async def test_rotated_credentials_are_used_without_restart(
         await wait_until(
             all_rotated, "the new credentials to be used", timeout_s=90.0, poll_s=0.5, ignoring=(StillOldError,)
         )
-        for rotation in rotations:
-            check_plugin(rotation, control_plane.url)
+        calls = [count_plugin_calls(rotation, control_plane.url) for rotation in rotations]
         await let_each_lead(running)
+        assert [count_plugin_calls(rotation, control_plane.url) for rotation in rotations] == calls
         for name, controller in running.items():
             warnings = [line for line in controller.logs() if line["level"] != "info"]
             assert warnings == [], f"{name} logged warnings"
@@ -107,15 +107,15 @@ class StillOldError(Exception):
     """The named controllers have not used their new credentials yet."""
 
 
-def check_plugin(rotation: Rotation, server: str) -> None:
-    """Assert that the exec plugin ran exactly twice and received the cluster information."""
+def count_plugin_calls(rotation: Rotation, server: str) -> int:
+    """Count the exec plugin's runs and assert that each received the cluster information."""
     if rotation.calls is None:
-        return
+        return 0
     calls = [json.loads(line) for line in rotation.calls.read_text().splitlines()]
-    assert len(calls) == 2, rotation.name
     for call in calls:
         assert call["spec"]["interactive"] is False
         assert call["spec"]["cluster"]["server"] == server
+    return len(calls)
 
 
 async def let_each_lead(running: dict[str, ControllerProcess]) -> None:

@@ -102,7 +102,7 @@ async def test_revoked_scale_permission_affects_only_that_kind(
             admin, role, [*others, {**scales, "verbs": ["get"]}, {**scales, "resources": ["statefulsets/scale"]}]
         )
         metrics_server.values.set_external(namespace, QUEUE, Series("40"))
-        await stateful_set.settled(4)
+        await stateful_set.wait_for_replicas(4)
         await controller.wait_for_logged_error(f'User "{user}" cannot update resource "deployments/scale"')
         assert (await controller.health())[0] == 200
         assert await _replicas(admin, namespace) == 2

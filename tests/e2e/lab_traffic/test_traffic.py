@@ -48,6 +48,16 @@ class KnownDifference:
 _POD = r"- response 200 (ADDED|MODIFIED|DELETED) \.spec\."
 KNOWN_DIFFERENCES = (
     KnownDifference(
+        ".*",
+        r"- response .*\.managedFields\[\]\.fields(Type: str|V1: map)",
+        "the lab does not track field ownership",
+    ),
+    KnownDifference(
+        r"GET /apis/apps/v1/statefulsets\?",
+        r"- response 200 \w+ \.spec\.updateStrategy\.rollingUpdate\.maxUnavailable: int",
+        "the lab does not default this field, which autoscaling ignores",
+    ),
+    KnownDifference(
         r"GET /api/v1/pods\?",
         _POD + r"(containers\[\]\.volumeMounts|volumes)\[\]\..*|" + _POD + "serviceAccount(Name)?: str",
         "the lab has no ServiceAccount admission plugin",

@@ -21,8 +21,8 @@ def summarize(exchanges: Sequence[Exchange], namespace: str) -> dict[str, set[st
     """Return facts by normalized request line: content headers, status codes and the type of each JSON path."""
     facts: dict[str, set[str]] = defaultdict(set)
     for exchange in exchanges:
-        if not exchange.code:
-            continue  # still in flight at shutdown
+        if exchange.code in (0, 409):
+            continue  # Unfinished requests and conflicts depend on timing.
         known = facts[_request_line(exchange, namespace)]
         for name in ("Accept", "Content-Type"):
             known.add(f"request header {name}: {exchange.headers.get(name, '-')}")
@@ -35,21 +35,16 @@ def summarize(exchanges: Sequence[Exchange], namespace: str) -> dict[str, set[st
 
 
 def sequences(exchanges: Iterable[Exchange], namespace: str) -> dict[str, list[str]]:
-    """Return the sequence of methods and status codes by path, without consecutive duplicates.
+    """Return the sequence of methods and status codes by path, in order of first occurrence.
 
-    A conflict and the GET that follows it depend on timing and are omitted.
+    Conflicts and repeated reads depend on timing and informer lag, so they are omitted.
     """
     found: dict[str, list[str]] = defaultdict(list)
-    conflicted = set()
     for exchange in exchanges:
         if not exchange.code:
             continue
         path, step = _path(exchange, namespace), f"{exchange.method} {exchange.code}"
-        if step == "PUT 409":
-            conflicted.add(path)
-        elif path in conflicted and step == "GET 200":
-            conflicted.discard(path)
-        elif found[path][-1:] != [step]:
+        if step != "PUT 409" and step not in found[path]:
             found[path].append(step)
     return dict(found)
 

@@ -32,12 +32,12 @@ def test_values_and_repetitions_do_not_matter() -> None:
 
 def test_fields_types_and_statuses_matter() -> None:
     assert differences([exchange()], [exchange(got={"spec": {"replicas": "2"}})]) == {
-        REQUEST_LINE: {"- response 200 .spec.replicas: int", "+ answer 200 .spec.replicas: str"}
+        REQUEST_LINE: {"- response 200 .spec.replicas: int", "+ response 200 .spec.replicas: str"}
     }
     assert differences([exchange()], [exchange(got={"spec": {}})]) == {
-        REQUEST_LINE: {"- response 200 .spec.replicas: int", "+ answer 200 .spec: empty"}
+        REQUEST_LINE: {"- response 200 .spec.replicas: int", "+ response 200 .spec: empty"}
     }
-    assert differences([exchange()], [exchange(), exchange(code=409)])[REQUEST_LINE] >= {"+ status 409"}
+    assert differences([exchange()], [exchange(), exchange(code=403)])[REQUEST_LINE] >= {"+ status 403"}
 
 
 def test_one_sided_request_is_reported() -> None:
@@ -59,10 +59,10 @@ def test_watch_events_are_compared_by_type() -> None:
     }
 
 
-def test_sequences_collapse_consecutive_duplicates() -> None:
+def test_sequences_omit_duplicates() -> None:
     exchanges = [exchange(), exchange(), exchange("PUT"), exchange("PUT", code=403), exchange("PUT"), exchange(code=0)]
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/web/scale"
-    assert traffic.sequences(exchanges, "shop-1") == {path: ["GET 200", "PUT 200", "PUT 403", "PUT 200"]}
+    assert traffic.sequences(exchanges, "shop-1") == {path: ["GET 200", "PUT 200", "PUT 403"]}
     event = exchange("PATCH", "/api/v1/namespaces/shop-1/events/web.18a")
     assert traffic.sequences([event], "shop-1") == {"/api/v1/namespaces/{namespace}/events/web.{id}": ["PATCH 200"]}
 
@@ -78,7 +78,7 @@ def test_sequences_omit_conflict_retries() -> None:
     ]
     path = "/apis/apps/v1/namespaces/{namespace}/deployments/web/scale"
     assert traffic.sequences(exchanges, "shop-1") == {path: ["GET 200", "PUT 200"]}
-    assert traffic.sequences([*exchanges, exchange()], "shop-1") == {path: ["GET 200", "PUT 200", "GET 200"]}
+    assert traffic.sequences([*exchanges, exchange()], "shop-1") == {path: ["GET 200", "PUT 200"]}
 
 
 def test_gzip_and_text_responses_are_decoded() -> None:
