@@ -1,6 +1,6 @@
 """Lists and watches of one resource, like client-go's `cache.ListWatch`."""
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from operator import attrgetter
 from typing import Final, Generic, TypeVar
 
@@ -22,6 +22,7 @@ Decode = Callable[[bytes], tuple[T, str]]
 """Decodes JSON into an object and its resourceVersion, or raises DecodeError."""
 
 LIST_TIMEOUT_S: Final = 60.0
+_PAGE_SIZE: Final = 500
 
 # Each resource's API group and kind, as spelled in the names of the generated list methods.
 _RESOURCES: Final = {
@@ -50,6 +51,18 @@ class Collection(msgspec.Struct, frozen=True):
         method = f"list_namespaced_{kind}" if self.namespace else f"list_{kind}_for_all_namespaces"
         arguments = {name: value for name, value in (options | {"namespace": self.namespace}).items() if value}
         return lambda api: attrgetter(f"{group}.{method}")(api)(**arguments)
+
+
+async def list_objects(client: RestClient, collection: Collection, **selectors: str) -> AsyncIterator[bytes]:
+    """Yield the JSON of each object, like client-go's `pager`. Raises ApiError or DecodeError."""
+    token: str | None = None
+    while True:
+        operation = collection.list(limit=_PAGE_SIZE, _continue=token, **selectors)
+        page = decode_list(await client.call(operation, RequestClass.LIST, timeout_s=LIST_TIMEOUT_S))
+        for item in page.items or ():
+            yield bytes(item)
+        if not (token := page.metadata.continue_):
+            return
 
 
 class KubeListWatch(Generic[T]):

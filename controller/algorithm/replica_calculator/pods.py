@@ -104,7 +104,7 @@ def calculate_requests(pods: Iterable[Pod], resource: str, container: str, *, po
 
 
 def _calculate_pod_request(pod: Pod, resource: str, container_name: str, *, pod_level: bool) -> int:
-    containers = _containers_and_sidecars(pod.requests)
+    containers = containers_and_sidecars(pod.requests)
     if container_name:
         containers = [container for container in containers if container.name == container_name][:1]
         if not containers:
@@ -139,7 +139,7 @@ def _aggregate_container_requests(requests: PodRequests, resource: str) -> int |
     """Return the larger of the running pod's request and the peak during initialization, in nano-units."""
     if not any(resource in container.requests_nano for container in (*requests.containers, *requests.init_containers)):
         return None
-    total_nano = sum(container.requests_nano.get(resource, 0) for container in _containers_and_sidecars(requests))
+    total_nano = sum(container.requests_nano.get(resource, 0) for container in containers_and_sidecars(requests))
     sidecars_nano = peak_nano = 0
     for container in requests.init_containers:
         request_nano = container.requests_nano.get(resource, 0)
@@ -149,7 +149,8 @@ def _aggregate_container_requests(requests: PodRequests, resource: str) -> int |
     return max(total_nano, peak_nano)
 
 
-def _containers_and_sidecars(requests: PodRequests) -> list[Container]:
+def containers_and_sidecars(requests: PodRequests) -> list[Container]:
+    """Return the containers that run for the lifetime of the pod."""
     return [*requests.containers, *(container for container in requests.init_containers if container.restartable)]
 
 

@@ -1,0 +1,257 @@
+"""Rules that examine the samples of a sync and the syncs before it."""
+
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+from statistics import fmean
+from typing import Final
+
+from msgspec.structs import replace
+
+from controller.algorithm.details import PerPodDetails, Rule, SingleValueDetails
+from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_ready_pods_count
+from controller.algorithm.result import Path, Proposal
+from controller.analysis.diagnosis.cause import INFLATING_CODES, Cause, suggest_safeguard
+from controller.analysis.diagnosis.workload import TEMPLATE_HASH_LABELS, Workload
+from controller.analysis.diagnosis.workload_rules import (
+    depends_on_pods,
+    diagnose_workload,
+    has_value_target,
+    list_container_names,
+)
+from controller.analysis.explain.changes import SyncInputs, get_used_samples
+from controller.analysis.explain.formatting import (
+    format_amount,
+    format_duration,
+    format_time,
+    metric_name,
+    plural,
+    resource_name,
+)
+from controller.analysis.explain.metrics import find_deciding_metric
+from controller.api.observed import Pod, PodsReading, ResourceReading, Sample
+from controller.api.spec import ContainerResourceMetric, ResourceMetric, tolerances_for_hpa
+from controller.util.timestamps import NANOSECONDS
+
+_NEW_POD_NS: Final = 15 * 60 * NANOSECONDS
+"""An older pod that becomes ready is recovering, not starting."""
+_WARM_UP_NS: Final = 120 * NANOSECONDS
+_METRIC_LAG_NS: Final = 45 * NANOSECONDS
+"""The time that a metric gets to respond to new pods."""
+_SIGNIFICANT_FACTOR: Final = 1.5
+_FLAT_FACTOR: Final = 1.05
+_SATURATED_FRACTION: Final = 0.9
+_REVISION_LABELS: Final = (*TEMPLATE_HASH_LABELS, "controller-revision-hash")
+
+
+class DecidedSync:
+    """A sync with its decision. `metric` and `details` belong to the deciding metric; `details` is None without one."""
+
+    def __init__(self, inputs: SyncInputs) -> None:
+        self.inputs, self.decision = inputs, inputs.decide()
+        self.pods, self.at_ns = inputs.observation.pods, inputs.now.wall_ns
+        self.ready = get_ready_pods_count(self.pods)
+        self.replicas = self.proposed = self.decision.replicas or 0
+        self.change = 0 if self.decision.desired is None else self.decision.desired - self.replicas
+        index, evaluation = find_deciding_metric(self.decision), self.decision.evaluation
+        self.index = index or 0
+        self.metric = inputs.autoscaler.metrics[self.index]
+        self.details: PerPodDetails | SingleValueDetails | None = None
+        self.ratio = 0.0
+        if index is not None and evaluation is not None and isinstance(result := evaluation.results[index], Proposal):
+            self.details, self.proposed = result.details, result.replicas
+            self.ratio = self.details.usage.ratio if isinstance(self.details, PerPodDetails) else self.details.ratio
+        self.is_above_target = self.ratio > 1 + tolerances_for_hpa(inputs.autoscaler).up
+
+
+def diagnose_sync(sync: DecidedSync, workload: Workload, earlier: Sequence[DecidedSync]) -> list[Cause]:
+    """Return the causes of a sync's outcome, most specific first. `earlier` holds previous syncs, oldest first."""
+    if sync.decision.evaluation is None:
+        return []
+    # The workload was read later, so it can include pods that this sync did not see.
+    seen = {pod.name for pod in sync.pods}
+    workload = replace(workload, pods=tuple(item for item in workload.pods if item.pod.name in seen))
+    causes = diagnose_workload(sync.inputs.autoscaler, workload) if workload.pods else []
+    if _is_at_limit(sync, workload):
+        causes = [replace(cause, severity="problem") for cause in causes]
+    causes += (*_check_ready_pods(sync), *_check_outage(sync, earlier), *_check_injected_usage(sync, workload))
+    # These rules explain the same symptom, so only the first match counts.
+    for rule in (
+        _check_startup(sync),
+        _check_surge(sync),
+        _check_not_falling(sync, workload, earlier),
+        _check_last_scale_up(sync, earlier),
+    ):
+        if not any(cause.code in INFLATING_CODES for cause in causes):
+            causes += rule
+    return sorted(causes, key=lambda cause: cause.severity != "problem")
+
+
+def _check_ready_pods(sync: DecidedSync) -> Iterator[Cause]:
+    total = len(sync.pods)
+    text = f"only {sync.ready} of {total} pods {'is' if sync.ready == 1 else 'are'} ready"
+    text = text if sync.ready else f"no pod is ready (0 of {total})"
+    remedy = "find out why with `kubectl describe pods`"
+    if isinstance(sync.details, SingleValueDetails) and sync.details.pods_ready is not None:
+        if not sync.ready or (sync.is_above_target and sync.proposed < sync.replicas):
+            yield Cause(
+                "no-ready-pods",
+                f"{text}, and a Value target multiplies the usage ratio by the number of ready pods",
+                f"{remedy}; use an AverageValue target, which does not depend on readiness"
+                + ("" if sync.ready else f"; or, {suggest_safeguard('outage')}"),
+            )
+    elif total and sync.replicas and not sync.ready and depends_on_pods(sync.metric):
+        safeguard = f"; to keep the replicas {suggest_safeguard('outage')}" if sync.proposed < sync.replicas else ""
+        yield Cause("no-ready-pods", text, remedy + safeguard)
+
+
+def _check_outage(sync: DecidedSync, earlier: Sequence[DecidedSync]) -> Iterator[Cause]:
+    stabilization = sync.decision.stabilization
+    if sync.change >= 0 or stabilization is None:
+        return
+    window = [past for past in earlier if sync.at_ns - past.at_ns <= stabilization.down_window_ns]
+    if 2 * sum(past.decision.path is Path.UNDECIDED for past in window) > len(window):
+        yield Cause(
+            "metrics-outage",
+            f"a metrics outage used up most of the {format_duration(stabilization.down_window_ns)} scale-down window",
+            f"check that the first values after the outage are real; {suggest_safeguard('outage')}",
+        )
+
+
+def _check_injected_usage(sync: DecidedSync, workload: Workload) -> Iterator[Cause]:
+    """Report injected containers that move the pod's utilization to the other side of the target."""
+    metric, hpa, declared = sync.metric, sync.inputs.autoscaler, list_container_names(workload.requests)
+    if sync.details is None or not declared or not isinstance(metric, ResourceMetric):
+        return
+    injected = {name for pod in sync.pods for name in list_container_names(pod.requests)} - set(declared)
+    if not injected or metric.target.average_utilization is None:
+        return
+    spec = replace(
+        hpa.spec, metrics=tuple(ContainerResourceMetric(metric.name, name, metric.target) for name in declared)
+    )
+    observation = sync.inputs.observation
+    observation = replace(observation, readings=(observation.readings[sync.index],) * len(declared))
+    own = DecidedSync(replace(sync.inputs, autoscaler=replace(hpa, spec=spec), observation=observation))
+    low, high = sorted((own.ratio, sync.ratio))
+    is_distorted = own.is_above_target != sync.is_above_target and high > low * _SIGNIFICANT_FACTOR
+    if is_distorted and isinstance(own.details, PerPodDetails):
+        yield Cause(
+            "injected-container",
+            f"the pod average includes the injected {plural('container', len(injected))} "
+            f"{', '.join(sorted(injected))}, while {metric_name(own.metric)} is {own.details.usage.utilization}%",
+            f"use a ContainerResource metric for container {declared[own.index]}",
+            "advice",
+        )
+
+
+def _check_startup(sync: DecidedSync) -> Iterator[Cause]:
+    if not isinstance(sync.details, PerPodDetails) or not sync.is_above_target or sync.proposed <= sync.replicas:
+        return
+    reading, resource = sync.inputs.observation.readings[sync.index], resource_name(sync.metric)
+    samples = reading.samples if isinstance(reading, PodsReading) else {}
+    if isinstance(reading, ResourceReading):
+        samples = get_pod_metrics(reading.items, resource, getattr(sync.metric, "container", ""))
+    used = get_used_samples(sync.inputs, sync.decision, sync.index)
+    counted = [pod for pod in sync.pods if pod.name in used]
+    for warm_up_ns in (0, _WARM_UP_NS):
+        starting = {pod.name for pod in counted if _is_starting(pod, samples[pod.name], warm_up_ns)}
+        if not starting:
+            continue
+        average = fmean(used[name] for name in starting)
+        others = [value for name, value in used.items() if name not in starting]
+        # Without pods to compare with, only CPU used before readiness is evidence.
+        if average > fmean(others) * _SIGNIFICANT_FACTOR if others else resource == "cpu" and not warm_up_ns:
+            comparison = f", other pods {format_amount(round(fmean(others)), resource)}" if others else ""
+            yield Cause(
+                "startup-usage",
+                f"the start-up usage of {len(starting)} new {plural('pod', len(starting))} counts as load "
+                f"({metric_name(sync.metric)} {format_amount(round(average), resource)}{comparison})",
+                "set behavior.scaleUp.stabilizationWindowSeconds longer than the start-up; "
+                f"or, {suggest_safeguard('rollout')}" + (" and set hpa-controller.io/warm-up" if warm_up_ns else ""),
+            )
+            return
+
+
+def _is_starting(pod: Pod, sample: Sample, warm_up_ns: int) -> bool:
+    if pod.ready is None or pod.started_ns is None or sample.timestamp_ns - pod.started_ns > _NEW_POD_NS:
+        return False
+    return pod.ready.status != "True" or sample.timestamp_ns - sample.window_ns < pod.ready.since_ns + warm_up_ns
+
+
+def _check_surge(sync: DecidedSync) -> Iterator[Cause]:
+    details = sync.details
+    if details is None or sync.proposed <= sync.replicas or not sync.replicas:
+        return
+    if isinstance(details, SingleValueDetails):
+        counted = (details.replicas if details.rule is Rule.WITHIN_TOLERANCE else details.pods_ready) or 0
+    elif sync.is_above_target:
+        return  # The HPA would also scale up without the extra pods.
+    else:
+        counted = details.samples or details.grouping.ready
+    if (extra := counted - sync.replicas) <= 0:
+        return
+    revisions = {tuple(map(pod.labels.get, _REVISION_LABELS)) for pod in sync.pods}
+    pods = f"surge {plural('pod', extra)} of a rollout"
+    if len(revisions) <= 1:
+        pods = f"surge or terminating {plural('pod', extra)}"
+    yield Cause(
+        "rollout-surge",
+        f"{extra} {pods} inflated the recommendation ({counted} pods counted, but spec.replicas is {sync.replicas})",
+        "lower maxSurge, or set behavior.scaleUp.stabilizationWindowSeconds longer than a rollout; "
+        f"or, {suggest_safeguard('rollout')}",
+    )
+
+
+def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[DecidedSync]) -> Iterator[Cause]:
+    """Report a metric that more replicas do not lower. Without evidence from history, warn about likely types."""
+    metric, name, resource = sync.metric, metric_name(sync.metric), resource_name(sync.metric)
+    if not sync.is_above_target or not depends_on_pods(metric) or (resource == "cpu" and _is_at_limit(sync, workload)):
+        return
+    streak = [sync, *takewhile(lambda past: past.is_above_target and past.metric == metric, reversed(earlier))]
+    settled = max((past.ready for past in streak if sync.at_ns - past.at_ns >= _METRIC_LAG_NS), default=0)
+    smaller = [past for past in streak if 0 < past.ready * _SIGNIFICANT_FACTOR <= min(settled, sync.ready)]
+    has_fallen = any(past.ratio > sync.ratio * _FLAT_FACTOR**4 for past in smaller)
+    # A per-pod value that rises shows growing load. Only a constant value is suspicious.
+    is_flat = all(1 / _FLAT_FACTOR <= past.ratio / sync.ratio <= _FLAT_FACTOR for past in smaller)
+    is_total = has_value_target(metric)
+    remedy = "scale on a metric that replicas share, such as requests per pod, or set the target above the idle value"
+    if is_total:
+        remedy = "if the metric is a total, use an AverageValue target: the amount that one replica can handle"
+    if smaller and not has_fallen and (is_total or is_flat):
+        text = f"{name} did not fall as the ready pods went from {smaller[-1].ready} to {sync.ready}"
+        yield Cause("metric-not-falling", f"{text}, so the HPA keeps asking for more", remedy)
+    elif (
+        not has_fallen
+        and sync.proposed > sync.inputs.autoscaler.spec.replicas_max
+        and (is_total or resource == "memory")
+    ):
+        text = f"{name} has a Value target, which runs to the maximum unless more replicas lower the value"
+        if not is_total:
+            text = f"{name} is above its target, and memory usage often does not fall as replicas are added"
+        yield Cause("metric-not-falling", text, remedy, "advice")
+
+
+def _is_at_limit(sync: DecidedSync, workload: Workload) -> bool:
+    """Return whether a container uses nearly all that it can. One core is the limit of a single-threaded program."""
+    reading = sync.inputs.observation.readings[sync.index] if sync.details is not None else None
+    if not isinstance(reading, ResourceReading):
+        return False
+    resource, limits = resource_name(sync.metric), {item.pod.name: item.limits_nano for item in workload.pods}
+    default_nano = 10**9 if resource == "cpu" else float("inf")
+    return any(
+        container.usage_milli.get(resource, 0) * 10**6
+        >= _SATURATED_FRACTION * limits.get(item.pod, {}).get(container.name, {}).get(resource, default_nano)
+        for item in reading.items
+        for container in item.containers
+    )
+
+
+def _check_last_scale_up(sync: DecidedSync, earlier: Sequence[DecidedSync]) -> Iterator[Cause]:
+    """Report replicas that remain from a rollout or start-up that has ended."""
+    last = next(
+        (past for past in reversed((*earlier, sync)) if past.change > 0 and past.proposed > past.replicas), sync
+    )
+    if sync.is_above_target or min(sync.replicas, sync.replicas + sync.change) <= last.replicas:
+        return
+    for cause in [*_check_startup(last), *_check_surge(last)][:1]:
+        text = f"the last scale-up, at {format_time(last.at_ns)}, happened because {cause.text}"
+        yield replace(cause, text=text, severity="advice")
