@@ -190,4 +190,4 @@ class FaultInjector:
     def _applies(self, injection: Injection, route: Route) -> bool:
         if not injection.target.matches(route):
             return False
-        return injection.probability >= 1 or self._rng.rng() < injection.probability
+        return injection.probability >= 1 or self._rng.random() < injection.probability

@@ -143,9 +143,9 @@ def _select(selector: ast.VectorSelector, store: SeriesStore) -> Iterator[Series
 def _matches(matcher: ast.Matcher, labels: Mapping[str, str]) -> bool:
     value = labels.get(matcher.name, "")
     if matcher.op in (ast.MatchOp.Equal, ast.MatchOp.NotEqual):
-        return (value == matcher.value) == (matcher.op == ast.MatchOp.Equal)
+        return (value == matcher.value) is (matcher.op == ast.MatchOp.Equal)
     try:
-        return bool(re.fullmatch(matcher.value, value, re.DOTALL)) == (matcher.op == ast.MatchOp.Re)
+        return bool(re.fullmatch(matcher.value, value, re.DOTALL)) is (matcher.op == ast.MatchOp.Re)
     except re.error as error:
         raise UnsupportedQueryError(f"the regular expression {matcher.value!r}") from error
 
