@@ -39,6 +39,9 @@ horizontalPodAutoscalerTolerance: null
 horizontalPodAutoscalerCpuInitializationPeriod: null
 # -- A pod that became unready within this time after its start is treated as never ready. Defaults to `30s`.
 horizontalPodAutoscalerInitialReadinessDelay: null
+# -- Safeguards for HPAs without the `hpa-controller.io/safeguards` annotation: `all`, `none`, or comma-separated names
+# from `rollout`, `owned-pods` and `outage`. Defaults to `none`.
+safeguards: null
 # -- Number of workers that sync HPAs.
 concurrentHorizontalPodAutoscalerSyncs: 64
 # -- Client-side rate limit per class of API request, in requests per second. Defaults to `0` (unlimited).

@@ -48,11 +48,13 @@ class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     Attributes:
         failing_since_ns: The monotonic time at which metrics began to fail, for the fallback.
         held: Recommendations whose timestamps the outage safeguard advanced by the time without metrics.
+        synced_ns: The monotonic time of the last sync with the outage safeguard.
         rollout: The rollout safeguard's state by metric index.
     """
 
     failing_since_ns: int | None = None
     held: tuple[Recommendation, ...] = ()
+    synced_ns: int | None = None
     rollout: Mapping[int, RolloutState] = {}
 
 

@@ -15,6 +15,7 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Written
 from controller.api.codec.status import serialize_metric_status
+from controller.api.conditions import EXTENSION_TYPES
 from controller.api.observed import (
     ExternalReading,
     ObjectReading,
@@ -168,7 +169,9 @@ def _undefined_averages(status: Status) -> tuple[MetricStatus, ...]:
 
 
 def _format_conditions(status: Status) -> str:
-    return ", ".join(f"{item.type}={item.status} {item.reason}" for item in status.conditions)
+    return ", ".join(
+        f"{item.type}={item.status} {item.reason}" for item in status.conditions if item.type not in EXTENSION_TYPES
+    )
 
 
 def _format_metrics(status: Status) -> str:

@@ -15,8 +15,10 @@ ABLE_TO_SCALE: Final = "AbleToScale"
 SCALING_ACTIVE: Final = "ScalingActive"
 SCALING_LIMITED: Final = "ScalingLimited"
 SCALED_TO_ZERO: Final = "ScaledToZero"
-EXTENSION_ACTIVE: Final = "ExtensionActive"  # Upstream has neither this type nor the next.
+EXTENSION_ACTIVE: Final = "ExtensionActive"
 ANNOTATIONS_VALID: Final = "AnnotationsValid"
+EXTENSION_TYPES: Final = (EXTENSION_ACTIVE, ANNOTATIONS_VALID)
+"""The condition types that upstream does not have."""
 
 
 class ConditionUpdate(msgspec.Struct, frozen=True, gc=False):

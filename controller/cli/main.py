@@ -36,6 +36,8 @@ COMMANDS: Final = {
     "explain": ("explain.command", "Explain an HPA's last scaling decision"),
     "top": ("top.command", "List HPAs with their metrics, replicas and limits"),
     "doctor": ("doctor.command", "Check a cluster's HPAs for problems and suggest fixes"),
+    "pause": ("pause", "Pause the scaling of one HPA"),
+    "resume": ("pause", "Resume the scaling of a paused HPA"),
     "shadow": ("shadow", "Compare decisions with another HPA controller"),
     "modes": ("modes.command", "Show the mode of each namespace: write, shadow or freeze"),
     "promote": ("modes.command", "Switch namespaces to write mode, which enables scaling"),

@@ -14,6 +14,7 @@ from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import ReplaySource
 from controller.analysis.recording.variants import Variant, override_settings
 from controller.api.codec.errors import printable
+from controller.api.extensions import SAFEGUARDS, Extensions, parse_extensions
 from controller.api.gates import parse_gates
 from controller.api.spec import Gates
 
@@ -63,6 +64,14 @@ class Manifest:
             self._by_gates[gates] = lint.lint(self._loaded, gates)
         return _require_spec(self._by_gates[gates][self._results.index(selected)], f"; {self._gates_hint}")
 
+    def extensions(self, hpa: str) -> Extensions:
+        """Return the parsed annotations of the key `hpa`. Raises `ManifestError` if one is invalid."""
+        metadata = (self._select(hpa).defaulted or {}).get("metadata", {})
+        extensions = parse_extensions(metadata.get("annotations") or {})
+        for key, problem in extensions.problems:
+            raise ManifestError(f"{self._file}: {key}: {problem}")
+        return extensions
+
     def _select(self, hpa: str) -> lint.LintResult:
         if len(self._results) == 1:
             return self._results[0]
@@ -101,13 +110,19 @@ class VariantRequest(msgspec.Struct, frozen=True):
         if not hpa:
             raise RecordingError(f"{source.name} may have several HPAs, but {self.variant.label} needs one; {hint}")
         gates = override_settings(source.settings, self.variant.assignments).gates
-        return replace(self.variant, spec=self.manifest.spec(hpa, gates))
+        return replace(self.variant, spec=self.manifest.spec(hpa, gates), extensions=self.manifest.extensions(hpa))
 
 
 def split_variant(parts: Sequence[str]) -> tuple[tuple[str, ...], list[str]]:
     """Split a variant into its setting assignments and its `hpa=FILE` file names."""
     files = [part.removeprefix(_HPA) for part in parts if part.startswith(_HPA)]
-    return tuple(part for part in parts if not part.startswith(_HPA)), files
+    assignments: list[str] = []
+    for part in parts:
+        if part in SAFEGUARDS and assignments:  # The caller split `safeguards=rollout,outage` at the comma.
+            assignments[-1] += f",{part}"
+        elif not part.startswith(_HPA):
+            assignments.append(part)
+    return tuple(assignments), files
 
 
 def check_stdin(parts: Iterable[str]) -> None:

@@ -7,6 +7,7 @@ defaults.
 import argparse
 
 from controller.analysis.recording import flags as recording_flags
+from controller.api.extensions import parse_safeguards
 from controller.api.gates import GATES, RELEASES, parse_emulated_version
 from controller.metrics.options import add_source_flags
 from controller.telemetry import log
@@ -54,6 +55,14 @@ def _add_algorithm_flags(parser: argparse.ArgumentParser) -> None:
         duration,
         "5m0s",
         "scale-down stabilization window for HPAs that do not set one in spec.behavior",
+    )
+    add_flag(
+        algorithm,
+        "--safeguards",
+        _parse_safeguards,
+        "none",
+        "safeguards for HPAs without the annotation: all, none, or a list of rollout, owned-pods and outage",
+        "LIST",
     )
     add_flag(
         algorithm,
@@ -274,3 +283,10 @@ def _add_secure_flags(monitoring: argparse._ArgumentGroup) -> None:
     add_flag(
         monitoring, "--metrics-cert-dir", str, "", "directory with tls.crt and tls.key for --metrics-secure", "DIR"
     )
+
+
+def _parse_safeguards(text: str) -> tuple[str, ...]:
+    try:
+        return parse_safeguards(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error

@@ -89,6 +89,7 @@ def from_arguments(arguments: argparse.Namespace) -> Options:
             cpu_initialization_period_ns=flags["horizontal_pod_autoscaler_cpu_initialization_period"],
             initial_readiness_delay_ns=flags["horizontal_pod_autoscaler_initial_readiness_delay"],
             gates=gates,
+            safeguards=flags["safeguards"],
         ),
         emulated_version=emulated_version,
         feature_gates=flags["feature_gates"],

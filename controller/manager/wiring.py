@@ -12,6 +12,7 @@ from controller.algorithm.record import SyncObserver
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
 from controller.informer.factory import InformerFactory
+from controller.informer.owners import ReplicaSetOwners
 from controller.informer.scales import CachedScaleClient
 from controller.kube.config import RestConfig
 from controller.kube.discovery import Discovery, ServerInfoReader
@@ -36,6 +37,7 @@ from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.handlers import EnqueueHandler
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import MODES, MODES_ANNOTATION, Modes, ModeStore, decode_modes
+from controller.reconciler.ownership import OwnershipReader
 from controller.reconciler.reporter import Reporter
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
@@ -153,7 +155,11 @@ class Components:
         scale_informers = self.informers if options.scale_reads == "cache" else None
         scales = CachedScaleClient(ScaleClient(self.client, self._discovery), scale_informers)
         reader = MetricsReader(
-            self.pods, self.metrics, selector_index, query_annotations=options.sources.query_annotations
+            self.pods,
+            self.metrics,
+            selector_index,
+            query_annotations=options.sources.query_annotations,
+            ownership=OwnershipReader(ReplicaSetOwners(self.informers), self.autoscalers, scale_informers is not None),
         )
         gate = WriteGate(self.autoscalers, self.informers.is_fresh, self._leadership, self.foreign_writers)
         observers = (*self.observers.observers, *extra_observers)

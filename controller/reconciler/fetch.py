@@ -27,6 +27,7 @@ from controller.informer.pods import PodStore
 from controller.informer.store import Store
 from controller.metrics.client import ExternalQuery, MetricQuery, Metrics, ObjectQuery, PodsQuery, ResourceQuery
 from controller.reconciler.history import HistoryCache
+from controller.reconciler.ownership import OwnershipReader
 from controller.reconciler.sync import Inputs, Sync
 from controller.util.clock import Clock
 
@@ -125,11 +126,18 @@ class MetricsReader:
     """Reads the metrics and pods of an HPA: the I/O of upstream's `computeReplicasForMetrics`."""
 
     def __init__(
-        self, pods: PodStore, client: Metrics, selector_index: SelectorIndex, *, query_annotations: bool = False
+        self,
+        pods: PodStore,
+        client: Metrics,
+        selector_index: SelectorIndex,
+        *,
+        query_annotations: bool = False,
+        ownership: OwnershipReader | None = None,
     ) -> None:
         """Create the reader. With `query_annotations`, an HPA may supply its own PromQL queries in an annotation."""
         self._pods = pods
         self._client = client
+        self._ownership = ownership
         self._selector_index = selector_index
         self._query_annotations = query_annotations
 
@@ -146,7 +154,7 @@ class MetricsReader:
             return Observation(scale, hpa.status), ()
         self._selector_index.store(namespace, hpa.name, selector)
         overlapping = self._selector_index.find_matching(namespace, self._pods.labels_matching(namespace, selector))
-        if len(overlapping) > 1:
+        if len(overlapping) > 1 and "owned-pods" not in autoscaler.safeguards:
             return Observation(scale, hpa.status, overlapping=overlapping), ()
         annotation = get_queries(hpa.metadata) if self._query_annotations else Queries()
         queries = [_build_query(namespace, metric, selector, annotation) for metric in autoscaler.metrics]
@@ -154,6 +162,8 @@ class MetricsReader:
         # Like upstream, list the pods after reading the samples. A pod created in between counts as missing.
         pods = self._pods.matching(namespace, selector)
         observation = Observation(scale, hpa.status, pods, tuple(reading for reading, _ in results), overlapping)
+        if self._ownership is not None:
+            observation = await self._ownership.add_ownership(autoscaler, observation)
         return observation, tuple(duration_s for _, duration_s in results)
 
     async def _read_all(self, queries: list[MetricQuery | ReadFailure]) -> list[tuple[Reading, float]]:

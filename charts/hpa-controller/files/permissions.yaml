@@ -72,6 +72,12 @@ scaling:
     apiGroups: [""]
     resources: [replicationcontrollers]
     verbs: [list, watch]
+  - when: [ownerCacheOnly]
+    value: scaleReads
+    why: Find the owners of pods, if `safeguards` includes owned-pods and `scaleReads` is api.
+    apiGroups: [apps]
+    resources: [replicasets]
+    verbs: [list, watch]
 
 # Always granted cluster-wide, because reviews are cluster-scoped.
 reviews:

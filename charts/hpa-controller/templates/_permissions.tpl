@@ -4,6 +4,7 @@
 writes: {{ not .Values.shadow }}
 elects: {{ and .Values.leaderElect (not .Values.shadow) }}
 scaleCaches: {{ eq .Values.scaleReads "cache" }}
+ownerCacheOnly: {{ and (ne .Values.scaleReads "cache") (regexMatch "all|owned-pods" (.Values.safeguards | default "")) }}
 resourceMetricsApi: {{ has "api" (get $sources "resource" | default (list "api")) }}
 customMetricsApi: {{ has "api" (get $sources "custom" | default (list "api")) }}
 externalMetricsApi: {{ has "api" (get $sources "external" | default (list "api")) }}

@@ -25,7 +25,8 @@ def hold_recommendations(
     """Return the recommendations that an outage keeps in the scale-down window, given the history before the sync."""
     held = before.extensions.held
     known = (*held, *(before.recommendations or ()))
-    gap_ns = now.monotonic_ns - max((entry.at_ns for entry in known), default=now.monotonic_ns)
+    synced_ns = before.extensions.synced_ns or max((entry.at_ns for entry in known), default=now.monotonic_ns)
+    gap_ns = now.monotonic_ns - synced_ns
     is_outage = decision.desired is None or _describe_unready(decision, pods) is not None
     lost_ns = gap_ns if is_outage else gap_ns - SYNC_GAP_MAX_NS
     if lost_ns > 0:

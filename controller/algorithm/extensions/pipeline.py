@@ -8,7 +8,13 @@ from msgspec.structs import replace
 from controller.algorithm.extensions import fallback, outage, owned_pods, pause, schedule
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Effect, Path
-from controller.api.conditions import ANNOTATIONS_VALID, EXTENSION_ACTIVE, ConditionUpdate, set_conditions
+from controller.api.conditions import (
+    ANNOTATIONS_VALID,
+    EXTENSION_ACTIVE,
+    EXTENSION_TYPES,
+    ConditionUpdate,
+    set_conditions,
+)
 from controller.api.events import Event
 from controller.api.extensions import NO_EXTENSIONS
 from controller.api.observed import Observation
@@ -27,7 +33,7 @@ def is_needed(autoscaler: Autoscaler, status: Status, history: History) -> bool:
         autoscaler.spec.extensions != NO_EXTENSIONS
         or bool(autoscaler.settings.safeguards)
         or history.extensions != History().extensions
-        or any(condition.type in (EXTENSION_ACTIVE, ANNOTATIONS_VALID) for condition in status.conditions)
+        or any(condition.type in EXTENSION_TYPES for condition in status.conditions)
     )
 
 
@@ -48,6 +54,7 @@ def decide_with_extensions(
         held=outage.hold_recommendations(autoscaler, decision, counted.pods, history, now)
         if "outage" in safeguards
         else (),
+        synced_ns=now.monotonic_ns if "outage" in safeguards else None,
         rollout=decision.history.extensions.rollout if "rollout" in safeguards else {},
     )
     decision = replace(decision, history=updated)

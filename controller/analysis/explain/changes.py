@@ -139,8 +139,11 @@ def store_recommendation(inputs: SyncInputs) -> SyncInputs:
 
 
 def advance_clock(inputs: SyncInputs, by_ns: int) -> SyncInputs:
-    """Advance both clocks without changing the history."""
-    return replace(inputs, now=Now(inputs.now.wall_ns + by_ns, inputs.now.monotonic_ns + by_ns))
+    """Advance both clocks without adding recommendations."""
+    now, history = Now(inputs.now.wall_ns + by_ns, inputs.now.monotonic_ns + by_ns), inputs.history
+    if history.extensions.synced_ns is not None:  # The outage safeguard must not mistake the skip for an outage.
+        history = history.with_extensions(synced_ns=now.monotonic_ns)
+    return replace(inputs, now=now, history=history)
 
 
 # --- metrics -------------------------------------------------------------------------------------
@@ -155,7 +158,7 @@ def get_used_samples(inputs: SyncInputs, decision: Decision, index: int) -> dict
         return {}
     grouping = result.details.grouping
     unusable = {*grouping.unready, *grouping.ignored}
-    if result.details.usage.requested_milli is not None:
+    if result.details.usage.requested_milli is not None or "owned-pods" in inputs.autoscaler.safeguards:
         # Utilization uses only known pods, while a raw average includes every sample.
         unusable |= pod_names(reading) - grouping.reasons.keys()
     metric = inputs.autoscaler.metrics[index]

@@ -42,12 +42,15 @@ def explain_metrics(inputs: SyncInputs, decision: Decision) -> tuple[MetricExpla
 def find_deciding_metric(decision: Decision) -> int | None:
     """Return the index of the metric that determined the recommendation, or None."""
     evaluation = decision.evaluation
-    if evaluation is None:
+    if evaluation is None or evaluation.replicas is None:
         return None
-    for index, result in enumerate(evaluation.results):
-        if isinstance(result, Proposal) and result.replicas == evaluation.replicas and result.name == evaluation.name:
-            return index
-    return None
+    # The rollout safeguard can change the count, so the name identifies the metric.
+    named = {
+        index: result.replicas
+        for index, result in enumerate(evaluation.results)
+        if isinstance(result, Proposal) and result.name == evaluation.name
+    }
+    return max(named, key=named.__getitem__, default=None)
 
 
 def sample_ages_s(reading: Reading, wall_ns: int) -> tuple[float, float] | None:

@@ -4,6 +4,7 @@ from controller.algorithm.decision import conclude
 from controller.algorithm.result import Decision, Path, SyncResult, Write, WriteFailed, Written
 from controller.analysis.explain.alternatives import Alternatives
 from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.extensions import describe_effects, explain_extensions
 from controller.analysis.explain.formatting import format_replicas
 from controller.analysis.explain.limits import describe_limit, describe_stabilization, explain_limits
 from controller.analysis.explain.metrics import explain_metrics, find_deciding_metric
@@ -39,6 +40,7 @@ def explain_sync(inputs: SyncInputs, write: Write | None, not_written: str = "",
         alternatives_complete=found.complete,
         metrics=metrics,
         windows=explain_limits(inputs, decision),
+        extensions=explain_extensions(inputs.autoscaler, decision),
         requests=_count_requests(inputs, conclusion, write, not_written),
         notes=(_INCOMPLETE_NOTE,) if search and not found.complete else (),
     )
@@ -63,7 +65,8 @@ def _summarize(
     if decision.path is not Path.METRICS:
         reasons = [_describe_early_exit(inputs, decision, metrics)]
     if decision.lifted_to_min:
-        reasons.append(f"raised from zero to minReplicas {decision.desired}")
+        reasons.append(f"raised from zero to minReplicas {inputs.autoscaler.replicas_min}")
+    reasons += describe_effects(decision)
     return f"{_describe_action(decision, write, not_written)}: {'; '.join(reasons)}."
 
 
@@ -88,11 +91,11 @@ def _describe_metrics(decision: Decision, metrics: tuple[MetricExplanation, ...]
         return failed
     metric = metrics[index]
     average = "average " if metric.pods_used is not None else ""
-    outcome = f"so the recommendation is {evaluation.replicas}"
+    outcome = f"so the recommendation is {metric.replicas}"
     if "within the tolerance" in metric.arithmetic[-1]:
         # Within tolerance, Object and External AverageValue targets recommend status.replicas, not spec.replicas.
-        same = evaluation.replicas == decision.replicas
-        outcome = "which is within tolerance" + ("" if same else f" for status.replicas {evaluation.replicas}")
+        same = metric.replicas == decision.replicas
+        outcome = "which is within tolerance" + ("" if same else f" for status.replicas {metric.replicas}")
     assumed = f"; {metric.assumed} adjusted for missing or unready pods" if metric.assumed else ""
     return (f"{average}{metric.name} is {metric.current} (target {metric.target}{assumed}), {outcome}", *failed)
 

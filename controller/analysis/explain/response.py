@@ -74,6 +74,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
         metrics: The calculation for each metric.
         windows: The effect of stabilization windows, scaling policies and replica bounds.
         requests: The API requests that the sync needed.
+        extensions: The enabled safeguards, the active extensions and the ignored annotations.
         notes: Limitations of this explanation.
     """
 
@@ -85,6 +86,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     windows: tuple[str, ...]
     requests: RequestCounts
     notes: tuple[str, ...] = ()
+    extensions: tuple[str, ...] = ()
 
 
 PATH: Final = "/explain/{namespace}/{name}"

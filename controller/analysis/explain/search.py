@@ -25,7 +25,7 @@ from controller.analysis.explain.formatting import format_duration, format_repli
 from controller.analysis.explain.levels import MetricLevel, format_level, format_level_name, get_level
 from controller.analysis.explain.limits import find_disabled_direction
 from controller.api.spec import Tolerance, tolerances_for_hpa
-from controller.util.timestamps import NANOSECONDS
+from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
 INSTANTS_MAX: Final = 200
 STEPS_MAX: Final = 3
@@ -272,6 +272,9 @@ class _Search:
         for pod in inputs.observation.pods:
             if pod.started_ns is not None:
                 instants.add(pod.started_ns + settings.cpu_initialization_period_ns - now.wall_ns)
+        instants |= {held.at_ns + self._windows_ns()[1] - now.monotonic_ns for held in history.extensions.held}
+        if (pause := inputs.autoscaler.spec.extensions.pause) and pause.until:
+            instants.add(parse_rfc3339(pause.until) - now.wall_ns)
         later_ns = {item + edge for item in instants for edge in (0, 1)}
         return ([0] if immediately else []) + sorted(item for item in later_ns if item > 0)
 

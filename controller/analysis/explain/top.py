@@ -20,7 +20,7 @@ DUPLICATE_CONTROLLER_FIX: Final = (
 )
 """The fix for two installations that scale the same HPAs."""
 
-Limit = Literal["", "max", "min", "rate", "window", "paused", "failed", "error"]
+Limit = Literal["", "max", "min", "rate", "window", "paused", "failed", "error", "extension"]
 """The constraint on the replica count, or the reason no count was computed. Empty if unconstrained."""
 
 _LIMITS: Final[dict[str, Limit]] = {
@@ -159,6 +159,8 @@ def limited_by(decision: Decision) -> Limit:
     if decision.path is not Path.METRICS:
         return _PATHS[decision.path]
     limit, stabilization = decision.limit, decision.stabilization
+    if decision.effects and decision.desired != decision.builtin_desired:
+        return "extension"
     if limit is not None and limit.reason in _LIMITS:
         return _LIMITS[limit.reason]
     if stabilization is not None and stabilization.stabilized != stabilization.desired:

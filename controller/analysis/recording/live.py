@@ -11,6 +11,7 @@ from controller.algorithm.result import Decision, Write, Written
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.format_v2 import Tick, build_outcome, status_without_messages
 from controller.analysis.recording.observations import NOT_RECORDED
+from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.status import serialize_status
@@ -106,7 +107,8 @@ class WhatIf:
     writes also apply to the variant.
     """
 
-    def __init__(self, settings: Settings, spec: Spec | None) -> None:
+    def __init__(self, settings: Settings, spec: Spec | None, variant: Variant = AS_RECORDED) -> None:
+        self._variant = variant
         self.settings = settings
         self._spec = spec
         self._states: dict[str, _VariantState] = {}
@@ -114,6 +116,7 @@ class WhatIf:
     def step(self, tick: Tick) -> tuple[Outcome | None, Decision]:
         """Run one sync under the variant. Raises `IndexError` for an invalid template index."""
         spec = tick.spec if self._spec is None else self._spec
+        spec = replace(spec, extensions=self._variant.get_extensions(tick.spec.extensions))
         autoscaler = _build_autoscaler(tick, spec, self.settings)
         state = self._states.get(tick.hpa)
         status = tick.status if state is None else state.status_at(tick)

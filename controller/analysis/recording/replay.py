@@ -11,12 +11,14 @@ from controller.algorithm.result import Decision, Write, WriteFailed, Written
 from controller.analysis.recording import format_v1
 from controller.analysis.recording.format_v2 import build_outcome
 from controller.analysis.recording.observations import RecordedPods, build_readings
+from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api import selectors
 from controller.api.codec.autoscalers import parse_spec, parse_status
 from controller.api.codec.errors import DecodeError, convert_field, raises_decode_error
+from controller.api.extensions import parse_extensions
 from controller.api.gates import closest_version, resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
-from controller.api.spec import Autoscaler, Settings
+from controller.api.spec import Autoscaler, Settings, Spec
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339, parse_rfc3339
 
 WRITE_ATTEMPTS: Final = 5
@@ -26,7 +28,13 @@ WRITE_ATTEMPTS: Final = 5
 class Replay:
     """The state of the recorded HPA. Call `step` for each tick, in order."""
 
-    def __init__(self, header: format_v1.Header, settings: Settings | None = None, spec: object = None) -> None:
+    def __init__(
+        self,
+        header: format_v1.Header,
+        settings: Settings | None = None,
+        spec: object = None,
+        variant: Variant = AS_RECORDED,
+    ) -> None:
         """Start a replay, optionally overriding the settings or the spec (autoscaling/v2 JSON).
 
         Raises:
@@ -41,6 +49,8 @@ class Replay:
             settings or build_settings(header),
             metadata.generation or 0,
         )
+        self._extensions = variant.get_extensions(parse_extensions(metadata.annotations or {}))
+        self._set_spec(self._autoscaler.spec)
         self._start_ns = convert_field("start", parse_rfc3339, header.start)
         self._status = convert_field("hpa.status", parse_status, header.hpa.get("status"))
         self._history = History()
@@ -53,7 +63,7 @@ class Replay:
             DecodeError: The tick has a malformed quantity, time or spec.
         """
         if tick.hpa_spec is not None and not self._has_spec_override:
-            self._autoscaler = replace(self._autoscaler, spec=convert_field("hpaSpec", parse_spec, tick.hpa_spec))
+            self._set_spec(convert_field("hpaSpec", parse_spec, tick.hpa_spec))
         if tick.hpa_generation is not None:
             self._autoscaler = replace(self._autoscaler, generation=tick.hpa_generation)
         self._pods.update(tick.pods or {})
@@ -68,6 +78,9 @@ class Replay:
         if outcome is None:
             raise DecodeError("a timestamp is out of range", "hpa.status")
         return outcome, decision
+
+    def _set_spec(self, spec: Spec) -> None:
+        self._autoscaler = replace(self._autoscaler, spec=replace(spec, extensions=self._extensions))
 
     def _observe(self, tick: format_v1.Tick) -> Observation:
         if tick.scale.error is not None:
@@ -97,6 +110,7 @@ class _Metadata(msgspec.Struct):
     name: str | None = None
     namespace: str | None = None
     generation: int | None = None
+    annotations: dict[str, str] | None = None
 
 
 @raises_decode_error

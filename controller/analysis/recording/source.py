@@ -88,7 +88,7 @@ class V1Source:
         path, header = self._recording.path, self._recording.header
         try:
             replays = [
-                Replay(header, override_settings(self.settings, variant.assignments), variant.spec)
+                Replay(header, override_settings(self.settings, variant.assignments), variant.spec, variant)
                 for variant in variants
             ]
         except DecodeError as error:
@@ -127,7 +127,7 @@ class V2Source:
         what_ifs = [
             None
             if variant == AS_RECORDED
-            else WhatIf(override_settings(self.settings, variant.assignments), _parse_variant_spec(variant))
+            else WhatIf(override_settings(self.settings, variant.assignments), _parse_variant_spec(variant), variant)
             for variant in variants
         ]
         failed: RecordingError | None = None

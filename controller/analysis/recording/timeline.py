@@ -44,9 +44,10 @@ def format_change(scaled_to: int | None, decision: Decision) -> str:
 
 
 def format_reasons(decision: Decision) -> str:
-    """Summarize the proposal, stabilization, limits and errors of a decision."""
+    """Summarize the proposal, stabilization, limits, extensions and errors of a decision."""
+    effects = "".join(f"; {effect.name}: {effect.message}" for effect in decision.effects)
     if decision.path is not Path.METRICS:
-        return f"{decision.path.value}{_format_errors(decision)}"
+        return f"{decision.path.value}{_format_errors(decision)}{effects}"
     assert decision.evaluation is not None  # noqa: S101  # Always set on this path.
     parts = [f"metrics want {decision.evaluation.replicas} ({decision.evaluation.name})"]
     stabilization, limit = decision.stabilization, decision.limit
@@ -57,7 +58,7 @@ def format_reasons(decision: Decision) -> str:
         parts.append(f"{limit.reason} at {limit.limited}")
     if decision.lifted_to_min:
         parts.append(f"raised from zero to minReplicas {decision.desired}")
-    return "; ".join(parts) + _format_errors(decision)
+    return "; ".join(parts) + effects + _format_errors(decision)
 
 
 def _format_errors(decision: Decision) -> str:

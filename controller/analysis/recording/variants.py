@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from controller.api.extensions import Extensions, parse_safeguards
 from controller.api.gates import GATES
 from controller.api.spec import Settings
 from controller.util.duration import parse_duration
@@ -17,7 +18,7 @@ _DURATIONS: Final = {
     "initialReadinessDelay": "initial_readiness_delay_ns",
 }
 _BOOLEANS: Final = {"true": True, "false": False}
-NAMES: Final = ("tolerance", *_DURATIONS, *GATES)
+NAMES: Final = ("tolerance", "safeguards", *_DURATIONS, *GATES)
 
 
 class VariantError(ValueError):
@@ -30,11 +31,19 @@ class Variant(msgspec.Struct, frozen=True):
     Attributes:
         assignments: `NAME=VALUE` strings for `override_settings`.
         spec: An autoscaling/v2 spec as JSON, or None to keep the recorded spec.
+        extensions: The annotations that go with `spec`, or None to keep the recorded annotations.
     """
 
     label: str
     assignments: tuple[str, ...] = ()
     spec: dict[str, Any] | None = None
+    extensions: Extensions | None = None
+
+    def get_extensions(self, recorded: Extensions) -> Extensions:
+        """Return the variant's annotations. Unlike the controller flag, `safeguards=` overrides the annotation."""
+        extensions = self.extensions or recorded
+        overrides = any(assignment.startswith("safeguards=") for assignment in self.assignments)
+        return replace(extensions, safeguards=None) if overrides else extensions
 
 
 AS_RECORDED: Final = Variant("recorded")
@@ -61,6 +70,8 @@ def override_settings(recorded: Settings, assignments: Iterable[str]) -> Setting
 def _assign(settings: Settings, name: str, value: str) -> Settings:
     if name == "tolerance":
         return replace(settings, tolerance=_parse_tolerance(value))
+    if name == "safeguards":
+        return replace(settings, safeguards=parse_safeguards(value))
     if name in _DURATIONS:
         duration_ns = parse_duration(value)
         if duration_ns < 0:

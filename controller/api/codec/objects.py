@@ -112,13 +112,7 @@ _BOOKMARK: Final = msgspec.json.Decoder(BookmarkObject)
 def decode_status(body: bytes) -> Status:
     """Decode an error response, reducing its message to one bounded line.
 
-    <<<<<<< ours
-    The message is one line of at most STATUS_MESSAGE_CHARACTERS_MAX characters of the server's.
-    ||||||| base
-    The message is one line of at most SAID_CHARACTERS_MAX characters of the server's.
-    =======
     If the body is not a Status, the start of the body becomes the message.
-    >>>>>>> theirs
     """
     try:
         status = _STATUS.decode(body)

@@ -153,9 +153,73 @@ spec:
   - type: Resource
     resource: {name: cpu, target: {type: Utilization, averageUtilization: 50}}
 ---
-# Roll out a new image during the first traffic peak.
+# A cache below its memory target. Its rollout adds replicas, as with the built-in controller.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: cache, namespace: shop}
+spec:
+  replicas: 4
+  strategy: {rollingUpdate: {maxSurge: 50%, maxUnavailable: 0}}
+  selector: {matchLabels: {app: cache}}
+  template:
+    metadata: {labels: {app: cache}, annotations: {lab.hpa-controller.io/ready-after: 12s}}
+    spec:
+      containers: [{name: app, image: shop/cache:1.0, resources: {requests: {memory: 100Mi}}}]
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata: {name: cache, namespace: shop}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: cache}
+  minReplicas: 4
+  maxReplicas: 8
+  metrics:
+  - type: Resource
+    resource: {name: memory, target: {type: Utilization, averageUtilization: 80}}
+---
+apiVersion: lab.hpa-controller.io/v1alpha1
+kind: Load
+metadata: {name: cache, namespace: shop}
+spec:
+  target: {kind: Deployment, name: cache}
+  service: {requestsPerSecond: {points: [{at: 0s, value: 1}]}, memory: 68Mi}
+---
+# The same cache with the rollout safeguard. It stays at four replicas.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: cache-safe, namespace: shop}
+spec:
+  replicas: 4
+  strategy: {rollingUpdate: {maxSurge: 50%, maxUnavailable: 0}}
+  selector: {matchLabels: {app: cache-safe}}
+  template:
+    metadata: {labels: {app: cache-safe}, annotations: {lab.hpa-controller.io/ready-after: 12s}}
+    spec:
+      containers: [{name: app, image: shop/cache:1.0, resources: {requests: {memory: 100Mi}}}]
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata: {name: cache-safe, namespace: shop, annotations: {hpa-controller.io/safeguards: rollout}}
+spec:
+  scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: cache-safe}
+  minReplicas: 4
+  maxReplicas: 8
+  metrics:
+  - type: Resource
+    resource: {name: memory, target: {type: Utilization, averageUtilization: 80}}
+---
+apiVersion: lab.hpa-controller.io/v1alpha1
+kind: Load
+metadata: {name: cache-safe, namespace: shop}
+spec:
+  target: {kind: Deployment, name: cache-safe}
+  service: {requestsPerSecond: {points: [{at: 0s, value: 1}]}, memory: 68Mi}
+---
+# Roll out new images, for web during the first traffic peak.
 apiVersion: lab.hpa-controller.io/v1alpha1
 kind: Timeline
 spec:
   steps:
+  - {at: 25s, setImage: {target: {kind: Deployment, name: cache}, image: "shop/cache:1.1"}}
+  - {at: 25s, setImage: {target: {kind: Deployment, name: cache-safe}, image: "shop/cache:1.1"}}
   - {at: 35s, setImage: {target: {kind: Deployment, name: web}, image: "shop/web:1.1"}}

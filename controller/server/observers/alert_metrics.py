@@ -52,6 +52,7 @@ class AlertMetrics:
 
     def __init__(self) -> None:
         self._last: dict[str, _Problems] = {}
+        self._extensions: dict[str, set[str]] = {}
         self._rescales: dict[str, _Rescales] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
@@ -62,6 +63,9 @@ class AlertMetrics:
             self._last.pop(key, None)
         else:
             self._last[key] = problems
+        self._extensions.pop(key, None)
+        if sync.decision.effects:
+            self._extensions[key] = {effect.name for effect in sync.decision.effects}
         replicas, scaled_to = sync.decision.replicas, sync.result.scaled_to
         if scaled_to is not None and replicas is not None:
             self._count_rescale(key, up=scaled_to > replicas)
@@ -71,6 +75,7 @@ class AlertMetrics:
         if old is not None and not old.same_uid(new):
             self._last.pop(old.key, None)
             self._rescales.pop(old.key, None)
+            self._extensions.pop(old.key, None)
         if new is not None and new.problem is not None:
             self._last[new.key] = _UNDECODABLE
 
@@ -109,6 +114,13 @@ class AlertMetrics:
             f"Age of an HPA's stalest metric, if above {STALE_S:g} seconds.",
             ages,
             _LABELS,
+        )
+        extensions = list(self._extensions.items()) if syncing else []
+        yield gauge(
+            "hpa_controller_extension_active",
+            "1 for each extension that was active in an HPA's last sync.",
+            [((*_split_key(key), name), 1.0) for key, names in extensions for name in sorted(names)],
+            (*_LABELS, "extension"),
         )
         rescales = list(self._rescales.items())
         by_direction = [((*_split_key(key), "up"), float(state.up)) for key, state in rescales]

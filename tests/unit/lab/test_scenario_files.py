@@ -120,6 +120,8 @@ async def test_default_load_is_added_only_without_explicit_loads(tmp_path: Path)
     built_in = Lab(load_scenario(BUILT_IN), tmp_path)
     assert {view.name: bool(view.load) for view in built_in.snapshot()} == {
         "api": True,
+        "cache": True,
+        "cache-safe": True,
         "legacy": False,
         "web": True,
         "worker": True,

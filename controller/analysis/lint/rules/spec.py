@@ -7,7 +7,7 @@ from typing import Any, Final
 from controller.analysis.lint import names
 from controller.analysis.lint.admission import Admission
 from controller.analysis.lint.findings import LintWarning
-from controller.analysis.lint.rules import fields, metrics, queries
+from controller.analysis.lint.rules import extensions, fields, metrics, queries
 from controller.analysis.lint.tree import Path
 from controller.api import quantity
 from controller.api.spec import Gates
@@ -36,6 +36,7 @@ def check_manifest(admission: Admission, gates: Gates) -> list[LintWarning]:
     warnings.extend(_check_replicas(spec))
     warnings.extend(_check_scale_target(spec["scaleTargetRef"]))
     warnings.extend(metrics.check_metrics(spec))
+    warnings.extend(extensions.check_extensions(admission.stored["metadata"], spec))
     warnings.extend(queries.check_queries(admission.stored["metadata"], spec))
     warnings.extend(_check_behavior(spec, ("spec", "behavior")))
     if not gates.configurable_tolerance:

@@ -49,6 +49,7 @@ def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Ite
         title = f"Metric {number} of {len(explained.metrics)}: {metric.name} ({metric.type}){mark}"
         yield from _render_section(title, _format_metric(metric), width)
     yield from _render_section("Stabilization and limits", explained.windows, width)
+    yield from _render_section("Extensions", explained.extensions, width)
     yield from _render_section(
         "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics)), width
     )
@@ -63,6 +64,8 @@ def _format_alternatives(explained: Explanation) -> tuple[str, ...]:
         return ("nothing found (the search was incomplete)",)
     if any(metric.error for metric in explained.metrics):
         return ("fix the failing metrics below",)
+    if explained.extensions:
+        return ("nothing found; see the extensions below",)
     return ("no single change to a metric or bound, and no amount of waiting",) if explained.metrics else ()
 
 

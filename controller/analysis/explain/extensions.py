@@ -1,0 +1,23 @@
+"""Describe the active extensions, and what the built-in controller would have done instead."""
+
+from controller.algorithm.result import Decision
+from controller.analysis.explain.formatting import format_replicas
+from controller.api.spec import Autoscaler
+
+
+def describe_effects(decision: Decision) -> tuple[str, ...]:
+    """Return a clause for each active extension and one for the built-in controller, or nothing if none is active."""
+    clauses = tuple(f"{effect.name}: {effect.message}" for effect in decision.effects)
+    if not clauses or decision.replicas is None:
+        return clauses
+    action = f"scaled to {format_replicas(decision.builtin_desired)}"
+    if decision.builtin_desired in (None, decision.replicas):
+        action = f"kept {format_replicas(decision.replicas)}"
+    return (*clauses, f"the built-in controller would have {action}")
+
+
+def explain_extensions(autoscaler: Autoscaler, decision: Decision) -> tuple[str, ...]:
+    """List the enabled safeguards, the active extensions and the ignored annotations."""
+    enabled = [f"enabled safeguards: {', '.join(autoscaler.safeguards)}"] if autoscaler.safeguards else []
+    ignored = [f"ignoring {key}: {problem}" for key, problem in autoscaler.spec.extensions.problems]
+    return (*enabled, *describe_effects(decision), *ignored)

@@ -1,0 +1,87 @@
+"""`hpa-controller pause` and `resume`: set or remove an HPA's pause annotation."""
+
+import argparse
+import asyncio
+import time
+from typing import Final
+
+import msgspec
+
+from controller.algorithm.extensions.pause import describe_pause
+from controller.api.codec.autoscalers import decode_autoscaler
+from controller.api.codec.errors import DecodeError
+from controller.api.extensions import PREFIX, Pause
+from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error, print_lines
+from controller.cli.remote.client import connect_cluster
+from controller.cli.remote.flags import (
+    add_connection_flags,
+    add_hpa_arguments,
+    build_location,
+    resolve_hpa,
+    validate_hpa_arguments,
+)
+from controller.cli.remote.location import UnreachableError
+from controller.kube.errors import ConfigurationError, NotFound
+from controller.kube.flowcontrol import RequestClass
+from controller.kube.leaderelection.elector import AlwaysLeading
+from controller.util.flags import positive_duration
+from controller.util.timestamps import format_rfc3339
+from controller.util.version import PROGRAM
+
+USAGE: Final = "[NAMESPACE/]NAME [FLAGS]"
+
+
+def add_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags of `pause` or `resume`."""
+    add_hpa_arguments(parser)
+    if parser.get_default("command") == "pause":
+        parser.add_argument(
+            "--direction", choices=("up", "down", "both"), default="both", help="direction to pause (default both)"
+        )
+        parser.add_argument(
+            "--for",
+            dest="duration_ns",
+            type=positive_duration,
+            metavar="DURATION",
+            help="resume automatically after this time, such as 2h (default: never)",
+        )
+    add_connection_flags(parser, allow_address=False)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Pause or resume the HPA."""
+    if problem := validate_hpa_arguments(args):
+        return print_error(problem, EXIT_USAGE)
+    pause = None
+    if args.command == "pause":
+        pause = Pause(args.direction, format_rfc3339(time.time_ns() + args.duration_ns) if args.duration_ns else None)
+    try:
+        return asyncio.run(_annotate(args, pause))
+    except ConfigurationError as error:
+        return print_error(str(error), EXIT_USAGE)
+    except (UnreachableError, DecodeError) as error:
+        return print_error(str(error), EXIT_UNREACHABLE)
+
+
+async def _annotate(args: argparse.Namespace, pause: Pause | None) -> int:
+    value = None
+    if pause is not None:
+        value = f"{{direction: {pause.direction}" + (f', until: "{pause.until}"}}' if pause.until else "}")
+    body = msgspec.json.encode({"metadata": {"annotations": {f"{PREFIX}pause": value}}})
+    async with connect_cluster(build_location(args), AlwaysLeading()) as (connection, client):
+        namespace, name = resolve_hpa(args, connection.config.namespace)
+        try:
+            response = await client.call(
+                lambda api: api.autoscaling_v2.patch_namespaced_horizontal_pod_autoscaler(
+                    name, namespace, body, field_manager="kubectl-hpa", _content_type="application/merge-patch+json"
+                ),
+                RequestClass.STATUS,
+            )
+        except NotFound:
+            return print_error(f"HPA {namespace}/{name} not found; check the name and --namespace", EXIT_FAILED)
+    writes = decode_autoscaler(response).status_writes
+    manager, _ = max(writes, key=lambda write: (write[1], write[0] == PROGRAM), default=(PROGRAM, ""))
+    print_lines(f"{namespace}/{name}: {'scaling is resumed' if pause is None else describe_pause(pause)}")
+    if pause is not None and manager != PROGRAM:
+        print_error(f"warning: {manager} last updated this HPA, and only {PROGRAM} honors a pause", EXIT_OK)
+    return EXIT_OK
