@@ -24,7 +24,7 @@ _DISABLED = '"Warning: controller is disabled" controller="{}"'
 
 def commands(heading: str) -> list[str]:
     """Return the commands in the first code block under a heading, without comments."""
-    block = GUIDE.partition(f"## {heading}\n")[2].partition("```\n")[2].partition("```")[0]
+    block = GUIDE.partition(f"## {heading}\n")[2].partition("```sh\n")[2].partition("```")[0]
     return [line.partition(" #")[0].strip() for line in block.splitlines() if line.strip()]
 
 
@@ -44,8 +44,8 @@ async def test_controllers_flag_disables_hpa_controller(tmp_path: Path, controll
             # These controllers are disabled by default and run only if listed.
             assert await log_contains(_DISABLED.format(f"{controller}-controller")) != (f",{word}" in controllers)
         # Run the guide's ps command, restricted to this test's process.
-        [line] = [item for item in GUIDE.splitlines() if item.strip().startswith("`ps -ww ")]
-        command = line.strip().strip("`;").replace("-C kube-controller-manager", f"-p {plane.controller_manager.pid}")
+        [line] = commands("Check each node")
+        command = line.replace("-C kube-controller-manager", f"-p {plane.controller_manager.pid}")
         assert (await run_process("/bin/sh", "-c", command)).checked_output().strip() == f"--controllers={controllers}"
 
 
@@ -55,7 +55,7 @@ async def test_verification_commands_succeed(control_plane: ControlPlane) -> Non
     metric = autoscalers.external("queue", averageValue="10")
     manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), [metric])
     await control_plane.admin.create(autoscalers.path(namespace), manifest)
-    found = commands("See that it worked")
+    found = commands("4. Verify the switch")
     assert len(found) >= 4
     for command in found:
         program, *arguments = shlex.split(command)

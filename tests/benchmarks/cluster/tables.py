@@ -1,4 +1,4 @@
-"""A report for people: Markdown that is readable as it stands, for the terminal and for docs/concepts/performance.md."""
+"""Render the benchmark report as Markdown."""
 
 from collections.abc import Sequence
 from pathlib import Path

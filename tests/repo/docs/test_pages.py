@@ -1,0 +1,76 @@
+"""The tables and examples in the documentation match the code."""
+
+import pkgutil
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from controller.cli.main import main
+from tests.conformance.side_by_side.broken.builds import BUILDS
+from tests.conformance.side_by_side.findings import COMMAND, parse_broken_builds, parse_steps, parse_verdicts
+from tests.conformance.side_by_side.scenarios import SCENARIOS
+
+ROOT = Path(__file__).parents[3]
+
+
+def read_page(path: str) -> str:
+    return (ROOT / "docs" / path).read_text()
+
+
+def find_code_block(path: str, language: str) -> str:
+    """Return the page's first code block in a language."""
+    return read_page(path).split(f"```{language}\n")[1].partition("```")[0]
+
+
+def search_source(directory: str, pattern: str) -> set[str]:
+    """Return the matches in a directory's Python files, and fail if there are none."""
+    matches = {match for path in (ROOT / directory).rglob("*.py") for match in re.findall(pattern, path.read_text())}
+    assert matches
+    return matches
+
+
+def test_metrics_reference_lists_exported_metrics() -> None:
+    name = r"(hpa_controller_\w+?)(?:_total)?"
+    documented = re.findall(rf"^\| `{name}` \|", read_page("reference/metrics.md"), re.MULTILINE)
+    assert set(documented) == search_source("controller", f'"{name}"')
+
+
+def test_lint_guide_lists_every_warning() -> None:
+    codes = search_source("controller/analysis/lint", r'LintWarning\(\s*"([a-z0-9-]+)"')
+    assert codes <= set(re.findall(r"`([a-z0-9-]+)`", read_page("guides/lint.md")))
+
+
+def test_upstream_name_table_refers_to_existing_code() -> None:
+    rows = re.findall(r"^\| `.+` \| `(\S+)` \| `(\S+)` \|$", read_page("architecture.md"), re.MULTILINE)
+    assert rows
+    for name, module in rows:
+        assert callable(pkgutil.resolve_name(f"controller.{module}:{name}"))
+
+
+def test_plugin_guide_shows_example_code() -> None:
+    example = (ROOT / "examples" / "queue-length-source" / "queue_length_source.py").read_text()
+    assert find_code_block("guides/plugins.md", "python") == example[example.index("import ") :]
+
+
+def test_simulate_guide_shows_actual_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "web.yaml").write_text(find_code_block("guides/simulate.md", "yaml"))
+    command, _, output = find_code_block("guides/simulate.md", "console").partition("\n")
+    monkeypatch.chdir(tmp_path)
+    assert main(shlex.split(command.removeprefix("$ hpa-controller "))) == 0
+    assert capsys.readouterr().out == output
+
+
+def test_side_by_side_steps_last_at_least_three_periods() -> None:
+    assert [step.name for scenario in SCENARIOS for step in scenario.steps if step.hold_periods < 3] == []
+
+
+def test_side_by_side_results_cover_current_scenarios() -> None:
+    page = read_page("reference/side-by-side.md")
+    steps = [(scenario.name, step.name) for scenario in SCENARIOS for step in scenario.steps]
+    assert parse_steps(page) == steps, f"run `{COMMAND}`"
+    assert list(parse_broken_builds(page)) == [build.name for build in BUILDS], f"run `{COMMAND}`"
+    assert set(parse_verdicts(page)) == {"same"}
