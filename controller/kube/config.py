@@ -13,6 +13,7 @@ from controller.kube.proxies import proxy_from_environment, validate_proxy
 from controller.util.flags import is_host
 
 DEFAULT_PATH: Final = "~/.kube/config"
+CLUSTER_EXTENSION: Final = "hpa-controller.io/introspection"
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
@@ -30,6 +31,7 @@ class RestConfig(msgspec.Struct, frozen=True):
         server_name: The name to expect in that certificate, if it is not the URL's host.
         proxy: The URL of an HTTP, HTTPS or SOCKS5 proxy.
         headers: Impersonation headers, sent with every request.
+        introspection_address: The controller's `host:port`, from the cluster's `CLUSTER_EXTENSION`. The lab sets it.
     """
 
     server: str
@@ -45,6 +47,7 @@ class RestConfig(msgspec.Struct, frozen=True):
     server_name: str | None = None
     proxy: str | None = None
     headers: tuple[tuple[str, str], ...] = ()
+    introspection_address: str = ""
 
     def __repr__(self) -> str:
         """Describe the configuration without its secrets."""

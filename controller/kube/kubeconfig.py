@@ -18,7 +18,7 @@ from kubernetes_asyncio.client import Configuration
 from kubernetes_asyncio.config import ConfigException, load_incluster_config
 from kubernetes_asyncio.config.kube_config import ConfigNode, FileOrData, KubeConfigMerger
 
-from controller.kube.config import RestConfig
+from controller.kube.config import CLUSTER_EXTENSION, RestConfig
 from controller.kube.errors import ConfigurationError
 from controller.util.clock import SystemClock
 from controller.util.files import describe_error
@@ -143,7 +143,15 @@ def _load_context(merger: _Merger, paths: str, name: str | None) -> RestConfig:
         server_name=server_name,
         proxy=_get_field(cluster, "proxy-url", str),
         headers=_build_impersonation_headers(user),
+        introspection_address=_find_introspection_address(cluster),
     )
+
+
+def _find_introspection_address(cluster: Mapping[str, Any]) -> str:
+    for entry in _get_field(cluster, "extensions", list[dict[str, Any]]) or ():
+        if entry.get("name") == CLUSTER_EXTENSION:
+            return (_get_field(entry, "extension", dict[str, str]) or {}).get("address", "")
+    return ""
 
 
 def _get_field(entry: Mapping[str, Any], name: str, expected: type[T]) -> T | None:

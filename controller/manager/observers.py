@@ -11,6 +11,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Settings
 from controller.informer.store import Store
 from controller.kube.leaderelection.elector import LeaderElector
+from controller.kube.rest.client import RestClient
 from controller.manager.options import Options
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.server.observers.alert_metrics import AlertMetrics
@@ -59,12 +60,12 @@ class SyncObservers:
         recording = () if self.recorder is None else (self.recorder,)
         return (self._sync_log, self._notify_stateful, self._broadcaster, *recording)
 
-    def routes(self, lease: LeaderElector | None) -> Mapping[str, Handler]:
+    def routes(self, lease: LeaderElector | None, client: RestClient | None = None) -> Mapping[str, Handler]:
         """Return the handlers of the introspection server by path."""
         availability = Availability(self._autoscalers.get, lease, self._options.identity)
         options = self._options
         return {
-            explain.PATH: explain.explain_route(self._sync_log, availability),
+            explain.PATH: explain.explain_route(self._sync_log, availability, client),
             top.PATH: top.top_route(
                 self._summaries,
                 self._autoscalers,

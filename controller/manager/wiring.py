@@ -236,7 +236,7 @@ class Components:
             self.monitor.registry,
             ready=self.informers.not_ready_reason,
             reporters=reporters if self.elector is None else (self.elector, *reporters),
-            introspection=self.observers.routes(self.elector),
+            introspection=self.observers.routes(self.elector, self.client),
         )
 
     def _get_mode(self, hpa: HorizontalPodAutoscaler) -> str:

@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from controller.analysis.diagnosis.workload import Workload, decode_selected_pod, decode_template
 from controller.analysis.doctor.snapshot import CORE_SCALABLE, target_key
+from controller.analysis.explain.changes import SyncInputs
 from controller.api.codec.errors import DecodeError
-from controller.api.spec import Autoscaler
+from controller.api.observed import Scale
 from controller.kube.errors import ApiError
 from controller.kube.list_watch import Collection, list_objects
 from controller.kube.rest.client import RestClient
@@ -16,13 +17,16 @@ from controller.kube.rest.client import RestClient
 _TIMEOUT_S: Final = 10.0
 
 
-async def read_workload(client: RestClient, hpa: Autoscaler, selector: str) -> tuple[Workload, str]:
-    """Return as much of the workload as can be read, and a note about the rest or ""."""
+async def read_workload(client: RestClient, inputs: SyncInputs) -> tuple[Workload, tuple[str, ...]]:
+    """Return as much of a sync's workload as can be read, and notes about the rest."""
+    hpa, scale = inputs.autoscaler, inputs.observation.scale
+    if not isinstance(scale, Scale) or not inputs.observation.pods:
+        return Workload(), ()
     workload, missing = Workload(), "pod owners, limits and injected containers"
     group, kind, namespace, name = target_key(hpa.namespace, hpa.spec.target)
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            pods = list_objects(client, Collection("pods", namespace), label_selector=selector)
+            pods = list_objects(client, Collection("pods", namespace), label_selector=scale.selector)
             workload = Workload(pods=tuple([decode_selected_pod(body)[1] async for body in pods]))
             missing = "injected containers"
             if resource := CORE_SCALABLE.get((group, kind)):
@@ -31,5 +35,5 @@ async def read_workload(client: RestClient, hpa: Autoscaler, selector: str) -> t
                 async for body in list_objects(client, targets, field_selector=f"metadata.name={name}"):
                     workload = replace(decode_template(body), pods=workload.pods)
     except (ApiError, DecodeError, TimeoutError) as error:
-        return workload, f"skipped the checks of {missing}: {str(error) or 'the request timed out'}"
-    return workload, ""
+        return workload, (f"skipped the checks of {missing}: {str(error) or 'the request timed out'}",)
+    return workload, ()

@@ -5,7 +5,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from controller.algorithm.result import Effect
-from controller.api.observed import Observation, Owner, Pod, PodsReading, Reading, ResourceReading, Scale
+from controller.api.observed import Observation, Owner, PodsReading, Reading, ResourceReading, Scale
 from controller.api.spec import Reference
 
 FINISHED_PHASES: Final = ("Succeeded", "Failed")
@@ -33,19 +33,6 @@ def filter_pods(target: Reference, observation: Observation) -> tuple[Observatio
     names = {pod.name for pod in kept}
     readings = tuple(_filter_samples(reading, names) for reading in observation.readings)
     return replace(observation, pods=kept, readings=readings), Effect("owned-pods", "; ".join(notes)) if notes else None
-
-
-def guess_foreign_pods(target: Reference, observation: Observation) -> tuple[Pod, ...]:
-    """Return the pods that seem to belong to another workload. Use this for diagnosis, never for a decision.
-
-    A ReplicaSet that was not read is judged by its name, which is normally its owner's name plus a hash.
-    """
-    owned = _check_ownership(target, observation)
-    return tuple(
-        pod
-        for pod in observation.pods
-        if owned[pod.name] is False or (owned[pod.name] is None and has_foreign_name(pod.owner, target))
-    )
 
 
 def has_foreign_name(owner: Owner | None, target: Reference) -> bool:

@@ -4,6 +4,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from controller.api.spec import Autoscaler
+
 INFLATING_CODES: Final = frozenset(("foreign-pods", "rollout-surge", "startup-usage", "metric-not-falling"))
 """Causes that inflate the recommendation. A higher maxReplicas would make them worse."""
 
@@ -24,6 +26,9 @@ class Cause(msgspec.Struct, frozen=True):
     container: str = ""
 
 
-def suggest_safeguard(name: str) -> str:
-    """Describe how to enable a safeguard. The built-in controller ignores the annotation."""
-    return f"with hpa-controller, enable the {name} safeguard (annotation hpa-controller.io/safeguards: {name})"
+def suggest_safeguard(hpa: Autoscaler, name: str) -> str:
+    """Return the end of a remedy that suggests a safeguard, or "" if the safeguard is already enabled."""
+    if name in hpa.safeguards:
+        return ""
+    annotation = f"hpa-controller.io/safeguards: {','.join((*hpa.safeguards, name))}"
+    return f"; or, with hpa-controller, enable the {name} safeguard (annotation {annotation})"

@@ -8,10 +8,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from controller.algorithm.details import PerPodDetails, Rule, SingleValueDetails
+from controller.algorithm.extensions.owned_pods import filter_pods
 from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_ready_pods_count
 from controller.algorithm.result import Path, Proposal
 from controller.analysis.diagnosis.cause import INFLATING_CODES, Cause, suggest_safeguard
-from controller.analysis.diagnosis.workload import TEMPLATE_HASH_LABELS, Workload
+from controller.analysis.diagnosis.workload import TEMPLATE_HASH_LABELS, SelectedPod, Workload
 from controller.analysis.diagnosis.workload_rules import (
     depends_on_pods,
     diagnose_workload,
@@ -38,6 +39,7 @@ _WARM_UP_NS: Final = 120 * NANOSECONDS
 _METRIC_LAG_NS: Final = 45 * NANOSECONDS
 """The time that a metric gets to respond to new pods."""
 _SIGNIFICANT_FACTOR: Final = 1.5
+_FALLEN_FACTOR: Final = 1.2
 _FLAT_FACTOR: Final = 1.05
 _SATURATED_FRACTION: Final = 0.9
 _REVISION_LABELS: Final = (*TEMPLATE_HASH_LABELS, "controller-revision-hash")
@@ -47,7 +49,10 @@ class DecidedSync:
     """A sync with its decision. `metric` and `details` belong to the deciding metric; `details` is None without one."""
 
     def __init__(self, inputs: SyncInputs) -> None:
-        self.inputs, self.decision = inputs, inputs.decide()
+        self.hpa, self.decision = inputs.autoscaler, inputs.decide()
+        if "owned-pods" in self.hpa.safeguards:
+            inputs = replace(inputs, observation=filter_pods(self.hpa.spec.target, inputs.observation)[0])
+        self.inputs = inputs
         self.pods, self.at_ns = inputs.observation.pods, inputs.now.wall_ns
         self.ready = get_ready_pods_count(self.pods)
         self.replicas = self.proposed = self.decision.replicas or 0
@@ -58,7 +63,7 @@ class DecidedSync:
         self.details: PerPodDetails | SingleValueDetails | None = None
         self.ratio = 0.0
         if index is not None and evaluation is not None and isinstance(result := evaluation.results[index], Proposal):
-            self.details, self.proposed = result.details, result.replicas
+            self.details, self.proposed = result.details, evaluation.replicas or 0
             self.ratio = self.details.usage.ratio if isinstance(self.details, PerPodDetails) else self.details.ratio
         self.is_above_target = self.ratio > 1 + tolerances_for_hpa(inputs.autoscaler).up
 
@@ -66,11 +71,13 @@ class DecidedSync:
 def diagnose_sync(sync: DecidedSync, workload: Workload, earlier: Sequence[DecidedSync]) -> list[Cause]:
     """Return the causes of a sync's outcome, most specific first. `earlier` holds previous syncs, oldest first."""
     if sync.decision.evaluation is None:
-        return []
-    # The workload was read later, so it can include pods that this sync did not see.
-    seen = {pod.name for pod in sync.pods}
-    workload = replace(workload, pods=tuple(item for item in workload.pods if item.pod.name in seen))
-    causes = diagnose_workload(sync.inputs.autoscaler, workload) if workload.pods else []
+        return list(_check_overlap(sync))
+    # The workload was read after the sync, so its pods may differ.
+    limits = {item.pod.name: item.limits_nano for item in workload.pods}
+    workload = replace(
+        workload, pods=tuple(SelectedPod(pod, limits.get(pod.name, workload.limits_nano)) for pod in sync.pods)
+    )
+    causes = diagnose_workload(sync.hpa, workload) if workload.pods else []
     if _is_at_limit(sync, workload):
         causes = [replace(cause, severity="problem") for cause in causes]
     causes += (*_check_ready_pods(sync), *_check_outage(sync, earlier), *_check_injected_usage(sync, workload))
@@ -86,40 +93,51 @@ def diagnose_sync(sync: DecidedSync, workload: Workload, earlier: Sequence[Decid
     return sorted(causes, key=lambda cause: cause.severity != "problem")
 
 
+def _check_overlap(sync: DecidedSync) -> Iterator[Cause]:
+    others = [key for key in sync.inputs.observation.overlapping if key != sync.hpa.key]
+    if others and sync.decision.path is Path.SELECTOR_REFUSED:
+        yield Cause(
+            "selectors-overlap",
+            f"the target's pods are also selected by {plural('HPA', len(others))} {', '.join(others)}",
+            "use one HPA per workload, and add a unique label to each workload's selector and pods"
+            + suggest_safeguard(sync.hpa, "owned-pods"),
+        )
+
+
 def _check_ready_pods(sync: DecidedSync) -> Iterator[Cause]:
     total = len(sync.pods)
     text = f"only {sync.ready} of {total} pods {'is' if sync.ready == 1 else 'are'} ready"
     text = text if sync.ready else f"no pod is ready (0 of {total})"
     remedy = "find out why with `kubectl describe pods`"
     if isinstance(sync.details, SingleValueDetails) and sync.details.pods_ready is not None:
-        if not sync.ready or (sync.is_above_target and sync.proposed < sync.replicas):
+        if not sync.ready or (sync.is_above_target and sync.proposed <= sync.replicas and sync.ready < total):
             yield Cause(
                 "no-ready-pods",
                 f"{text}, and a Value target multiplies the usage ratio by the number of ready pods",
                 f"{remedy}; use an AverageValue target, which does not depend on readiness"
-                + ("" if sync.ready else f"; or, {suggest_safeguard('outage')}"),
+                + ("" if sync.ready else suggest_safeguard(sync.hpa, "outage")),
             )
     elif total and sync.replicas and not sync.ready and depends_on_pods(sync.metric):
-        safeguard = f"; to keep the replicas {suggest_safeguard('outage')}" if sync.proposed < sync.replicas else ""
+        safeguard = suggest_safeguard(sync.hpa, "outage") if sync.proposed < sync.replicas else ""
         yield Cause("no-ready-pods", text, remedy + safeguard)
 
 
 def _check_outage(sync: DecidedSync, earlier: Sequence[DecidedSync]) -> Iterator[Cause]:
     stabilization = sync.decision.stabilization
-    if sync.change >= 0 or stabilization is None:
+    if sync.change >= 0 or stabilization is None or "outage" in sync.hpa.safeguards:
         return
     window = [past for past in earlier if sync.at_ns - past.at_ns <= stabilization.down_window_ns]
     if 2 * sum(past.decision.path is Path.UNDECIDED for past in window) > len(window):
         yield Cause(
             "metrics-outage",
             f"a metrics outage used up most of the {format_duration(stabilization.down_window_ns)} scale-down window",
-            f"check that the first values after the outage are real; {suggest_safeguard('outage')}",
+            "slow down scale-downs with a behavior.scaleDown policy" + suggest_safeguard(sync.hpa, "outage"),
         )
 
 
 def _check_injected_usage(sync: DecidedSync, workload: Workload) -> Iterator[Cause]:
     """Report injected containers that move the pod's utilization to the other side of the target."""
-    metric, hpa, declared = sync.metric, sync.inputs.autoscaler, list_container_names(workload.requests)
+    metric, hpa, declared = sync.metric, sync.hpa, list_container_names(workload.requests)
     if sync.details is None or not declared or not isinstance(metric, ResourceMetric):
         return
     injected = {name for pod in sync.pods for name in list_container_names(pod.requests)} - set(declared)
@@ -154,6 +172,9 @@ def _check_startup(sync: DecidedSync) -> Iterator[Cause]:
     counted = [pod for pod in sync.pods if pod.name in used]
     for warm_up_ns in (0, _WARM_UP_NS):
         starting = {pod.name for pod in counted if _is_starting(pod, samples[pod.name], warm_up_ns)}
+        is_guarded = "rollout" in sync.hpa.safeguards and sync.hpa.spec.extensions.warm_up_ns >= warm_up_ns
+        if is_guarded and starting:
+            return  # The safeguard discounted these pods, so the remaining load is real.
         if not starting:
             continue
         average = fmean(used[name] for name in starting)
@@ -165,8 +186,13 @@ def _check_startup(sync: DecidedSync) -> Iterator[Cause]:
                 "startup-usage",
                 f"the start-up usage of {len(starting)} new {plural('pod', len(starting))} counts as load "
                 f"({metric_name(sync.metric)} {format_amount(round(average), resource)}{comparison})",
-                "set behavior.scaleUp.stabilizationWindowSeconds longer than the start-up; "
-                f"or, {suggest_safeguard('rollout')}" + (" and set hpa-controller.io/warm-up" if warm_up_ns else ""),
+                "set behavior.scaleUp.stabilizationWindowSeconds longer than the start-up"
+                + suggest_safeguard(sync.hpa, "rollout")
+                + (
+                    "; the rollout safeguard also needs hpa-controller.io/warm-up to cover the start-up"
+                    if warm_up_ns
+                    else ""
+                ),
             )
             return
 
@@ -179,7 +205,7 @@ def _is_starting(pod: Pod, sample: Sample, warm_up_ns: int) -> bool:
 
 def _check_surge(sync: DecidedSync) -> Iterator[Cause]:
     details = sync.details
-    if details is None or sync.proposed <= sync.replicas or not sync.replicas:
+    if details is None or sync.proposed <= sync.replicas or not sync.replicas or "rollout" in sync.hpa.safeguards:
         return
     if isinstance(details, SingleValueDetails):
         counted = (details.replicas if details.rule is Rule.WITHIN_TOLERANCE else details.pods_ready) or 0
@@ -196,8 +222,8 @@ def _check_surge(sync: DecidedSync) -> Iterator[Cause]:
     yield Cause(
         "rollout-surge",
         f"{extra} {pods} inflated the recommendation ({counted} pods counted, but spec.replicas is {sync.replicas})",
-        "lower maxSurge, or set behavior.scaleUp.stabilizationWindowSeconds longer than a rollout; "
-        f"or, {suggest_safeguard('rollout')}",
+        "lower maxSurge, or set behavior.scaleUp.stabilizationWindowSeconds longer than a rollout"
+        + suggest_safeguard(sync.hpa, "rollout"),
     )
 
 
@@ -209,7 +235,7 @@ def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[
     streak = [sync, *takewhile(lambda past: past.is_above_target and past.metric == metric, reversed(earlier))]
     settled = max((past.ready for past in streak if sync.at_ns - past.at_ns >= _METRIC_LAG_NS), default=0)
     smaller = [past for past in streak if 0 < past.ready * _SIGNIFICANT_FACTOR <= min(settled, sync.ready)]
-    has_fallen = any(past.ratio > sync.ratio * _FLAT_FACTOR**4 for past in smaller)
+    has_fallen = any(past.ratio > sync.ratio * _FALLEN_FACTOR for past in smaller)
     # A per-pod value that rises shows growing load. Only a constant value is suspicious.
     is_flat = all(1 / _FLAT_FACTOR <= past.ratio / sync.ratio <= _FLAT_FACTOR for past in smaller)
     is_total = has_value_target(metric)
@@ -219,11 +245,7 @@ def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[
     if smaller and not has_fallen and (is_total or is_flat):
         text = f"{name} did not fall as the ready pods went from {smaller[-1].ready} to {sync.ready}"
         yield Cause("metric-not-falling", f"{text}, so the HPA keeps asking for more", remedy)
-    elif (
-        not has_fallen
-        and sync.proposed > sync.inputs.autoscaler.spec.replicas_max
-        and (is_total or resource == "memory")
-    ):
+    elif not has_fallen and sync.proposed > sync.hpa.spec.replicas_max and (is_total or resource == "memory"):
         text = f"{name} has a Value target, which runs to the maximum unless more replicas lower the value"
         if not is_total:
             text = f"{name} is above its target, and memory usage often does not fall as replicas are added"

@@ -17,11 +17,21 @@ TEMPLATE_HASH_LABELS: Final = {"pod-template-hash": "Deployment", "rollouts-pod-
 
 
 class SelectedPod(msgspec.Struct, frozen=True):
-    """A pod that matches the target's selector. `owners` holds (kind, name) pairs, the direct controller first."""
+    """A pod that matches the target's selector."""
 
     pod: Pod
-    owners: tuple[tuple[str, str], ...] = ()
     limits_nano: Limits = {}
+
+    @property
+    def owners(self) -> list[tuple[str, str]]:
+        """The kind and name of the pod's controller, followed by the controller's owner if it is a ReplicaSet."""
+        owner, labels = self.pod.owner, self.pod.labels
+        if owner is None:
+            return []
+        # Deriving the ReplicaSet's owner from its name needs no permission to read ReplicaSets.
+        parent, _, suffix = owner.name.rpartition("-")
+        kinds = [kind for label, kind in TEMPLATE_HASH_LABELS.items() if labels.get(label) == suffix]
+        return [(owner.kind, owner.name), *((kind, parent) for kind in kinds if owner.kind == "ReplicaSet")]
 
 
 class Workload(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,20 +49,11 @@ def decode_selected_pod(body: bytes) -> tuple[str, SelectedPod]:
     """Return a pod's namespace and the pod. Raises `DecodeError` if it is malformed."""
     namespace, pod, _ = decode_pod(body)
     raw = msgspec.json.decode(body)
-    references = raw["metadata"].get("ownerReferences") or ()
-    owners = [(owner["kind"], owner["name"]) for owner in references if owner.get("controller")]
-    # Deriving the ReplicaSet's owner from its name needs no permission to read ReplicaSets.
-    owners += [
-        (parent, name.removesuffix(f"-{pod.labels[label]}"))
-        for kind, name in owners
-        for label, parent in TEMPLATE_HASH_LABELS.items()
-        if kind == "ReplicaSet" and label in pod.labels and name.endswith(f"-{pod.labels[label]}")
-    ]
     limits = {
         container["name"]: {name: quantity.parse(str(value)).nano() for name, value in _get_limits(container).items()}
         for container in _list_containers(raw.get("spec") or {})
     }
-    return namespace, SelectedPod(pod, tuple(owners), limits)
+    return namespace, SelectedPod(pod, limits)
 
 
 def decode_template(body: bytes) -> Workload:

@@ -36,7 +36,7 @@ _INJECTOR_ANNOTATIONS: Final = {
 def diagnose_workload(hpa: Autoscaler, workload: Workload) -> list[Cause]:
     """Check the selected pods, or the pod template if there are none. Admission can make the two differ."""
     foreign = find_foreign_pods(hpa.spec.target, workload)
-    causes = list(_check_foreign_pods(hpa, workload, foreign))
+    causes = [] if "owned-pods" in hpa.safeguards else list(_check_foreign_pods(hpa, workload, foreign))
     variants = [(item.pod.requests, item.limits_nano) for item in workload.pods if item.pod.name not in foreign]
     if not variants and workload.requests is not None:
         variants = [(workload.requests, workload.limits_nano)]
@@ -108,8 +108,8 @@ def _check_foreign_pods(hpa: Autoscaler, workload: Workload, foreign: dict[str, 
         f"{owners.total()} of the {len(workload.pods)} selected pods {'belongs' if owners.total() == 1 else 'belong'} "
         f"to {names}, not to {_format_target(hpa)}"
         + (", and a missing request there makes the metric fail" if breaking else ""),
-        f"relabel those pods, or recreate {_format_target(hpa)} with a selector that matches only its own pods; "
-        f"or, {suggest_safeguard('owned-pods')}",
+        f"relabel those pods, or recreate {_format_target(hpa)} with a selector that matches only its own pods"
+        + suggest_safeguard(hpa, "owned-pods"),
     )
 
 
@@ -149,7 +149,7 @@ def _check_resources(
     else:
         highest, target = nano_to_milli(limit), metric.target.average_value_milli or 0
         capped = f"usage at {format_amount(highest, resource)}, so a target of {format_amount(target, resource)}"
-    is_limited = all(limits.get(item.name, {}).get(resource) for item in containers)
+    is_limited = containers and all(limits.get(item.name, {}).get(resource) for item in containers)
     if is_limited and target and highest / target <= 1 + tolerances_for_hpa(hpa).up:
         text = f"the limits of {subject} cap {resource} {capped} plus tolerance never triggers a scale-up"
         yield Cause("utilization-unreachable", text, "lower the target or raise the limits", "advice")

@@ -2,8 +2,10 @@
 
 from collections.abc import Callable, Iterator, Sequence
 
+from controller.analysis.diagnosis.cause import INFLATING_CODES, suggest_safeguard
+from controller.analysis.diagnosis.workload_rules import diagnose_workload
 from controller.analysis.doctor.findings import Finding, format_hpas, format_target, problem, warning
-from controller.analysis.doctor.snapshot import CheckedHPA, ClusterSnapshot, TargetKey, find_missing_requests
+from controller.analysis.doctor.snapshot import CheckedHPA, ClusterSnapshot, Target, TargetKey
 from controller.analysis.doctor.sync_checks import (
     check_at_max,
     check_duplicate_controller,
@@ -11,11 +13,16 @@ from controller.analysis.doctor.sync_checks import (
     check_last_syncs,
     check_modes,
 )
-from controller.analysis.explain.formatting import plural
 from controller.analysis.explain.remedies import UNAVAILABLE
 from controller.api.metrics_apis import METRICS_APIS
 from controller.api.selector_index import SelectorIndex
-from controller.api.spec import ContainerResourceMetric, ExternalMetric, ObjectMetric, ResourceMetric
+from controller.api.spec import (
+    Autoscaler,
+    ExternalMetric,
+    Gates,
+    ObjectMetric,
+    Settings,
+)
 
 
 def run_checks(snapshot: ClusterSnapshot, wall_ns: int) -> tuple[Finding, ...]:
@@ -25,7 +32,7 @@ def run_checks(snapshot: ClusterSnapshot, wall_ns: int) -> tuple[Finding, ...]:
         _check_shared_targets,
         _check_selectors,
         _check_targets,
-        _check_requests,
+        _check_causes,
         _check_replicas_field,
         _check_metrics_apis,
         _check_gates,
@@ -35,7 +42,10 @@ def run_checks(snapshot: ClusterSnapshot, wall_ns: int) -> tuple[Finding, ...]:
         check_duplicate_controller,
     )
     findings = [finding for rule in rules for finding in rule(snapshot)]
-    findings += check_at_max(snapshot, wall_ns)
+    overlapping = {item.about for item in findings if item.code == "selectors-overlap"}
+    findings = [item for item in findings if item.code != "foreign-pods" or item.about not in overlapping]
+    inflated = {item.about for item in findings if item.code in INFLATING_CODES}
+    findings += (item for item in check_at_max(snapshot, wall_ns) if item.about not in inflated)
     api_errors = (*UNAVAILABLE, *snapshot.unavailable.values())
     reported: dict[str, tuple[str, ...]] = {
         key: api_errors for item in findings if item.code == "api-unavailable" for key in item.hpas
@@ -84,6 +94,10 @@ def _check_selectors(snapshot: ClusterSnapshot) -> Iterator[Finding]:
                 others.setdefault(owner.key, {}).setdefault(wide.key, (wide, owner))
     for key, pairs in others.items():
         hpa, (wide, owner) = by_key[key], next(iter(pairs.values()))
+        row = (snapshot.rows or {}).get(key)
+        autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec)
+        if "owned-pods" in autoscaler.safeguards and row is not None and not row.error:
+            continue
         text = (
             f"the selector of {format_target(wide)} (HPA {wide.name}) also matches the pods of "
             f"{format_target(owner)} (HPA {owner.name}), so both HPAs fail with AmbiguousSelector"
@@ -93,7 +107,8 @@ def _check_selectors(snapshot: ClusterSnapshot) -> Iterator[Finding]:
                 f"{format_target(hpa)} shares pods with the targets of {format_hpas(tuple(pairs))}, "
                 "so these HPAs fail with AmbiguousSelector"
             )
-        yield problem(hpa, "selectors-overlap", text, "add a unique label to each workload's selector and pods")
+        remedy = "add a unique label to each workload's selector and pods"
+        yield problem(hpa, "selectors-overlap", text, remedy + suggest_safeguard(autoscaler, "owned-pods"))
 
 
 def _check_targets(snapshot: ClusterSnapshot) -> Iterator[Finding]:
@@ -110,30 +125,21 @@ def _check_targets(snapshot: ClusterSnapshot) -> Iterator[Finding]:
             yield problem(hpa, "target-missing", text, "create it, correct scaleTargetRef, or delete the HPA")
 
 
-def _check_requests(snapshot: ClusterSnapshot) -> Iterator[Finding]:
+def _check_causes(snapshot: ClusterSnapshot) -> Iterator[Finding]:
+    """Report the results of the rules that `explain` and `lint` also use."""
+    settings = Settings(gates=snapshot.gates or Gates())
     for hpa in snapshot.hpas:
-        target = snapshot.targets.get(hpa.target)
-        if target is None or target.requests is None:
+        if hpa.problem is not None:
             continue
-        for metric in hpa.spec.metrics:
-            if not isinstance(metric, ResourceMetric | ContainerResourceMetric):
-                continue
-            container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
-            sidecars = (item for item in target.requests.init_containers if item.restartable)
-            names = {item.name for item in (*target.requests.containers, *sidecars)}
-            if container and container not in names:
-                text = f"{format_target(hpa)} has no container {container}, so its {metric.name} metric fails"
-                yield problem(hpa, "container-missing", text, f"use one of: {', '.join(sorted(names))}")
-            elif metric.target.average_utilization is not None and metric.target.average_value_milli is None:
-                missing = find_missing_requests(target.requests, metric.name, container)
-                if missing:
-                    text = (
-                        f"{plural('container', len(missing))} {', '.join(missing)} of {format_target(hpa)} "
-                        f"{'has' if len(missing) == 1 else 'have'} no {metric.name} request, "
-                        "so utilization cannot be computed"
-                    )
-                    remedy = f"set resources.requests.{metric.name}, or use an averageValue target"
-                    yield problem(hpa, "request-missing", text, remedy)
+        autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, settings)
+        # `_check_selectors` and `_check_shared_targets` describe an overlap in more detail.
+        causes = [cause for cause in snapshot.causes.get(hpa.key, ()) if cause.code != "selectors-overlap"]
+        # Only a sync shows whether a safeguard excluded the foreign pods.
+        covered = {"foreign-pods", *(cause.code for cause in causes)} if hpa.key in snapshot.causes else set()
+        workload = snapshot.targets.get(hpa.target, Target())
+        causes += (cause for cause in diagnose_workload(autoscaler, workload) if cause.code not in covered)
+        for cause in causes:
+            yield Finding(cause.severity, cause.code, hpa.key, cause.text, cause.remedy)
 
 
 def _check_replicas_field(snapshot: ClusterSnapshot) -> Iterator[Finding]:

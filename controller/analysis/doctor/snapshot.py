@@ -1,13 +1,13 @@
 """The input of `doctor`: a snapshot of HPAs, their targets, the metrics APIs and the controller's state."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import msgspec
 
-from controller.algorithm.replica_calculator.pods import effective_nano, has_pod_level
+from controller.analysis.diagnosis.cause import Cause
+from controller.analysis.diagnosis.workload import Workload
 from controller.analysis.explain.top import Row
-from controller.api.observed import PodRequests
 from controller.api.selectors import Selector
 from controller.api.spec import Gates, Reference, Spec
 from controller.api.status import Status
@@ -16,13 +16,12 @@ TargetKey = tuple[str, str, str, str]
 """Group, kind, namespace and name of a scale target."""
 
 
-class Target(msgspec.Struct, frozen=True):
+class Target(Workload, frozen=True):
     """A scale target. None means that a property could not be determined.
 
     Attributes:
         scalable: Whether the kind has a scale subresource.
         labels: The labels of the pod template.
-        requests: The resource requests of the target's pods.
         replicas_from: The manifest or field manager that sets `spec.replicas` directly, or "".
     """
 
@@ -30,7 +29,6 @@ class Target(msgspec.Struct, frozen=True):
     scalable: bool | None = None
     selector: Selector | None = None
     labels: Mapping[str, str] = {}
-    requests: PodRequests | None = None
     replicas_from: str = ""
 
 
@@ -64,6 +62,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
         gates: The controller's feature gates, if known.
         from_apis: The metric families that the controller reads from the metrics APIs, if known.
         missing: One message for each thing that could not be checked.
+        causes: The diagnosis of the latest sync, by HPA key. HPAs whose syncs were not examined are absent.
     """
 
     hpas: tuple[CheckedHPA, ...]
@@ -74,6 +73,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     gates: Gates | None = None
     from_apis: tuple[str, ...] | None = None
     missing: tuple[str, ...] = ()
+    causes: Mapping[str, Sequence[Cause]] = {}
 
 
 CORE_SCALABLE: Final = {
@@ -92,12 +92,3 @@ def target_key(namespace: str, reference: Reference) -> TargetKey:
     """Build a target key, dropping the API version and normalizing lowercase built-in kinds."""
     group = reference.api_version.rpartition("/")[0]
     return group, _IN_LOWER_CASE.get((group, reference.kind), reference.kind), namespace, reference.name
-
-
-def find_missing_requests(requests: PodRequests, resource: str, container: str) -> tuple[str, ...]:
-    """Return the containers that lack a request needed for utilization. An empty `container` checks the whole pod."""
-    if not container and has_pod_level(requests) and effective_nano(requests, resource) is not None:
-        return ()
-    sidecars = tuple(item for item in requests.init_containers if item.restartable)
-    running = (*requests.containers, *sidecars)
-    return tuple(item.name for item in running if container in ("", item.name) and resource not in item.requests_nano)

@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from controller.analysis.diagnosis.workload_rules import has_value_target
 from controller.analysis.doctor.findings import Finding, format_hpas, problem, warning
 from controller.analysis.doctor.snapshot import CheckedHPA, ClusterSnapshot
-from controller.analysis.explain.formatting import format_duration, plural
+from controller.analysis.explain.formatting import format_duration, plural, resource_name
 from controller.analysis.explain.top import DUPLICATE_CONTROLLER_FIX, Row
 from controller.api import conditions
 from controller.util.timestamps import NANOSECONDS
@@ -71,7 +72,10 @@ def check_at_max(snapshot: ClusterSnapshot, wall_ns: int) -> Iterator[Finding]:
         since_ns = wall_ns - max(limited.changed_ns, hpa.status.last_scale_ns or 0)
         if hpa.status.replicas_current >= hpa.spec.replicas_max and since_ns >= PINNED_NS:
             text = f"limited by maxReplicas {hpa.spec.replicas_max} for {format_duration(since_ns)}"
-            remedy = f"raise maxReplicas; `hpa-controller explain {hpa.key}` shows the recommended count"
+            remedy = "if more replicas lower the metric, raise maxReplicas"
+            if any(has_value_target(metric) or resource_name(metric) == "memory" for metric in hpa.spec.metrics):
+                remedy = "check that more replicas lower the metric, which is often false for memory and Value targets"
+            remedy += f"; `hpa-controller explain {hpa.key}` shows the recommended count"
             yield warning(hpa, "pinned-at-max", text, remedy)
 
 

@@ -84,6 +84,13 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
     level, details = get_level(inputs, decision, index), result.details
     current = format_level(level, metric, level.level) if level is not None else ""
     target = format_level(level, metric, level.target) if level is not None else ""
+    if isinstance(details, SingleValueDetails) and details.replicas is not None:
+        # Show an AverageValue target as the manifest and `kubectl get hpa` do.
+        target = format_amount(details.target_milli)
+        if details.replicas:
+            current = f"{format_amount(-(-details.usage_milli // details.replicas))} per replica"
+        else:
+            target += " per replica"
     if isinstance(details, PerPodDetails):
         used, pods = _explain_pods(details.grouping, metric, details, left_out)
         lines, ratio = (

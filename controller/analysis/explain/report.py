@@ -1,9 +1,16 @@
 """Assemble the explanation of one sync."""
 
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
 from controller.algorithm.decision import conclude
 from controller.algorithm.result import Decision, Path, SyncResult, Write, WriteFailed, Written
+from controller.analysis.diagnosis.cause import INFLATING_CODES, Cause
+from controller.analysis.diagnosis.sync_rules import DecidedSync, diagnose_sync
+from controller.analysis.diagnosis.workload import UNKNOWN_WORKLOAD, Workload
 from controller.analysis.explain.alternatives import Alternatives
-from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.changes import SetMaxReplicas, SyncInputs
 from controller.analysis.explain.extensions import describe_effects, explain_extensions
 from controller.analysis.explain.formatting import format_replicas
 from controller.analysis.explain.limits import describe_limit, describe_stabilization, explain_limits
@@ -18,7 +25,15 @@ _INCOMPLETE_NOTE = (
 )
 
 
-def explain_sync(inputs: SyncInputs, write: Write | None, not_written: str = "", *, search: bool = True) -> Explanation:
+def explain_sync(
+    inputs: SyncInputs,
+    write: Write | None,
+    not_written: str = "",
+    *,
+    search: bool = True,
+    workload: Workload = UNKNOWN_WORKLOAD,
+    earlier: Sequence[DecidedSync] = (),
+) -> Explanation:
     """Explain a sync by rerunning the algorithm on its inputs.
 
     Args:
@@ -26,17 +41,29 @@ def explain_sync(inputs: SyncInputs, write: Write | None, not_written: str = "",
         write: The result of the scale write, or None if there was none.
         not_written: The reason writes were blocked, or "".
         search: Whether to search for alternatives, which costs dozens of decisions.
+        workload: The target's pod template and pod owners, for the diagnosis.
+        earlier: The previous syncs, oldest first, for the diagnosis.
     """
-    decision = inputs.decide()
+    sync = DecidedSync(inputs)
+    decision, causes = sync.decision, tuple(diagnose_sync(sync, workload, earlier))
     conclusion = conclude(inputs.autoscaler, inputs.observation.status, decision, write, inputs.now)
     metrics = explain_metrics(inputs, decision)
     # If this sync needed no write and was not blocked, assume that later writes succeed.
     written = isinstance(write, Written) or not (decision.rescales or not_written)
     found = find_alternatives(inputs, decision, written=written) if search else Alternatives((), complete=False)
+    alternatives = found.found
+    if any(cause.code in INFLATING_CODES for cause in causes):
+        alternatives = tuple(
+            item for item in alternatives if not any(isinstance(change, SetMaxReplicas) for change in item.changes)
+        )
+    if causes:
+        # The diagnosis knows the pods, so its fix replaces the guess from the error message.
+        metrics = tuple(replace(metric, remedy="") if " Pod " in metric.error else metric for metric in metrics)
     return Explanation(
-        summary=_summarize(inputs, decision, metrics, write, not_written),
+        summary=_summarize(inputs, decision, metrics, write, not_written, causes),
+        causes=causes,
         not_written=not_written,
-        alternatives=found.found,
+        alternatives=alternatives,
         alternatives_complete=found.complete,
         metrics=metrics,
         windows=explain_limits(inputs, decision),
@@ -52,6 +79,7 @@ def _summarize(
     metrics: tuple[MetricExplanation, ...],
     write: Write | None,
     not_written: str,
+    causes: tuple[Cause, ...],
 ) -> str:
     reasons = [
         reason
@@ -67,7 +95,12 @@ def _summarize(
     if decision.lifted_to_min:
         reasons.append(f"raised from zero to minReplicas {inputs.autoscaler.replicas_min}")
     reasons += describe_effects(decision)
-    return f"{_describe_action(decision, write, not_written)}: {'; '.join(reasons)}."
+    action, details = _describe_action(decision, write, not_written), "; ".join(reasons)
+    for cause in causes:
+        # A limit that the pods have not reached did not affect this sync.
+        if (cause.code, cause.severity) != ("utilization-unreachable", "advice"):
+            return f"{action}: {cause.text}. Details: {details}."
+    return f"{action}: {details}."
 
 
 def _describe_action(decision: Decision, write: Write | None, not_written: str) -> str:

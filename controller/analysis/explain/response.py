@@ -5,6 +5,7 @@ from typing import Any, Final
 
 import msgspec
 
+from controller.analysis.diagnosis.cause import Cause
 from controller.analysis.explain.alternatives import Alternative
 
 
@@ -67,7 +68,8 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     """The human-readable explanation of one sync.
 
     Attributes:
-        summary: The decision and its reason, in one sentence.
+        summary: The decision and its reasons. The first sentence names the cause.
+        causes: The diagnosed causes and their fixes, most specific first.
         not_written: The reason writes were blocked, or "".
         alternatives: Verified changes that would lead to a different outcome.
         alternatives_complete: False if the search was skipped or stopped early.
@@ -85,6 +87,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
     metrics: tuple[MetricExplanation, ...]
     windows: tuple[str, ...]
     requests: RequestCounts
+    causes: tuple[Cause, ...] = ()
     notes: tuple[str, ...] = ()
     extensions: tuple[str, ...] = ()
 
@@ -94,6 +97,8 @@ LAST_DEFAULT: Final = 1
 LAST_MAX: Final = 100
 DETAIL_SUMMARY: Final = "words"
 """The `detail` query value that omits the raw inputs and results from the response."""
+DETAIL_CAUSES: Final = "causes"
+"""Like `DETAIL_SUMMARY`, but also skips the search for alternatives."""
 
 
 class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
@@ -108,7 +113,7 @@ class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
         withheld: The reason writes were blocked, or None.
         explained: The full explanation, if available.
         spec, observation, history, decision, conclusion: The algorithm's raw inputs and results. Their fields may
-            change between releases.
+            change between releases. Amounts are in cores, bytes or seconds.
     """
 
     time: str
@@ -132,6 +137,7 @@ class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     syncs: tuple[SyncReport, ...]
     version: str = ""
     partial: str = ""
+    notes: tuple[str, ...] = ()
 
 
 class ErrorResponse(msgspec.Struct, frozen=True):

@@ -3,7 +3,7 @@
 import os
 import random
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from typing import Any, Final
 
 import aiohttp
@@ -12,7 +12,7 @@ from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, Unre
 from controller.kube import port_forward
 from controller.kube.config import RestConfig, load
 from controller.kube.discovery import is_configuration_error
-from controller.kube.errors import ApiError, AuthError, ConfigurationError
+from controller.kube.errors import ApiError, AuthError, ConfigurationError, TransportError
 from controller.kube.leaderelection.elector import ReadOnly
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.rest.client import RestClient
@@ -28,7 +28,7 @@ class ControllerClient:
 
     Attributes:
         name: The address or pod, for error messages.
-        namespace: The kubeconfig's namespace, or "" for a direct connection.
+        namespace: The kubeconfig's namespace, or "" if there is no kubeconfig.
     """
 
     def __init__(self, name: str, http: aiohttp.ClientSession | None, connection: Connection | None, port: Any) -> None:
@@ -82,20 +82,30 @@ class ControllerClient:
 
 
 @asynccontextmanager
-async def connect_controller(location: ControllerLocation) -> AsyncIterator[ControllerClient]:
+async def connect_controller(
+    location: ControllerLocation, cluster: tuple[Connection, RestClient] | None = None
+) -> AsyncIterator[ControllerClient]:
     """Yield a client for the given address, or else for the leader in the cluster.
+
+    `cluster` is an open connection to reuse, so that a login plug-in runs only once.
 
     Raises:
         UnreachableError: The controller cannot be found.
         ConfigurationError: There is no usable kubeconfig.
     """
-    if location.address:
+    address, namespace = location.address, ""
+    with suppress(ConfigurationError):  # An address needs no kubeconfig. Otherwise, `connect_cluster` raises the error.
+        config = load(location.kubeconfig or None, environment=os.environ, context=location.context or None)
+        address, namespace = address or config.introspection_address, config.namespace
+    if address:
         async with aiohttp.ClientSession(
-            f"http://{location.address}", trust_env=False, timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)
+            f"http://{address}", trust_env=False, timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)
         ) as http:
-            yield ControllerClient(location.address, http, None, None)
+            controller = ControllerClient(address, http, None, None)
+            controller.namespace = namespace
+            yield controller
         return
-    async with connect_cluster(location) as (connection, client):
+    async with nullcontext(cluster) if cluster else connect_cluster(location) as (connection, client):
         yield await find_leader(connection, client, location)
 
 
@@ -125,6 +135,16 @@ async def connect_cluster(
         raise _wrap_api_error(config, error) from error
     finally:
         await connection.close()
+
+
+def describe_fallback(error: UnreachableError, location: ControllerLocation) -> str:
+    """Return the reason for working without a controller, or raise `error` if that cannot help or was not wanted."""
+    is_server_down = isinstance(error.__cause__, TransportError) and str(error).startswith("API server")
+    if location.address or location.lease_namespace or is_server_down:
+        raise error
+    if isinstance(error.__cause__, AuthError) and str(error).startswith("API server"):
+        return "you may not search the cluster for it; if it is installed, pass --lease-namespace"
+    return str(error)
 
 
 async def find_leader(connection: Connection, client: RestClient, location: ControllerLocation) -> ControllerClient:

@@ -64,7 +64,7 @@ def add_hpa_arguments(parser: argparse.ArgumentParser, **extra: Any) -> None:
         type=_parse_namespace,
         default="",
         metavar="NAME",
-        help='namespace of the HPA (default: from the kubeconfig, or "default" with --introspection-address)',
+        help="namespace of the HPA (default: from the kubeconfig)",
     )
 
 

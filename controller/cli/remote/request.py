@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from contextlib import AsyncExitStack
 from http import HTTPStatus
 from typing import Any, Final, Protocol, TypeVar
 
@@ -10,7 +11,7 @@ import msgspec
 from controller.analysis.explain.response import ErrorResponse
 from controller.api.codec.errors import UNDECODABLE
 from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error
-from controller.cli.remote.client import ControllerClient, connect_controller
+from controller.cli.remote.client import ControllerClient, connect_cluster, connect_controller, describe_fallback
 from controller.cli.remote.location import ControllerLocation, UnreachableError
 from controller.kube.errors import ConfigurationError
 
@@ -80,28 +81,52 @@ async def poll(
     """Yield the result of `fetch` once, or every `WATCH_PERIOD_S` if `watch` is set.
 
     After the first response, errors go to `on_error` and the leader is looked up again. A watch therefore survives a
-    restart or failover.
+    restart or failover. If no controller can be reached at first, the responses are computed locally.
 
     Raises:
         ConfigurationError, UnreachableError, ResponseError: The first request failed.
     """
-    has_response = False
+    has_response, is_local = False, True
     while True:
         try:
-            async with connect_controller(location) as controller:
-                partial = ""
-                while not partial:  # After a partial response, the leader may have changed.
-                    found = await fetch(controller)
-                    has_response, partial = True, found[1].partial
+            async with AsyncExitStack() as stack:
+                controller, found, is_local = await _connect(stack, location, fetch, allow_local=is_local)
+                while True:
+                    has_response = True
                     yield found
                     if not watch:
                         return
                     await asyncio.sleep(WATCH_PERIOD_S)
+                    if found[1].partial:  # The leader may have changed.
+                        break
+                    found = await fetch(controller)
         except (ConfigurationError, UnreachableError, ResponseError) as error:
             if not has_response:
                 raise
             on_error(str(error))
             await asyncio.sleep(WATCH_PERIOD_S)
+
+
+async def _connect(
+    stack: AsyncExitStack,
+    location: ControllerLocation,
+    fetch: Callable[[ControllerClient], Awaitable[T]],
+    *,
+    allow_local: bool,
+) -> tuple[ControllerClient, T, bool]:
+    """Return a client, its first response and whether it is local. A port-forward fails only when it is used."""
+    cluster = None if location.address else await stack.enter_async_context(connect_cluster(location))
+    try:
+        controller = await stack.enter_async_context(connect_controller(location, cluster))
+        return controller, await fetch(controller), False
+    except UnreachableError as error:
+        if cluster is None or not allow_local:
+            raise
+        reason = describe_fallback(error, location)
+    from controller.cli.remote.local import LocalClient  # noqa: PLC0415 - imports most of the controller
+
+    controller = LocalClient(*cluster, reason)
+    return controller, await fetch(controller), True
 
 
 class WatchErrorReporter:

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
+from controller.kube.config import CLUSTER_EXTENSION
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -26,7 +28,20 @@ def write_kubeconfig(path: Path, *, url: str, namespace: str, authority: Path | 
         "contexts": [{"name": _NAME, "context": {"cluster": _NAME, "user": _NAME, "namespace": namespace}}],
         "current-context": _NAME,
     }
-    path.unlink(missing_ok=True)
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    _write(path, document)
+
+
+def set_introspection_address(path: Path, address: str) -> None:
+    """Add the controller's address to a kubeconfig. The lab's controller has no pod to port-forward to."""
+    document = yaml.safe_load(path.read_bytes())
+    document["clusters"][0]["cluster"]["extensions"] = [{"name": CLUSTER_EXTENSION, "extension": {"address": address}}]
+    _write(path, document)
+
+
+def _write(path: Path, document: dict[str, Any]) -> None:
+    temporary = path.with_suffix(".tmp")
+    temporary.unlink(missing_ok=True)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         yaml.safe_dump(document, file, sort_keys=False)
+    temporary.replace(path)

@@ -15,6 +15,7 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.record import BlockReason, SyncRecord
 from controller.algorithm.result import Decision, SyncResult, Write
+from controller.analysis.explain.changes import SyncInputs
 from controller.api.observed import Observation
 from controller.api.spec import Autoscaler
 from controller.util.timestamps import Now
@@ -34,6 +35,18 @@ class LoggedSync(msgspec.Struct, frozen=True, array_like=True):
     write: Write | None
     blocked: BlockReason | None
     concluded: Now
+
+    @classmethod
+    def from_record(cls, sync: SyncRecord) -> "LoggedSync":
+        """Drop the results of a sync."""
+        hpa = sync.autoscaler
+        autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, sync.settings, hpa.generation)
+        return cls(autoscaler, sync.observation, sync.history, sync.now, sync.write, sync.blocked, sync.concluded)
+
+    @property
+    def inputs(self) -> SyncInputs:
+        """The arguments of `decide`."""
+        return SyncInputs(self.autoscaler, self.observation, self.history, self.now)
 
     def replay(self) -> tuple[Decision, SyncResult]:
         """Run the algorithm on the logged inputs."""
@@ -110,9 +123,7 @@ class SyncLog:
 
 
 def _encode(sync: SyncRecord) -> bytes:
-    hpa = sync.autoscaler
-    autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, sync.settings, hpa.generation)
-    entry = LoggedSync(autoscaler, sync.observation, sync.history, sync.now, sync.write, sync.blocked, sync.concluded)
+    entry = LoggedSync.from_record(sync)
     try:
         return msgspec.msgpack.encode(entry)
     except OverflowError:  # MessagePack integers have 64 bits, too few for 18 GiB in nano-units.

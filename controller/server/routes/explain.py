@@ -1,15 +1,19 @@
 """`/explain/{namespace}/{name}`: the recent syncs of an HPA with their inputs and reasons."""
 
 import asyncio
+from collections.abc import Sequence
 from typing import Final, cast
 
 import msgspec
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.diagnosis.sync_rules import DecidedSync
+from controller.analysis.diagnosis.workload import UNKNOWN_WORKLOAD, Workload
+from controller.analysis.explain.raw import to_json_value
 from controller.analysis.explain.report import explain_sync
 from controller.analysis.explain.response import (
+    DETAIL_CAUSES,
     DETAIL_SUMMARY,
     LAST_DEFAULT,
     LAST_MAX,
@@ -18,8 +22,10 @@ from controller.analysis.explain.response import (
     SyncReport,
 )
 from controller.analysis.recording.timeline import format_reasons
+from controller.kube.rest.client import RestClient
 from controller.server.observers.sync_log import CompressedSync, LoggedSync, SyncLog
 from controller.server.routes.common import Availability, error_response, json_response
+from controller.server.workloads import read_workload
 from controller.util.flags import parse_int_in_range
 from controller.util.timestamps import format_rfc3339_ms
 from controller.util.version import __version__
@@ -27,19 +33,34 @@ from controller.util.version import __version__
 __all__ = ["PATH", "build_report", "explain_route"]
 
 RESPONSE_BYTES_MAX: Final = 32 * 1024 * 1024
+_HISTORY_PODS_MAX: Final = 20_000
+"""Limits the earlier syncs that a diagnosis replays, by their total number of pods."""
 
 
-def explain_route(sync_log: SyncLog, availability: Availability, *, bytes_max: int = RESPONSE_BYTES_MAX) -> Handler:
+def explain_route(
+    sync_log: SyncLog,
+    availability: Availability,
+    client: RestClient | None = None,
+    *,
+    bytes_max: int = RESPONSE_BYTES_MAX,
+) -> Handler:
     """Build the handler. `?last=N` selects the latest N syncs; older ones are omitted once `bytes_max` is reached.
 
     Replaying an HPA with many pods can take seconds, so it runs in a thread, one request at a time.
+    `client` reads the pod template and pod owners for the diagnosis.
     """
     lock = asyncio.Lock()
 
-    def render(key: str, syncs: list[CompressedSync], problem: str, *, detailed: bool) -> bytes:
+    def render(
+        logged: list[CompressedSync], count: int, detail: str, workload: Workload, response: ExplainResponse
+    ) -> bytes:
+        syncs, problem, history = logged[-count:], response.partial, replay_history(logged)
         reports: list[msgspec.Raw] = []
-        for sync in reversed(syncs):
-            report = build_report(sync.decode(), detailed=detailed, search=not reports)
+        for age, sync in enumerate(reversed(syncs), 1):
+            search, detailed = not reports and detail != DETAIL_CAUSES, detail not in (DETAIL_CAUSES, DETAIL_SUMMARY)
+            report = build_report(
+                sync.decode(), detailed=detailed, search=search, workload=workload, earlier=history[:-age]
+            )
             reports.append(msgspec.Raw(msgspec.json.encode(report)))
             if sum(map(len, reports)) >= bytes_max:
                 break
@@ -47,7 +68,7 @@ def explain_route(sync_log: SyncLog, availability: Availability, *, bytes_max: i
         if omitted := len(syncs) - len(reports):
             warnings.append(f"omitted the oldest {omitted} of {len(syncs)} syncs to limit the response size")
         encoded = cast("tuple[SyncReport, ...]", tuple(reversed(reports)))
-        return msgspec.json.encode(ExplainResponse(key, encoded, __version__, "; ".join(warnings)))
+        return msgspec.json.encode(msgspec.structs.replace(response, syncs=encoded, partial="; ".join(warnings)))
 
     async def handle(request: web.Request) -> web.StreamResponse:
         last = request.query.get("last", str(LAST_DEFAULT))
@@ -55,24 +76,44 @@ def explain_route(sync_log: SyncLog, availability: Availability, *, bytes_max: i
         if count is None:
             return error_response(400, f"invalid last={last!r}: expected an integer from 1 to {LAST_MAX}")
         key = f"{request.match_info['namespace']}/{request.match_info['name']}"
-        detailed = request.query.get("detail") != DETAIL_SUMMARY
+        detail = request.query.get("detail", "")
         async with lock:
-            syncs, problem = sync_log.get_recent(key, count), availability.check_hpa(key)
+            syncs, problem = sync_log.get_recent(key, LAST_MAX), availability.check_hpa(key)
             if not syncs:
                 return error_response(404, problem or f"HPA {key} has no recent syncs; retry after one sync period")
-            return json_response(await asyncio.to_thread(render, key, syncs, problem, detailed=detailed))
+            workload, notes = await read_workload(client, syncs[-1].decode().inputs) if client else (Workload(), ())
+            response = ExplainResponse(key, (), __version__, problem, notes)
+            return json_response(await asyncio.to_thread(render, syncs, count, detail, workload, response))
 
     return handle
 
 
-def build_report(sync: LoggedSync, *, detailed: bool, search: bool) -> SyncReport:
+def replay_history(syncs: Sequence[CompressedSync]) -> list[DecidedSync]:
+    """Replay as many of the latest syncs as the cost limit allows, and return them oldest first."""
+    history, pods = [], 0
+    for sync in reversed(syncs):
+        history.append(DecidedSync(sync.decode().inputs))
+        if (pods := pods + len(history[-1].pods)) > _HISTORY_PODS_MAX:
+            break
+    return history[::-1]
+
+
+def build_report(
+    sync: LoggedSync,
+    *,
+    detailed: bool,
+    search: bool,
+    workload: Workload = UNKNOWN_WORKLOAD,
+    earlier: Sequence[DecidedSync] = (),
+    not_written: str = "",
+) -> SyncReport:
     """Replay a sync and explain it.
 
     `detailed` includes the raw inputs and results. `search` also finds the changes that would alter the decision,
-    which is slow for many pods.
+    which is slow for many pods. See `explain_sync` for the other arguments.
     """
     decision, result = sync.replay()
-    inputs = SyncInputs(sync.autoscaler, sync.observation, sync.history, sync.now)
+    not_written = sync.blocked.message if sync.blocked else not_written
     report = SyncReport(
         time=format_rfc3339_ms(sync.now.wall_ns),
         replicas=decision.replicas,
@@ -80,15 +121,15 @@ def build_report(sync: LoggedSync, *, detailed: bool, search: bool) -> SyncRepor
         scaled_to=result.scaled_to,
         why=format_reasons(decision),
         withheld=sync.blocked,
-        explained=explain_sync(inputs, sync.write, sync.blocked.message if sync.blocked else "", search=search),
+        explained=explain_sync(sync.inputs, sync.write, not_written, search=search, workload=workload, earlier=earlier),
     )
     if not detailed:
         return report
     return msgspec.structs.replace(
         report,
-        spec=sync.autoscaler.spec,
-        observation=sync.observation,
-        history=sync.history,
-        decision=decision,
-        conclusion=result,
+        spec=to_json_value(sync.autoscaler.spec, sync.now),
+        observation=to_json_value(sync.observation, sync.now),
+        history=to_json_value(sync.history, sync.now),
+        decision=to_json_value(decision, sync.now),
+        conclusion=to_json_value(result, sync.now),
     )

@@ -9,7 +9,7 @@ from aiohttp.typedefs import Handler
 from msgspec.structs import replace
 
 from controller.algorithm.record import SyncRecord
-from controller.analysis.explain.top import PATH, Summary, TopResponse, build_row, summarize
+from controller.analysis.explain.top import PATH, Row, Summary, TopResponse, build_row, summarize
 from controller.api import selectors
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import DEFAULT_METRICS, Settings
@@ -84,20 +84,30 @@ def top_route(
         now_ns, duplicates, problem = clock.now().wall_ns, frozenset(get_duplicates()), availability.check_leader()
 
         def render() -> bytes:
-            rows = []
-            for hpa, summary in snapshot:
-                if selector is None or selector.matches(_decode_labels(hpa)):
-                    row = replace(
-                        build_row(hpa.namespace, hpa.name, summary, now_ns, period_s), twin=hpa.key in duplicates
-                    )
-                    rows.append(row if hpa.problem is None else replace(row, limited_by="error", error=hpa.problem))
-            rows.sort(key=lambda row: (row.namespace, row.name))
+            rows = build_rows(snapshot, selector, now_ns, period_s, duplicates)
             return msgspec.json.encode(TopResponse(tuple(rows), __version__, problem, get_settings().gates, from_apis))
 
         async with lock:
             return json_response(await asyncio.to_thread(render))
 
     return handle
+
+
+def build_rows(
+    snapshot: Iterable[tuple[HorizontalPodAutoscaler, Summary | None]],
+    selector: selectors.Selector | None,
+    now_ns: int,
+    period_s: float,
+    duplicates: Collection[str],
+) -> list[Row]:
+    """Build the sorted rows of the HPAs that match `selector`."""
+    rows = []
+    for hpa, summary in snapshot:
+        if selector is None or selector.matches(_decode_labels(hpa)):
+            row = replace(build_row(hpa.namespace, hpa.name, summary, now_ns, period_s), twin=hpa.key in duplicates)
+            rows.append(row if hpa.problem is None else replace(row, limited_by="error", error=hpa.problem))
+    rows.sort(key=lambda row: (row.namespace, row.name))
+    return rows
 
 
 def _decode_labels(hpa: HorizontalPodAutoscaler) -> Mapping[str, str]:

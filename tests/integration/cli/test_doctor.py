@@ -45,8 +45,15 @@ def diagnose(cluster: FakeCluster, responses: dict[str, Any]) -> tuple[list[str]
         {"name": version.partition("/")[0], "versions": [{"groupVersion": version}]}
         for version in ("metrics.k8s.io/v1beta1", "argoproj.io/v1alpha1")
     ]
-    cluster.responses = {"/apis": {"groups": groups}, HPAS: hpas(), "/deployments": deployments(), **responses}
-    report = json.loads(run_cli("doctor", "-o=json", cluster.flag()).output)
+    cluster.responses = {
+        "/apis": {"groups": groups},
+        HPAS: hpas(),
+        "/deployments": deployments(),
+        "/shop/pods": {"metadata": {}},
+        "/version": {},
+        **responses,
+    }
+    report = json.loads(run_cli("doctor", "-o=json", cluster.flag("shop")).output)
     return [finding["code"] for finding in report["findings"]], report["missing"]
 
 
@@ -55,7 +62,7 @@ PODS = {"/shop/pods": make_list({"containers": [APP]})}
 STARTING = {"status": {"conditions": [{"type": "Available", "status": "Unknown", "reason": "Starting"}]}}
 CASES: dict[str, tuple[dict[str, Any], list[str]]] = {
     "lowercase kind": ({HPAS: hpas("deployment")}, []),
-    "custom target in another version": (ROLLOUT | {"/rollouts/web": {}}, []),
+    "custom target in another version": (ROLLOUT | {"/rollouts/web/scale": {}}, []),
     "missing custom target": (ROLLOUT, ["target-missing"]),
     "no scale subresource": (ROLLOUT | {ARGO: {"resources": None}}, ["target-not-scalable"]),
     "metrics API fails": ({METRICS_API: 503}, ["api-unavailable"]),
@@ -87,26 +94,26 @@ def test_applied_replicas_field(cluster: FakeCluster, metadata: dict[str, Any], 
 @pytest.mark.parametrize(
     ("responses", "fragment"),
     [
-        (ROLLOUT | {"/rollouts/web": 403}, "cannot get rollouts"),
+        (ROLLOUT | {"/rollouts/web/scale": 403}, "cannot get rollouts"),
         (ROLLOUT | {ARGO: b"<html>"}, "discovery failed"),
-        ({API_SERVICE: 403}, "APIServices"),
+        ({API_SERVICE: b"<html>"}, "APIServices"),
         ({"/deployments": b"<html>"}, "cannot list deployments"),
         ({"/deployments": deployments({"name": "app"}), "/shop/pods": 403}, "cannot list pods"),
         ({"/portforward": 403}, "pods/portforward"),
     ],
 )
 def test_failed_read_is_reported(cluster: FakeCluster, responses: dict[str, Any], fragment: str) -> None:
-    _, [skipped] = diagnose(cluster, responses)
-    assert fragment in skipped
+    _, skipped = diagnose(cluster, responses)
+    assert fragment in skipped[-1]
 
 
 def test_only_leader_state_is_checked(cluster: FakeCluster, controller: FakeController) -> None:
     controller.duplicates.add("shop/web")
     assert diagnose(cluster, {}) == (["twin-writer"], [])
-    result = run_cli("doctor", cluster.flag())
+    result = run_cli("doctor", cluster.flag("shop"))
     assert (result.code, result.lines[-1]) == (1, "1 HPA checked: 1 problem, 0 warnings")
     controller.leading = False
-    result = run_cli("doctor", cluster.flag())
+    result = run_cli("doctor", cluster.flag("shop"))
     assert result.code == 0
     assert result.lines[0].startswith("partial: ")
 
@@ -122,4 +129,4 @@ def test_hpa_list_is_paginated(cluster: FakeCluster, servers: Servers) -> None:
             writer.write(http_response(b"{}", status="404 Not Found"))
 
     cluster.url = servers.start(serving(handle)).url
-    assert run_cli("doctor", cluster.flag()).lines[-1].startswith("3 HPAs checked")
+    assert run_cli("doctor", cluster.flag("shop")).lines[-1].startswith("3 HPAs checked")

@@ -42,15 +42,21 @@ def test_leader_pod_is_found(cluster: FakeCluster, leases: list[Any], pods: list
         ([lease()], [pod(phase="Failed")], "is Failed"),
     ],
 )
-def test_unreachable_leader(cluster: FakeCluster, leases: list[Any], pods: list[Any], error: str) -> None:
+def test_unreachable_leader_falls_back_with_reason(
+    cluster: FakeCluster, leases: list[Any], pods: list[Any], error: str
+) -> None:
     cluster.leases, cluster.pods = leases, pods
-    run_cli("top", cluster.flag()).assert_error(3, error)
+    cluster.responses["/horizontalpodautoscalers"] = {"metadata": {}}
+    result = run_cli("top", cluster.flag())
+    assert result.code == 0
+    assert error in result.errors
+    run_cli("shadow", cluster.flag()).assert_error(3, error)
 
 
 @pytest.mark.parametrize("command", ["explain", "record"])
 def test_forbidden_port_forward_names_permission(cluster: FakeCluster, command: str) -> None:
     cluster.responses["/portforward"] = 403
-    run_cli(command, "shop/web", cluster.flag()).assert_error(3, "pods/portforward")
+    run_cli(command, "shop/web", cluster.flag(), "--lease-namespace=kube-system").assert_error(3, "pods/portforward")
 
 
 def test_port_forward_sends_impersonation_groups(cluster: FakeCluster) -> None:

@@ -32,8 +32,8 @@ def test_doctor_and_explain_find_missing_request(capsys: pytest.CaptureFixture[s
             problems = [(item["about"], item["code"]) for item in findings if item["severity"] == "problem"]
             assert problems == [("shop/legacy", "request-missing")]
 
-            assert await asyncio.to_thread(run_cli, [*doctor, "--namespace=empty"]) == 0
-            assert json.loads(capsys.readouterr().out)["findings"] == []
+            assert await asyncio.to_thread(run_cli, [*doctor, "--namespace=nope"]) == 2
+            assert 'namespace "nope" not found' in capsys.readouterr().err
 
             hint = explain_command(harness.lab.snapshot(), harness.activity)
             await asyncio.to_thread(run_cli, hint.split()[1:])
@@ -50,7 +50,7 @@ def test_explain_endpoint_returns_recent_syncs() -> None:
                 async with session.get("/explain/shop/web?last=3") as response:
                     first, second, third = (await response.json())["syncs"]
                 assert first["time"] < second["time"] < third["time"]
-                assert third["spec"]["replicas_max"] == 12
+                assert third["spec"]["maxReplicas"] == 12
                 assert third["observation"]["pods"]
                 for path, status in (("gone", 404), ("web?last=0", 400), ("web?last=x", 400), ("web?last=101", 400)):
                     async with session.get(f"/explain/shop/{path}") as response:

@@ -5,13 +5,12 @@ from typing import Final
 
 import msgspec
 
+from controller.analysis.diagnosis.workload import Workload
 from controller.analysis.lint.load import Document
 from controller.analysis.lint.tree import Node, Number, Path, find, get_string
-from controller.api import quantity
+from controller.api import observed, quantity
 
 TEMPLATE: Final[Path] = ("spec", "template", "spec")
-_POD_LEVEL: Final = ("cpu", "memory")
-_POD_LEVEL_PREFIX: Final = "hugepages-"
 
 
 class Container(msgspec.Struct, frozen=True):
@@ -35,19 +34,15 @@ class PodTemplate(msgspec.Struct, frozen=True):
     pod_requests_nano: Mapping[str, int]
     overhead_nano: Mapping[str, int]
 
-    def has_pod_level_requests(self) -> bool:
-        """Return whether the template sets pod-level requests, like `IsPodLevelRequestsSet`."""
-        return any(
-            resource in _POD_LEVEL or resource.startswith(_POD_LEVEL_PREFIX) for resource in self.pod_requests_nano
+    def to_workload(self) -> Workload:
+        """Convert the template for the diagnosis rules."""
+        init_containers = [item for item in self.all_containers if item not in self.running]
+        running, init = (
+            tuple(observed.Container(item.name, item.requests_nano) for item in items)
+            for items in (self.running, init_containers)
         )
-
-    def has_request(self, resource: str) -> bool:
-        """Return whether the pod, its overhead or any container requests the resource."""
-        return (
-            resource in self.pod_requests_nano
-            or resource in self.overhead_nano
-            or any(resource in container.requests_nano for container in self.all_containers)
-        )
+        requests = observed.PodRequests(running, init, self.pod_requests_nano, self.overhead_nano)
+        return Workload(requests=requests, limits_nano={item.name: item.limits_nano for item in self.running})
 
 
 def parse_pod_template(document: Document) -> PodTemplate | None:

@@ -1,20 +1,19 @@
 """Warnings that involve several manifests: conflicting HPAs, and workloads that do not match their HPA."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
-import msgspec
-
+from controller.analysis.diagnosis.workload_rules import diagnose_workload
 from controller.analysis.lint import names
 from controller.analysis.lint.admission import Admission, is_autoscaler
 from controller.analysis.lint.findings import LintWarning
 from controller.analysis.lint.load import Document
 from controller.analysis.lint.rules.metrics import effective_field
-from controller.analysis.lint.rules.pod_template import Container, PodTemplate, parse_pod_template
+from controller.analysis.lint.rules.pod_template import PodTemplate, parse_pod_template
 from controller.analysis.lint.tree import Number, Path, find, get_string
 from controller.analysis.lint.validate import SOURCES
 from controller.api import quantity
-from controller.api.spec import Gates
+from controller.api.spec import Autoscaler, ContainerResourceMetric, Gates, Reference, Settings, Spec, Target
 
 _REPLICAS: Final[Path] = ("spec", "replicas")
 _DEFAULT_TOLERANCE: Final = 0.1
@@ -98,103 +97,33 @@ def check_workload(admission: Admission, available: Workloads, gates: Gates) -> 
         return
     for index, metric in enumerate(admission.stored["spec"]["metrics"]):
         if metric["type"] in ("Resource", "ContainerResource"):
-            yield from _check_metric(_MetricContext(admission, workload, pods, gates, metric, index))
+            yield from _check_metric(admission, workload, pods, gates, index)
 
 
-class _MetricContext(msgspec.Struct, frozen=True):
-    """A resource metric with the pod template it applies to."""
-
-    admission: Admission
-    workload: Document
-    pods: PodTemplate
-    gates: Gates
-    metric: dict[str, Any]
-    index: int
-
-    @property
-    def path(self) -> Path:
-        return ("spec", "metrics", self.index, SOURCES[self.metric["type"]])
-
-    @property
-    def source(self) -> dict[str, Any]:
-        found: dict[str, Any] = self.metric[SOURCES[self.metric["type"]]]
-        return found
-
-    @property
-    def resource(self) -> str:
-        return str(self.source["name"])
-
-    @property
-    def container(self) -> str:
-        """The container name, or "" if the metric covers the whole pod."""
-        return str(self.source.get("container", ""))
-
-
-def _check_metric(context: _MetricContext) -> Iterator[LintWarning]:
-    pods = context.pods
-    containers = [container for container in pods.running if context.container in ("", container.name)]
-    if not containers:
-        available = ", ".join(container.name for container in pods.running)
-        yield LintWarning(
-            "container-missing",
-            (*context.path, "container"),
-            f"{_format_workload(context.workload)} has no container {context.container} (found: {available}), so "
-            "this metric will fail unless the container is injected; correct the name",
-        )
-        return
-    if effective_field(context.metric) != "averageUtilization":
-        return
-    if not context.container and context.gates.pod_level_resources and pods.has_pod_level_requests():
-        if not pods.has_request(context.resource):
-            yield _warn_missing_request(
-                context, containers[0], f"the pod template of {_format_workload(context.workload)}"
-            )
-        return
-    missing = [container for container in containers if context.resource not in container.requests_nano]
-    for container in missing:
-        yield _warn_missing_request(
-            context, container, f"container {container.name} of {_format_workload(context.workload)}"
-        )
-    if not missing:
-        yield from _check_reachable(context, containers)
-
-
-def _warn_missing_request(context: _MetricContext, container: Container, subject: str) -> LintWarning:
-    return LintWarning(
-        "request-missing",
-        (*container.path, "resources", "requests"),
-        f"{subject} has no {context.resource} request, so HPA {_get_name(context.admission)} "
-        "cannot compute utilization; add a request unless a LimitRange sets a default",
-        context.workload.file,
-        container.line,
+def _check_metric(
+    admission: Admission, workload: Document, pods: PodTemplate, gates: Gates, index: int
+) -> Iterator[LintWarning]:
+    """Apply the diagnosis rules to one resource metric, and locate each cause in the manifests."""
+    stored = admission.stored["spec"]["metrics"][index]
+    key, field = SOURCES[stored["type"]], effective_field(stored)
+    source, path = stored[key], ("spec", "metrics", index, key)
+    average = source["target"].get("averageValue")
+    target = Target(
+        average_value_milli=None if average is None else quantity.milli(average),
+        average_utilization=source["target"].get("averageUtilization"),
     )
-
-
-def _check_reachable(context: _MetricContext, containers: list[Container]) -> Iterator[LintWarning]:
-    """Warn if requests are zero, or if limits keep utilization below the scale-up threshold."""
-    requested = sum(container.requests_nano[context.resource] for container in containers)
-    target: Path = (*context.path, "target", "averageUtilization")
-    if requested <= 0:
-        yield LintWarning(
-            "requests-zero",
-            target,
-            f"the pods of {_format_workload(context.workload)} request 0 {context.resource}, "
-            "so utilization is undefined; raise the request or use an averageValue target",
-        )
-        return
-    if not all(context.resource in container.limits_nano for container in containers):
-        return
-    limit = sum(container.limits_nano[context.resource] for container in containers)
-    highest_percent = limit * 100 // requested
-    percent: int = context.source["target"]["averageUtilization"]
-    if highest_percent / percent <= 1 + _tolerance_up(context.admission, context.gates):
-        yield LintWarning(
-            "utilization-unreachable",
-            target,
-            f"the limits of {_format_workload(context.workload)} cap {context.resource} utilization at "
-            f"{highest_percent}%, so a target of {percent}% plus tolerance never triggers a scale-up; "
-            "lower the target or raise the limits",
-        )
+    metric = ContainerResourceMetric(source["name"], source.get("container", ""), target)
+    spec = Spec(Reference(workload.kind, get_string(workload.root, "metadata", "name")), 1, metrics=(metric,))
+    hpa = Autoscaler("", _get_name(admission), spec, Settings(_tolerance_up(admission, gates), gates=gates))
+    for cause in diagnose_workload(hpa, pods.to_workload()):
+        message = f"{cause.text}; {cause.remedy}"
+        if cause.code == "request-missing":
+            container = next(item for item in pods.running if item.name == cause.container)
+            at: Path = (*container.path, "resources", "requests")
+            yield LintWarning(cause.code, at, f"HPA {hpa.name}: {message}", workload.file, container.line)
+        else:
+            at = (*path, "container") if cause.code == "container-missing" else (*path, "target", field or "type")
+            yield LintWarning(cause.code, at, message)
 
 
 def _tolerance_up(admission: Admission, gates: Gates) -> float:

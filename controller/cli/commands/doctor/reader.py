@@ -1,11 +1,13 @@
 """Read the cluster snapshot for `doctor`, continuing past resources that cannot be read."""
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
 import msgspec
 
+from controller.analysis.diagnosis.workload import decode_selected_pod, decode_template
 from controller.analysis.doctor.checks import required_api_versions
 from controller.analysis.doctor.snapshot import (
     CORE_SCALABLE,
@@ -13,26 +15,22 @@ from controller.analysis.doctor.snapshot import (
     ClusterSnapshot,
     Target,
     TargetKey,
-    find_missing_requests,
 )
-from controller.analysis.explain.top import TopResponse
 from controller.analysis.lint import names
 from controller.api import selectors
 from controller.api.codec.errors import UNDECODABLE, DecodeError
-from controller.api.codec.objects import decode_list
-from controller.api.codec.pods import decode_pod
-from controller.api.codec.scales import decode_workload
+from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.codec.watched import decode_watched_autoscaler
-from controller.api.observed import PodRequests
-from controller.api.spec import ContainerResourceMetric, ResourceMetric
+from controller.api.objects import WatchedPod
+from controller.informer.pods import PodStore
 from controller.kube.discovery import ResourceEntry, get_group_versions, get_resources
-from controller.kube.errors import ApiError, NotFound, ServerFailure, TransportError
+from controller.kube.errors import ApiError, AuthError, NotFound, ServerFailure, TransportError
 from controller.kube.flowcontrol import RequestClass
+from controller.kube.list_watch import Collection, list_objects
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.error_mapping import decode_response
 from controller.kube.rest.urls import path_of
 
-PAGE_SIZE: Final = 500
 _APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _PROBE_TIMEOUT_S: Final = 10.0
 
@@ -62,13 +60,12 @@ class SnapshotReader:
         self._namespace = namespace
         self.missing: list[str] = []
 
-    async def read(self, rows: TopResponse | None, missing: Iterable[str] = ()) -> ClusterSnapshot:
-        """Build the snapshot, including the controller's `/top` response if there is one.
+    async def read(self) -> ClusterSnapshot:
+        """Build the snapshot of the cluster's objects.
 
         Raises:
             ApiError: The HPAs cannot be listed.
         """
-        self.missing = list(missing)
         try:
             hpas = [hpa async for hpa in self._list_hpas()]
         except DecodeError as error:
@@ -85,21 +82,12 @@ class SnapshotReader:
         for hpa in valid:
             if hpa.target not in targets:
                 targets[hpa.target] = await self._get_custom_target(hpa, served or frozenset())
-        for hpa in valid:
-            targets[hpa.target] = await self._apply_pod_requests(hpa, targets[hpa.target])
-        return ClusterSnapshot(
-            tuple(hpas),
-            targets,
-            served,
-            unavailable,
-            None if rows is None else {f"{row.namespace}/{row.name}": row for row in rows.rows},
-            None if rows is None else rows.gates,
-            None if rows is None else rows.from_apis,
-            tuple(self.missing),
-        )
+        if targets:
+            await self._add_pods(targets)
+        return ClusterSnapshot(tuple(hpas), targets, served, unavailable, missing=tuple(self.missing))
 
     async def _list_hpas(self) -> AsyncIterator[CheckedHPA]:
-        async for body in self._list("/apis/autoscaling/v2", "horizontalpodautoscalers"):
+        async for body in self._list("horizontalpodautoscalers"):
             watched, _ = decode_watched_autoscaler(body)
             yield CheckedHPA(watched.namespace, watched.name, watched.spec, watched.status, watched.problem)
 
@@ -111,7 +99,7 @@ class SnapshotReader:
             if not keys:
                 continue
             try:
-                async for body in self._list(f"/apis/{group}/v1" if group else "/api/v1", resource):
+                async for body in self._list(resource):
                     raw = msgspec.json.decode(body)
                     metadata = raw.get("metadata", {})
                     key = (group, kind, metadata.get("namespace", ""), metadata.get("name", ""))
@@ -142,13 +130,16 @@ class SnapshotReader:
             if plural is None or not any(item.name == f"{plural}/scale" for item in entries):
                 continue
             try:
-                path = prefix + path_of("namespaces", hpa.namespace, plural, reference.name)
-                await self._client.get(path, RequestClass.DISCOVERY)
+                path = prefix + path_of("namespaces", hpa.namespace, plural, reference.name, "scale")
+                body = await self._client.get(path, RequestClass.DISCOVERY)
             except NotFound:
                 return Target(exists=False, scalable=True)
             except ApiError as error:
                 self._record_failure(f"cannot get {plural} in {candidate}: {error}")
                 return Target(scalable=True)
+            with suppress(DecodeError, selectors.SelectorError):
+                if selector := decode_scale(body).selector:
+                    return Target(exists=True, scalable=True, selector=selectors.parse(selector))
             return Target(exists=True, scalable=True)
         return Target(scalable=False)
 
@@ -162,32 +153,22 @@ class SnapshotReader:
             self._record_failure(f"API discovery failed for {version}: {error}")
             return None
 
-    async def _apply_pod_requests(self, hpa: CheckedHPA, target: Target) -> Target:
-        """Use a real pod's requests if the template lacks a request or container, which admission may have added."""
-        if target.requests is None or target.selector is None:
-            return target
-        requests = target.requests
-        known = {item.name for item in (*requests.containers, *requests.init_containers)}
-        measured = [
-            metric for metric in hpa.spec.metrics if isinstance(metric, ResourceMetric | ContainerResourceMetric)
-        ]
-        if not any(
-            find_missing_requests(requests, metric.name, "")
-            or (isinstance(metric, ContainerResourceMetric) and metric.container not in known)
-            for metric in measured
-        ):
-            return target
-        query = {"labelSelector": target.selector.text, "limit": "1"}
+    async def _add_pods(self, targets: dict[TargetKey, Target]) -> None:
+        """Add the pods that each target selects."""
+        store, selected = PodStore(), {}
         try:
-            body = await self._client.get(
-                path_of("api", "v1", "namespaces", hpa.namespace, "pods"), RequestClass.DISCOVERY, query=query
-            )
-            for item in decode_list(body).items or ():
-                _, pod, _ = decode_pod(bytes(item))
-                return msgspec.structs.replace(target, requests=pod.requests)
+            async for body in self._list("pods"):
+                namespace, item = decode_selected_pod(body)
+                store.put(WatchedPod(namespace, item.pod))
+                selected[namespace, item.pod.name] = item
         except (ApiError, DecodeError) as error:
-            self._record_failure(f"cannot list pods, so requests were checked only in pod templates: {error}")
-        return target
+            self._record_failure(f"cannot list pods, so only pod templates were checked: {error}")
+            return
+        for key, target in targets.items():
+            _, _, namespace, _ = key
+            if target.selector is not None:
+                pods = tuple(selected[namespace, pod.name] for pod in store.matching(namespace, target.selector))
+                targets[key] = msgspec.structs.replace(target, pods=pods)
 
     async def _get_served_versions(self) -> frozenset[str] | None:
         try:
@@ -202,7 +183,7 @@ class SnapshotReader:
         path = path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}")
         try:
             service = decode_response(await self._client.get(path, RequestClass.DISCOVERY), _Service, "an APIService")
-        except NotFound:
+        except (NotFound, AuthError):  # Users of one namespace cannot read APIServices, but `_probe_api` still works.
             return ""
         except ApiError as error:
             self._record_failure(f"cannot get the APIServices of the metrics APIs: {error}")
@@ -226,18 +207,8 @@ class SnapshotReader:
         if text not in self.missing:
             self.missing.append(text)
 
-    async def _list(self, prefix: str, resource: str) -> AsyncIterator[bytes]:
-        """Yield the JSON of each object in a paginated list."""
-        path = prefix + (path_of("namespaces", self._namespace, resource) if self._namespace else f"/{resource}")
-        query = {"limit": str(PAGE_SIZE)}
-        while True:
-            found = decode_list(await self._client.get(path, RequestClass.LIST, query=query))
-            for item in found.items or ():
-                yield bytes(item)
-            token = found.metadata.continue_
-            if not token:
-                return
-            query = {"limit": str(PAGE_SIZE), "continue": token}
+    def _list(self, resource: str) -> AsyncIterator[bytes]:
+        return list_objects(self._client, Collection(resource, self._namespace))
 
 
 def _decode_target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
@@ -252,23 +223,16 @@ def _decode_target(body: bytes, raw: dict[str, Any], kind: str) -> Target:
         )
     except (DecodeError, selectors.SelectorError):
         selector = None
+    workload = decode_template(body)
     return Target(
         exists=True,
         scalable=True,
         selector=selector,
         labels=labels,
-        requests=_decode_requests(template),
+        requests=workload.requests,
+        limits_nano=workload.limits_nano,
         replicas_from=_find_replicas_owner(raw),
     )
-
-
-def _decode_requests(template: dict[str, Any]) -> PodRequests | None:
-    """Decode the resource requests of a pod template, or return None if it is malformed."""
-    pod = {"metadata": {"name": "template", "namespace": "template"}, "spec": template.get("spec") or {}, "status": {}}
-    try:
-        return decode_pod(msgspec.json.encode(pod))[1].requests
-    except DecodeError:
-        return None
 
 
 def _find_replicas_owner(raw: dict[str, Any]) -> str:

@@ -43,6 +43,10 @@ def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Ite
         return
     if explained.not_written:
         yield from _wrap(f"not applied: {explained.not_written}", width, style="yellow")
+    diagnosis = (
+        line for cause in explained.causes for line in (f"{cause.code}: {cause.text}", f"  fix: {cause.remedy}")
+    )
+    yield from _render_section("Diagnosis", diagnosis, width)
     yield from _render_section("What would change the result", _format_alternatives(explained), width)
     for number, metric in enumerate(explained.metrics, 1):
         mark = ", highest recommendation" if metric.binds and len(explained.metrics) > 1 else ""
@@ -53,13 +57,17 @@ def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Ite
     yield from _render_section(
         "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics)), width
     )
-    for note in explained.notes:
+    if notes := (*explained.notes, *response.notes):
+        yield Text("")
+    for note in notes:
         yield from _wrap(f"note: {note}", width, style="yellow")
 
 
 def _format_alternatives(explained: Explanation) -> tuple[str, ...]:
     if explained.alternatives:
         return tuple(alternative.description for alternative in explained.alternatives)
+    if explained.causes:
+        return ()
     if not explained.alternatives_complete:
         return ("nothing found (the search was incomplete)",)
     if any(metric.error for metric in explained.metrics):

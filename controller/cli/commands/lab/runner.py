@@ -4,6 +4,7 @@ import asyncio
 import sys
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import Final, TextIO
 
@@ -15,6 +16,7 @@ from controller.cli.commands.lab.options import build_options, describe_sources,
 from controller.cli.commands.lab.views import JsonView, LineView, LiveView, View
 from controller.cli.output import SafeWriter
 from controller.kube.config import load
+from controller.lab.apiserver.kubeconfig import set_introspection_address
 from controller.lab.lab import BUILT_IN, Lab
 from controller.lab.scenario.loader import load_scenario
 from controller.manager import options as settings
@@ -122,7 +124,14 @@ def build_manager(lab: Lab, run_options: settings.Options, activity: Activity) -
     config = load(str(lab.kubeconfig), environment={})
     run_options = with_prometheus_url(run_options, lab.prometheus.url)
     activity.sources = describe_sources(run_options)
-    manager = Manager(Components(run_options, config, clock=LabClockAdapter(lab), observers=(activity.on_sync,)))
+
+    @cache
+    def publish_address() -> None:
+        """Run once, at the first sync, when the listener has its port."""
+        set_introspection_address(lab.kubeconfig, activity.introspection_address())
+
+    observers = (lambda _: publish_address(), activity.on_sync)
+    manager = Manager(Components(run_options, config, clock=LabClockAdapter(lab), observers=observers))
     activity.introspection_address = manager.components.server.get_introspection_address
     return manager
 

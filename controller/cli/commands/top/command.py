@@ -12,7 +12,7 @@ from controller.analysis.explain.top import PATH, TopResponse
 from controller.api import selectors
 from controller.cli.commands.top.table import SORTS, render_table, sort_rows
 from controller.cli.flags import add_output_flag
-from controller.cli.output import Console
+from controller.cli.output import EXIT_OK, Console, print_error
 from controller.cli.remote.client import ControllerClient
 from controller.cli.remote.flags import add_connection_flags, build_location
 from controller.cli.remote.request import WatchErrorReporter, get_json, poll, run_request
@@ -30,7 +30,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         "--namespace",
         default="",
         metavar="NAME",
-        help="namespace to list (default: from the kubeconfig, or all with --introspection-address)",
+        help="namespace to list (default: from the kubeconfig)",
     )
     scope.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
     parser.add_argument(
@@ -79,6 +79,9 @@ async def _top(args: argparse.Namespace) -> None:
             errors(reason)
 
     async for body, response in poll(build_location(args), fetch, watch=args.watch, on_error=on_error):
+        if response.notes != latest.notes:
+            for note in response.notes:
+                print_error(f"note: {note}", EXIT_OK)
         latest = response
         errors.reset()
         if args.output == "json":
@@ -94,7 +97,7 @@ def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, wa
     warnings = [warning] * bool(warning) + [f"partial: {response.partial}"] * bool(response.partial)
     rows, hidden = sort_rows(response.rows, args.sort), 0
     if is_full_screen:
-        warnings = [_truncate(text, size.columns) for text in warnings]
+        warnings = [_truncate(text, size.columns) for text in (*warnings, *response.notes[:1])]
         room = max(1, size.lines - 3 - len(warnings))
         rows, hidden = rows[:room], max(0, len(rows) - room)
     # Like kubectl, do not truncate piped output.

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from controller.analysis.diagnosis.workload_rules import find_missing_requests
 from controller.analysis.doctor.checks import run_checks
 from controller.analysis.doctor.findings import Finding, format_hpas
 from controller.analysis.doctor.snapshot import (
@@ -10,7 +11,6 @@ from controller.analysis.doctor.snapshot import (
     ClusterSnapshot,
     Target,
     TargetKey,
-    find_missing_requests,
     target_key,
 )
 from controller.analysis.explain.top import Row

@@ -1,0 +1,108 @@
+"""Combine the cluster's objects with recent syncs, which come from the controller or are computed locally."""
+
+from contextlib import suppress
+from typing import Final
+from urllib.parse import urlencode
+
+from msgspec.structs import replace
+
+from controller.analysis.diagnosis.sync_rules import DecidedSync, diagnose_sync
+from controller.analysis.doctor.snapshot import ClusterSnapshot
+from controller.analysis.explain.response import DETAIL_CAUSES, ExplainResponse
+from controller.analysis.explain.top import PATH, Row, TopResponse
+from controller.cli.commands.doctor.reader import SnapshotReader
+from controller.cli.remote.client import ControllerClient, connect_cluster, connect_controller, describe_fallback
+from controller.cli.remote.local import LocalClient
+from controller.cli.remote.local_sync import is_permission_error
+from controller.cli.remote.location import ControllerLocation, UnreachableError
+from controller.cli.remote.request import ResponseError, get_json
+from controller.kube.errors import ApiError, AuthError, NotFound
+from controller.kube.flowcontrol import RequestClass
+from controller.kube.rest.client import RestClient
+from controller.server.observers.sync_log import LoggedSync
+
+_EXPLAINED_MAX: Final = 100
+"""Limits the load on the controller, which replays recent syncs for each of these HPAs."""
+
+
+class NamespaceNotFoundError(Exception):
+    """The namespace to check does not exist."""
+
+
+async def collect_snapshot(location: ControllerLocation, namespace: str, *, all_namespaces: bool) -> ClusterSnapshot:
+    """Read everything that `doctor` checks. An empty `namespace` selects the kubeconfig's namespace.
+
+    Raises:
+        ConfigurationError, UnreachableError, NamespaceNotFoundError: The HPAs cannot be listed.
+    """
+    async with connect_cluster(location) as (connection, client):
+        namespace = "" if all_namespaces else namespace or connection.config.namespace
+        snapshot = await SnapshotReader(client, namespace).read()
+        if not snapshot.hpas:
+            if namespace:
+                await _check_namespace(client, namespace)
+            return snapshot
+        try:
+            try:
+                async with connect_controller(location, (connection, client)) as controller:
+                    return await _add_controller_syncs(snapshot, controller, namespace)
+            except UnreachableError as error:
+                local = LocalClient(connection, client, describe_fallback(error, location))
+                return await _add_local_syncs(snapshot, local, namespace)
+        except (UnreachableError, ResponseError, ApiError) as error:
+            return replace(snapshot, missing=(*snapshot.missing, f"skipped the checks of recent syncs: {error}"))
+
+
+async def _check_namespace(client: RestClient, namespace: str) -> None:
+    try:
+        with suppress(AuthError):
+            await client.call(lambda api: api.core_v1.read_namespace(namespace), RequestClass.DISCOVERY)
+    except NotFound as error:
+        raise NamespaceNotFoundError(f'namespace "{namespace}" not found; see `kubectl get namespaces`') from error
+
+
+async def _add_controller_syncs(
+    snapshot: ClusterSnapshot, controller: ControllerClient, namespace: str
+) -> ClusterSnapshot:
+    _, top = await get_json(controller, f"{PATH}?{urlencode({'namespace': namespace})}", TopResponse)
+    if top.partial:  # A standby replica may have outdated state.
+        raise ResponseError(top.partial)
+    rows = {_get_key(row): row for row in sorted(top.rows, key=_rank)}
+    causes, missing = {}, list(snapshot.missing)
+    for key in list(rows)[:_EXPLAINED_MAX]:
+        with suppress(ResponseError):  # Counted below.
+            _, response = await get_json(controller, f"/explain/{key}?detail={DETAIL_CAUSES}", ExplainResponse)
+            causes[key] = [cause for sync in response.syncs if sync.explained for cause in sync.explained.causes]
+            missing += response.notes
+    if skipped := sum(hpa.problem is None and hpa.key not in causes for hpa in snapshot.hpas):
+        hint = f"the limit is {_EXPLAINED_MAX} per run" if len(rows) > _EXPLAINED_MAX else "the controller has none"
+        missing.append(f"skipped the recent syncs of {skipped} of {len(snapshot.hpas)} HPAs: {hint}")
+    return replace(
+        snapshot,
+        rows=rows,
+        gates=top.gates,
+        from_apis=top.from_apis,
+        causes=causes,
+        missing=tuple(dict.fromkeys(missing)),
+    )
+
+
+async def _add_local_syncs(snapshot: ClusterSnapshot, local: LocalClient, namespace: str) -> ClusterSnapshot:
+    syncs = await local.sync(namespace)
+    top = local.build_top(syncs)
+    rows = {_get_key(row): row for row in top.rows if not is_permission_error(row.error)}
+    causes = {
+        hpa.key: diagnose_sync(DecidedSync(LoggedSync.from_record(record).inputs), snapshot.targets[hpa.target], ())
+        for hpa in snapshot.hpas
+        if hpa.problem is None and hpa.key in rows and (record := syncs.records.get(hpa.key))
+    }
+    return replace(snapshot, rows=rows, causes=causes, missing=(*snapshot.missing, *top.notes))
+
+
+def _get_key(row: Row) -> str:
+    return f"{row.namespace}/{row.name}"
+
+
+def _rank(row: Row) -> tuple[bool, float]:
+    """Order HPAs that are failing or at their maximum first, then by usage ratio."""
+    return not (row.error or row.limited_by == "max"), -(row.ratio or 0)
