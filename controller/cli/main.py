@@ -7,10 +7,13 @@ offline commands such as `lint` do not load the HTTP libraries.
 import argparse
 import difflib
 import importlib
+import os
 import sys
 from collections.abc import Sequence
+from types import ModuleType
 from typing import Final, NoReturn
 
+from controller.cli.examples import format_examples
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
     EXIT_INTERRUPTED,
@@ -23,6 +26,7 @@ from controller.cli.output import (
     program_name,
     reopen_closed_streams,
 )
+from controller.cli.overwrite import check_output_files
 from controller.util.files import describe_error
 from controller.util.version import __version__
 
@@ -43,13 +47,21 @@ COMMANDS: Final = {
     "promote": ("modes.command", "Switch namespaces to write mode, which enables scaling"),
     "demote": ("modes.command", "Switch namespaces to read-only shadow mode"),
     "freeze": ("modes.command", "Stop all scaling and status updates immediately"),
+    "completion": ("completion", "Print a shell completion script"),
     "version": ("version", "Print the version"),
 }
 """Each command's module under `controller.cli.commands` and its summary, in help order."""
 
+_SWITCHES: Final = ("-A", "--all-namespaces", "-w", "--watch", "--no-headers", "-h", "--help")
+"""The flags without a value that may precede the command."""
+
 
 class Parser(argparse.ArgumentParser):
     """An argument parser that prints a short error with a suggestion instead of the full usage."""
+
+    def format_help(self) -> str:
+        """Append the command's examples, which argparse would wrap in an epilog."""
+        return f"{super().format_help()}\n{format_examples(program_name(), self.prog.split()[-1])}\n"
 
     def error(self, message: str) -> NoReturn:
         """Print the message and exit with code 2."""
@@ -90,7 +102,35 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return code
 
 
+def build_parser(name: str) -> Parser:
+    """Import a command and build its parser."""
+    command = _import_command(name)
+    parser = Parser(prog=f"{program_name()} {name}", description=f"{COMMANDS[name][1]}.", allow_abbrev=False)
+    parser.usage = f"%(prog)s {command.USAGE}"
+    parser.set_defaults(command=name)
+    command.add_flags(parser)
+    return parser
+
+
+def move_command_first(argv: list[str]) -> list[str]:
+    """Turn `-n shop top` into `top -n shop`. Return the arguments unchanged if they have no command."""
+    index = 0
+    while index < len(argv) and (flag := argv[index]).startswith("-"):
+        has_value = "=" in flag or (not flag.startswith("--") and bool(flag[2:]))
+        index += 1 if has_value or flag in _SWITCHES else 2
+    return [*argv[index : index + 1], *argv[:index], *argv[index + 1 :]]
+
+
+def _import_command(name: str) -> ModuleType:
+    return importlib.import_module(f"controller.cli.commands.{COMMANDS[name][0]}")
+
+
 def _run(program: str, argv: list[str]) -> int:
+    if "_ARGCOMPLETE" in os.environ:
+        _import_command("completion").complete_for_shell()
+    if argv[:1] == ["__complete"]:
+        return int(_import_command("completion").complete_for_kubectl(argv[1:]))
+    argv = move_command_first(argv)
     name = argv[0] if argv else "--help"
     if name == "help" and argv[1:2] and argv[1] in COMMANDS:
         name, argv = argv[1], [argv[1], "--help"]
@@ -101,16 +141,13 @@ def _run(program: str, argv: list[str]) -> int:
     if name not in COMMANDS:
         close = difflib.get_close_matches(name, COMMANDS, n=1)
         hint = f"; did you mean {close[0]}?" if close else ""
-        kind = "flag" if name.startswith("-") else "command"
-        sys.stderr.write(f"{program}: unknown {kind} {name}{hint}\nSee `{program} --help`.\n")
+        problem = f"expected a command with {name}" if name.startswith("-") else f"unknown command {name}"
+        sys.stderr.write(f"{program}: {problem}{hint}\nSee `{program} --help`.\n")
         return EXIT_USAGE
-    module_name, text = COMMANDS[name]
-    command = importlib.import_module(f"controller.cli.commands.{module_name}")
-    parser = Parser(prog=f"{program} {name}", description=f"{text}.", allow_abbrev=False)
-    parser.usage = f"%(prog)s {command.USAGE}"
-    parser.set_defaults(command=name)
-    command.add_flags(parser)
-    return int(command.run(parser.parse_args(argv[1:])))
+    parser = build_parser(name)
+    args = parser.parse_args(argv[1:])
+    check_output_files(parser, args)
+    return int(_import_command(name).run(args))
 
 
 def _format_help(program: str) -> str:
@@ -122,6 +159,10 @@ def _format_help(program: str) -> str:
             f"A standalone Kubernetes HorizontalPodAutoscaler controller (version {__version__}).",
             "",
             *lines,
+            "",
+            "Examples:",
+            f"  {program} top -A",
+            f"  {program} explain hpa/web -n shop",
             "",
             f"Use `{program} COMMAND --help` for more information about a command.",
             "",

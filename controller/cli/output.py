@@ -4,11 +4,12 @@ import errno
 import io
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NoReturn, TextIO
 
+import msgspec
 import rich.console
 
 from controller.api.codec.errors import escape_controls
@@ -65,6 +66,31 @@ def print_lines(*lines: str) -> None:
     """Write lines to standard output."""
     for line in lines:
         sys.stdout.write(f"{line}\n")
+
+
+def format_object(value: object, output: str, *, stream: bool = False) -> str:
+    """Format a value for `-o json` or `-o yaml`, without a final newline.
+
+    Args:
+        value: Anything that msgspec can encode, or encoded JSON as `bytes`.
+        output: `json` or `yaml`.
+        stream: Whether more objects may follow. JSON then takes one line, and YAML starts with `---`.
+    """
+    body = value if isinstance(value, bytes) else msgspec.json.encode(value)
+    if output == "json":
+        return (body if stream else msgspec.json.format(body, indent=2)).decode().rstrip()
+    return ("---\n" if stream else "") + msgspec.yaml.encode(msgspec.json.decode(body)).decode().rstrip()
+
+
+def format_json_lines(lines: Iterable[str], output: str) -> Iterator[str]:
+    """Format a stream of JSON objects for `-o json` or `-o yaml`."""
+    return (format_object(line.encode(), output, stream=True) for line in lines)
+
+
+def print_object(value: object, output: str, *, stream: bool = False) -> None:
+    """Print and flush the result of `format_object`."""
+    print_lines(format_object(value, output, stream=stream))
+    sys.stdout.flush()
 
 
 class Console(rich.console.Console):

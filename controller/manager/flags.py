@@ -243,15 +243,26 @@ def _add_monitoring_flags(parser: argparse.ArgumentParser) -> None:
     )
     monitoring.add_argument(
         "--log-level",
+        type=lambda name: {"warn": "warning"}.get(name, name),
         choices=tuple(log.LEVELS),
         default="info",
         help="minimum log level (default info)",
     )
     monitoring.add_argument(
+        "-v",
+        "--v",
+        type=_parse_verbosity,
+        dest="log_level",
+        default=argparse.SUPPRESS,
+        metavar="NUMBER",
+        help="log verbosity, as in kube-controller-manager: 0 to 3 mean info, 4 and above mean debug",
+    )
+    monitoring.add_argument(
         "--log-format",
+        type=lambda name: {"text": "console"}.get(name, name),
         choices=log.FORMATS,
         default="json",
-        help="log output format (default json)",
+        help="log output format; text is the same as console (default json)",
     )
 
 
@@ -283,6 +294,10 @@ def _add_secure_flags(monitoring: argparse._ArgumentGroup) -> None:
     add_flag(
         monitoring, "--metrics-cert-dir", str, "", "directory with tls.crt and tls.key for --metrics-secure", "DIR"
     )
+
+
+def _parse_verbosity(text: str) -> str:
+    return "debug" if count(text) >= 4 else "info"  # noqa: PLR2004  # klog's debug level.
 
 
 def _parse_safeguards(text: str) -> tuple[str, ...]:

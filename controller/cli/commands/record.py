@@ -22,6 +22,7 @@ from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.live import replay_tick
 from controller.api.codec.errors import UNDECODABLE, escape_controls, printable
 from controller.api.spec import Settings
+from controller.cli.flags import add_output_flag
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
     EXIT_FAILED,
@@ -29,9 +30,11 @@ from controller.cli.output import (
     EXIT_UNREACHABLE,
     EXIT_USAGE,
     discard_stdout,
+    format_object,
     print_error,
     print_lines,
 )
+from controller.cli.overwrite import output_file_or_stdout
 from controller.cli.remote.client import connect_controller
 from controller.cli.remote.flags import (
     add_connection_flags,
@@ -47,7 +50,7 @@ from controller.util.files import describe_error
 from controller.util.flags import seconds
 from controller.util.timestamps import format_rfc3339
 
-USAGE = "[NAMESPACE/]NAME [-n NAMESPACE] [--for DURATION] [-o FILE] [FLAGS]"
+USAGE = "[NAMESPACE/]NAME [-n NAMESPACE] [--for DURATION] [--output-file FILE] [FLAGS]"
 IDLE_TIMEOUT_S: Final = 30.0
 """The read timeout. The controller sends a blank line as a heartbeat every ten seconds."""
 
@@ -78,12 +81,12 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help="stop after this duration, such as 10m (default: until Ctrl-C)",
     )
     parser.add_argument(
-        "-o",
-        "--output",
-        default="",
+        "--output-file",
+        type=output_file_or_stdout,
         metavar="FILE",
         help="output file, compressed if it ends in .gz; - for standard output (default NAMESPACE-NAME-TIME.jsonl.gz)",
     )
+    add_output_flag(parser)
     add_connection_flags(parser)
 
 
@@ -91,12 +94,12 @@ def run(args: argparse.Namespace) -> int:
     """Record until the duration elapses, a signal arrives or the stream ends."""
     if problem := validate_hpa_arguments(args):
         return print_error(f"record: {problem}", EXIT_USAGE)
-    writer = _RecordingWriter(args.output)
+    writer = _RecordingWriter(args.output_file or "", args.output)
     try:
         failure = _record_to_file(args, writer)
     except (OSError, _WriteError) as error:
         if isinstance(error.__cause__, BrokenPipeError):
-            discard_stdout()  # For example, `record -o - | head`.
+            discard_stdout()  # For example, `record --output-file - | head`.
             return EXIT_BROKEN_PIPE
         # On a full disk, close() raises an OSError that replaces the original error.
         reason = str(error) if isinstance(error, _WriteError) else describe_error(error)
@@ -108,7 +111,8 @@ def run(args: argparse.Namespace) -> int:
         print_error(f"{failure}; partial: {_format_count(writer.syncs)}", failure.code)
     if writer.name != "-":
         summary = f"Saved {writer.syncs} {plural('sync', writer.syncs)} of {writer.header.hpa} to {writer.name}"
-        print_lines(f"{summary}; view with `hpa-controller replay {writer.name}`")
+        summary += f"; view with `hpa-controller replay {writer.name}`\n"
+        (sys.stdout if args.output == "text" else sys.stderr).write(summary)
     return EXIT_OK if failure is None else failure.code
 
 
@@ -133,7 +137,8 @@ class _RecordingWriter:
     empty `name` is replaced by a default at that point.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, output: str) -> None:
+        self._output = output
         self.name = name
         self._show = name != "-"
         self._file: IO[bytes] | None = None
@@ -186,7 +191,9 @@ class _RecordingWriter:
         except (*UNDECODABLE, LookupError, ArithmeticError) as error:
             text = f"recorded, but this version cannot display it: {printable(str(error))}"
         try:
-            print_lines(escape_controls(text))
+            print_lines(
+                escape_controls(text) if self._output == "text" else format_object(line, self._output, stream=True)
+            )
             sys.stdout.flush()
         except BrokenPipeError:
             discard_stdout()  # Keep recording without the progress output.

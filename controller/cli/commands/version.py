@@ -2,17 +2,22 @@
 
 import argparse
 
-from controller.cli.output import EXIT_OK, print_lines
+from controller.cli.flags import add_output_flag
+from controller.cli.output import EXIT_OK, print_lines, print_object
 from controller.util.version import __version__
 
-USAGE = ""
+USAGE = "[-o FORMAT]"
 
 
-def add_flags(_: argparse.ArgumentParser) -> None:
-    """Add nothing: this command has no flags."""
+def add_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags of `version`."""
+    add_output_flag(parser)
 
 
-def run(_: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> int:
     """Print the version."""
-    print_lines(f"hpa-controller {__version__}")
+    if args.output == "text":
+        print_lines(f"hpa-controller {__version__}")
+    else:
+        print_object({"version": __version__}, args.output)
     return EXIT_OK

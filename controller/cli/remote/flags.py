@@ -1,12 +1,15 @@
 """Flags that select a running controller and an HPA."""
 
 import argparse
+import os
 import re
 from collections.abc import Callable
 from typing import Any, Final
 
+from controller.cli.flags import strip_resource_type
 from controller.cli.remote.location import ControllerLocation
-from controller.util.flags import namespace, parse_int_in_range
+from controller.util.flags import duration, namespace, parse_int_in_range
+from controller.util.timestamps import NANOSECONDS
 
 _NAME: Final = re.compile("[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _NAMES_MAX: Final = 2
@@ -20,15 +23,32 @@ def add_connection_flags(parser: argparse.ArgumentParser, *, allow_address: bool
             "--introspection-address",
             type=_parse_address,
             metavar="HOST:PORT",
-            help="connect directly to the controller's --introspection-bind-address instead of port-forwarding",
+            default=os.environ.get("HPA_CONTROLLER_INTROSPECTION_ADDRESS") or None,
+            help="connect directly to the controller's --introspection-bind-address instead of port-forwarding "
+            "(default: $HPA_CONTROLLER_INTROSPECTION_ADDRESS)",
         )
-    group.add_argument("--kubeconfig", default="", metavar="FILE", help="kubeconfig file (default: same as kubectl)")
-    group.add_argument("--context", default="", metavar="NAME", help="kubeconfig context to use")
     group.add_argument(
-        "--lease-namespace", default="", metavar="NAME", help="namespace of the controller's Lease (default: any)"
+        "--kubeconfig", default="", metavar="FILE", help="kubeconfig file (default: $KUBECONFIG or ~/.kube/config)"
+    )
+    group.add_argument("--context", default="", metavar="NAME", help="kubeconfig context to use")
+    group.add_argument("--as", default="", dest="as_user", metavar="USER", help="user or ServiceAccount to impersonate")
+    group.add_argument(
+        "--as-group", action="append", default=[], metavar="GROUP", help="group to impersonate (repeatable)"
     )
     group.add_argument(
-        "--lease-name", default="hpa-controller", metavar="NAME", help="name of the Lease (default hpa-controller)"
+        "--request-timeout", type=_parse_timeout_s, metavar="DURATION", help="timeout for each request (default 30s)"
+    )
+    group.add_argument(
+        "--lease-namespace",
+        default=os.environ.get("HPA_CONTROLLER_LEASE_NAMESPACE", ""),
+        metavar="NAME",
+        help="namespace of the controller's Lease (default: $HPA_CONTROLLER_LEASE_NAMESPACE or any)",
+    )
+    group.add_argument(
+        "--lease-name",
+        default=os.environ.get("HPA_CONTROLLER_LEASE_NAME") or "hpa-controller",
+        metavar="NAME",
+        help="name of the Lease (default: $HPA_CONTROLLER_LEASE_NAME or hpa-controller)",
     )
 
 
@@ -40,6 +60,11 @@ def build_location(args: argparse.Namespace) -> ControllerLocation:
         context=args.context,
         lease_namespace=args.lease_namespace,
         lease_name=args.lease_name,
+        impersonation=(
+            *([("Impersonate-User", args.as_user)] if args.as_user else []),
+            *(("Impersonate-Group", group) for group in args.as_group),
+        ),
+        request_timeout_s=args.request_timeout or None,
     )
 
 
@@ -57,7 +82,12 @@ def int_between(minimum: int, maximum: int) -> Callable[[str], int]:
 
 def add_hpa_arguments(parser: argparse.ArgumentParser, **extra: Any) -> None:
     """Add `[NAMESPACE/]NAME` and `-n`. `extra` holds argparse options for the positional argument."""
-    parser.add_argument("hpa", type=_parse_hpa, metavar="[NAMESPACE/]NAME", **{"help": "name of the HPA", **extra})
+    parser.add_argument(
+        "hpa",
+        type=_parse_hpa,
+        metavar="[NAMESPACE/]NAME",
+        **{"help": "the HPA, such as web, hpa/web or shop/web", **extra},
+    )
     parser.add_argument(
         "-n",
         "--namespace",
@@ -69,8 +99,8 @@ def add_hpa_arguments(parser: argparse.ArgumentParser, **extra: Any) -> None:
 
 
 def validate_hpa_arguments(args: argparse.Namespace) -> str:
-    """Return an error message if the namespace was given twice, otherwise ""."""
-    if args.namespace and "/" in (args.hpa or ""):
+    """Return an error message if two different namespaces were given, otherwise ""."""
+    if args.namespace and (args.hpa or "").rpartition("/")[0] not in ("", args.namespace):
         return f"{args.hpa} already includes a namespace; remove --namespace"
     return ""
 
@@ -82,6 +112,7 @@ def resolve_hpa(args: argparse.Namespace, context_namespace: str) -> tuple[str, 
 
 
 def _parse_hpa(text: str) -> str:
+    text = strip_resource_type(text)
     names = text.split("/")
     if len(names) > _NAMES_MAX or not all(map(_NAME.fullmatch, names)):
         raise argparse.ArgumentTypeError(f"{text!r} is not [NAMESPACE/]NAME")
@@ -92,8 +123,13 @@ def _parse_namespace(text: str) -> str:
     return namespace(text) if text else text
 
 
+def _parse_timeout_s(text: str) -> float:
+    """Parse a duration. Like kubectl, read a bare integer as seconds."""
+    return duration(f"{text}s" if text.isdigit() else text) / NANOSECONDS
+
+
 def _parse_address(text: str) -> str:
-    host, separator, port = text.rpartition(":")
+    host, separator, port = text.removeprefix("http://").removesuffix("/").rpartition(":")
     bare = ":" in host and not (host.startswith("[") and host.endswith("]"))
     if not separator or bare or "/" in host or parse_int_in_range(port, 1, 2**16 - 1) is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT, such as 127.0.0.1:8082 or [::1]:8082")

@@ -36,6 +36,8 @@ class ControllerLocation(msgspec.Struct, frozen=True):
     context: str = ""
     lease_namespace: str = ""
     lease_name: str = "hpa-controller"
+    impersonation: tuple[tuple[str, str], ...] = ()
+    request_timeout_s: float | None = None
 
 
 class _Metadata(msgspec.Struct, rename="camel", frozen=True):

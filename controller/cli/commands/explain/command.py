@@ -1,19 +1,15 @@
 """`hpa-controller explain`: show the reasons for an HPA's recent scaling decisions."""
 
 import argparse
-import json
 import shutil
 import sys
 from typing import Final
 from urllib.parse import quote
 
-import msgspec
-import yaml
-
 from controller.analysis.explain.response import DETAIL_SUMMARY, LAST_DEFAULT, LAST_MAX, ExplainResponse
 from controller.cli.commands.explain.render import render_explanation
 from controller.cli.flags import add_output_flag
-from controller.cli.output import EXIT_USAGE, Console, print_error
+from controller.cli.output import EXIT_USAGE, Console, print_error, print_object
 from controller.cli.remote.client import ControllerClient
 from controller.cli.remote.flags import (
     add_connection_flags,
@@ -25,7 +21,7 @@ from controller.cli.remote.flags import (
 )
 from controller.cli.remote.request import ResponseError, WatchErrorReporter, get_json, poll, run_request
 
-USAGE: Final = "[NAMESPACE/]NAME [-n NAMESPACE] [--last N] [--watch] [--output text|json|yaml] [FLAGS]"
+USAGE: Final = "[NAMESPACE/]NAME [-n NAMESPACE] [--last N] [--watch] [-o FORMAT] [FLAGS]"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
@@ -39,7 +35,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help=f"number of syncs to show; earlier syncs are summarized (default 1, at most {LAST_MAX})",
     )
     parser.add_argument("-w", "--watch", action="store_true", help="keep showing new syncs, following leader changes")
-    add_output_flag(parser, "yaml")
+    add_output_flag(parser)
     add_connection_flags(parser)
 
 
@@ -75,13 +71,8 @@ async def _explain(args: argparse.Namespace) -> None:
 
 
 def _show(body: bytes, response: ExplainResponse, output: str, *, watch: bool) -> None:
-    if output == "json":
-        sys.stdout.write(msgspec.json.format(body, indent=2).decode() + "\n")
-    elif output == "yaml":
-        # With --watch, start each document with ---.
-        yaml.safe_dump(
-            json.loads(body), sys.stdout, sort_keys=False, allow_unicode=True, width=1000, explicit_start=watch
-        )
+    if output != "text":
+        print_object(body, output, stream=watch)
     else:
         width = shutil.get_terminal_size((100, 40)).columns
         console = Console(width)

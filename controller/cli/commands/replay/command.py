@@ -16,8 +16,16 @@ from controller.analysis.recording.variants import AS_RECORDED, NAMES, Variant, 
 from controller.api.codec.errors import escape_controls
 from controller.api.spec import Settings
 from controller.cli.commands.replay.views import comparison_lines, json_lines, timeline_lines
-from controller.cli.flags import add_output_flag
-from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_USAGE, print_error, print_lines, write_report
+from controller.cli.flags import add_output_flag, strip_resource_type
+from controller.cli.output import (
+    EXIT_FAILED,
+    EXIT_OK,
+    EXIT_USAGE,
+    format_json_lines,
+    print_error,
+    print_lines,
+    write_report,
+)
 from controller.cli.variants import (
     VARIANTS_MAX,
     Manifest,
@@ -43,7 +51,9 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="compare the results with the recorded outcomes; exit 1 if any differ",
     )
-    parser.add_argument("--name", default="", metavar="NAMESPACE/NAME", help="replay only this HPA")
+    parser.add_argument(
+        "--name", type=strip_resource_type, default="", metavar="NAMESPACE/NAME", help="replay only this HPA"
+    )
     add_output_flag(parser)
     parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
     variants = parser.add_argument_group(
@@ -82,7 +92,7 @@ def run(args: argparse.Namespace) -> int:
     except (RecordingError, VariantError, LoadError, ManifestError) as error:
         return print_error(str(error), EXIT_USAGE)
     if args.check:
-        if args.name or args.report is not None or args.output == "json":
+        if args.name or args.report is not None or args.output != "text":
             return print_error("--check cannot be combined with --name, --report or --output", EXIT_USAGE)
         return _check(paths, requests)
     return _replay(args, group_recordings(paths), requests)
@@ -150,15 +160,15 @@ def _variants_to_run(output: str, variants: tuple[Variant, ...], report: Report 
     """Return the variants to compute. JSON output alone does not need the recorded baseline."""
     if not variants:
         return (AS_RECORDED,)
-    return variants if output == "json" and report is None else (AS_RECORDED, *variants)
+    return variants if output != "text" and report is None else (AS_RECORDED, *variants)
 
 
 def _format_output(
     output: str, source: ReplaySource, frames: _FrameFilter, variants: tuple[Variant, ...], hpa: str
 ) -> Iterator[str]:
     """Format the frames. `hpa` is empty if they may belong to several HPAs."""
-    if output == "json":
-        return json_lines(source, iter(frames), variants or (AS_RECORDED,), named=not hpa)
+    if output != "text":
+        return format_json_lines(json_lines(source, iter(frames), variants or (AS_RECORDED,), named=not hpa), output)
     wide = sys.stdout.isatty() and shutil.get_terminal_size().columns >= WIDE
     lines = (
         comparison_lines(source, iter(frames), variants, hpa)

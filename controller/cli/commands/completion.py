@@ -1,0 +1,53 @@
+"""`hpa-controller completion`: shell completion with argcomplete, for the program and for `kubectl hpa`."""
+
+import argparse
+import itertools
+import os
+import shlex
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+import argcomplete
+
+from controller.cli.main import COMMANDS, build_parser, move_command_first
+from controller.cli.output import EXIT_OK, print_lines
+
+USAGE: Final = "bash|zsh|fish|powershell"
+
+
+def add_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of `completion`."""
+    parser.add_argument("shell", choices=USAGE.split("|"), help="shell to print the script for")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print the completion script."""
+    print_lines(argcomplete.shellcode(["hpa-controller", "kubectl-hpa"], shell=args.shell))
+    return EXIT_OK
+
+
+def complete_for_shell() -> None:
+    """Respond to the completion script, which passes the command line in the environment, and exit."""
+    argcomplete.autocomplete(_build_root_parser(os.environ["COMP_LINE"].split()[1:]), always_complete_options=False)
+
+
+def complete_for_kubectl(words: Sequence[str] | None = None) -> int:
+    """Print the completions of the last word in Cobra's format. kubectl runs this as `kubectl_complete-hpa`."""
+    *before, last = (sys.argv[1:] if words is None else words) or [""]
+    before = move_command_first(before)
+    finder = argcomplete.CompletionFinder(_build_root_parser(before), always_complete_options=False, append_space=False)
+    line = f"{shlex.join(before)} {last}"
+    lines = itertools.takewhile(bool, (finder.rl_complete(line, index) for index in itertools.count()))
+    print_lines(*(last + str(found).removeprefix(line) for found in lines), ":4")  # ShellCompDirectiveNoFileComp
+    return EXIT_OK
+
+
+def _build_root_parser(words: Sequence[str]) -> argparse.ArgumentParser:
+    """Build a parser with subcommands, importing only the commands that occur in `words`."""
+    root = argparse.ArgumentParser()
+    root.add_argument("-n", "--namespace", "--context", "--kubeconfig")
+    commands = root.add_subparsers()
+    for name, (_, summary) in COMMANDS.items():
+        commands.add_parser(name, help=summary, add_help=False, parents=[build_parser(name)] if name in words else [])
+    return root
