@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from controller.algorithm.decision import conclude, decide, store_scale_event
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Write, Written
+from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.recording.format_v1 import Outcome
 from controller.analysis.recording.format_v2 import Tick, build_outcome, status_without_messages
 from controller.analysis.recording.observations import NOT_RECORDED
@@ -32,6 +33,11 @@ from controller.api.spec import (
     Spec,
 )
 from controller.api.status import Status
+
+
+def build_inputs(tick: Tick, settings: Settings) -> SyncInputs:
+    """Return a tick's recorded inputs. Raises `IndexError` for an invalid template index."""
+    return SyncInputs(_build_autoscaler(tick, tick.spec, settings), tick.observation(), tick.history, tick.now)
 
 
 def replay_tick(tick: Tick, settings: Settings) -> tuple[Outcome | None, Decision]:

@@ -5,9 +5,10 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.decision import conclude, decide
+from controller.algorithm.decision import conclude
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Write, WriteFailed, Written
+from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.recording import format_v1
 from controller.analysis.recording.format_v2 import build_outcome
 from controller.analysis.recording.observations import RecordedPods, build_readings
@@ -26,7 +27,10 @@ WRITE_ATTEMPTS: Final = 5
 
 
 class Replay:
-    """The state of the recorded HPA. Call `step` for each tick, in order."""
+    """The state of the recorded HPA. Call `step` for each tick, in order. It sets `inputs` and `write`."""
+
+    inputs: SyncInputs
+    write: Write | None
 
     def __init__(
         self,
@@ -70,9 +74,10 @@ class Replay:
         now_ns = self._start_ns + tick.t * NANOSECONDS
         convert_field("t", format_rfc3339, now_ns)  # Reject a time that the status could not store.
         now = Now(now_ns, now_ns)
-        decision = decide(self._autoscaler, self._observe(tick), self._history, now)
-        write = _simulate_write(tick.scale.update_errors or []) if decision.rescales else None
-        result = conclude(self._autoscaler, self._status, decision, write, now)
+        self.inputs = SyncInputs(self._autoscaler, self._observe(tick), self._history, now)
+        decision = self.inputs.decide()
+        self.write = _simulate_write(tick.scale.update_errors or []) if decision.rescales else None
+        result = conclude(self._autoscaler, self._status, decision, self.write, now)
         self._history, self._status = result.history, result.status
         outcome = build_outcome(result)
         if outcome is None:

@@ -8,11 +8,12 @@ from typing import Protocol
 
 import msgspec
 
-from controller.algorithm.result import Decision
+from controller.algorithm.result import Decision, Write
+from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.recording.format_v1 import Outcome, Recording
 from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.lines import FORMAT_V2, FORMATS, RecordingError, check_format, first_line, read_lines
-from controller.analysis.recording.live import WhatIf, replay_tick
+from controller.analysis.recording.live import WhatIf, build_inputs, replay_tick
 from controller.analysis.recording.live_file import LiveRecording, header_of
 from controller.analysis.recording.replay import Replay, build_settings
 from controller.analysis.recording.variants import AS_RECORDED, Variant, override_settings
@@ -29,12 +30,18 @@ class ReplayedSync(msgspec.Struct, frozen=True):
 
 
 class Frame(msgspec.Struct, frozen=True):
-    """One recorded sync and its replay under each variant. `t` is in seconds since the recording started."""
+    """One recorded sync and its replay under each variant. `t` is in seconds since the recording started.
+
+    `inputs`, `write` and `blocked` describe the sync as recorded, provided that the first variant is `AS_RECORDED`.
+    """
 
     hpa: str
     t: float
     recorded: Outcome | None
     syncs: tuple[ReplayedSync, ...]
+    inputs: SyncInputs
+    write: Write | None = None
+    blocked: str = ""
 
 
 class ReplaySource(Protocol):
@@ -98,7 +105,7 @@ class V1Source:
                 syncs = tuple(ReplayedSync(*replay.step(tick)) for replay in replays)
             except DecodeError as error:
                 raise RecordingError(f"{path}:{number}: {error}") from error
-            yield Frame(self.hpa, tick.t, tick.outcome, syncs)
+            yield Frame(self.hpa, tick.t, tick.outcome, syncs, replays[0].inputs, replays[0].write)
 
 
 class V2Source:
@@ -164,7 +171,7 @@ def _build_frame(recording: LiveRecording, number: int, tick: Tick, what_ifs: Se
         raise RecordingError(f"{recording.path}:{number}: a pod's template index is out of range") from error
     except ArithmeticError as error:
         raise RecordingError(f"{recording.path}:{number}: a number is out of range: {error}") from error
-    return Frame(tick.hpa, tick.t, tick.outcome, syncs)
+    return Frame(tick.hpa, tick.t, tick.outcome, syncs, build_inputs(tick, settings), tick.write, tick.blocked)
 
 
 def group_recordings(paths: Sequence[Path]) -> Iterator[Callable[[], ReplaySource]]:

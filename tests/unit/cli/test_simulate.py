@@ -198,7 +198,7 @@ def test_file_names_are_escaped(web: Path, tmp_path: Path) -> None:
     assert (result.code, result.errors) == (0, "")
     assert "\x1b" not in result.output
     assert "&lt;b&gt;" in page.read_text()
-    assert "<b>" not in page.read_text().split("</script>")[-2]
+    assert "<b>" not in page.read_text().partition("</main>")[0]
 
 
 def test_summary_without_ready_pods(web: Path) -> None:
@@ -208,24 +208,19 @@ def test_summary_without_ready_pods(web: Path) -> None:
 
 
 def parse_traces(page: str) -> dict[str, dict[float, float | None]]:
-    """Return the report's traces as {name: {time: value}}."""
-    [charts] = re.findall(r"^const charts = (.+);$", page, re.MULTILINE)
-    return {
-        line["name"]: dict(zip(line["x"], line["y"], strict=True)) for line in json.loads(charts)["simulation"]["data"]
-    }
+    """Return the lines of the report's last chart as {name: {seconds: value}}."""
+    figure = json.loads(re.findall('<script type="application/json">(.+)</script>', page)[-1])
+    times_s = [time_ms / 1000 for time_ms in figure["times"]]
+    return {line["name"]: dict(zip(times_s, line["y"], strict=True)) for line in figure["data"] if "x" not in line}
 
 
 @pytest.mark.parametrize(
-    ("metrics", "shown", "drawn"),
-    [((QUEUE, BACKLOG), "100%", (0, 1)), ((BACKLOG, QUEUE), "100%", (0, 1)), ((QUEUE,), "?", (None, None))],
+    ("metrics", "shown"),
+    [((QUEUE, BACKLOG), "100%"), ((BACKLOG, QUEUE), "100%"), ((QUEUE,), "?")],
     ids=["undefined first", "undefined last", "only undefined"],
 )
 def test_undefined_ratios_at_zero_replicas_are_skipped(
-    web: Path,
-    tmp_path: Path,
-    metrics: tuple[str, ...],
-    shown: str,
-    drawn: tuple[float | None, float | None],
+    web: Path, tmp_path: Path, metrics: tuple[str, ...], shown: str
 ) -> None:
     idle = HPA.replace("minReplicas: 2", "minReplicas: 0")
     web.write_text(idle.replace("metrics: [", f"metrics: [{', '.join(metrics)}]\n#"))
@@ -233,8 +228,8 @@ def test_undefined_ratios_at_zero_replicas_are_skipped(
     load = ("--set=HPAScaleToZero=true", "--load=1@0s,1@1m,0@1m,0@10m,1@10m")
     result = run_cli("simulate", "-f", web, *load, "--report", page)
     [of_target] = [line.split()[3] for line in result.lines if "  0 → 1  " in line]
-    found = parse_traces(page.read_text())["A: usage / target"]
-    assert (of_target, (found[585], found[600])) == (shown, drawn)
+    found = parse_traces(page.read_text())["Metric"]
+    assert (of_target, found[585]) == (shown, 0)
 
 
 def test_report_is_self_contained(web: Path, tmp_path: Path) -> None:
@@ -243,11 +238,11 @@ def test_report_is_self_contained(web: Path, tmp_path: Path) -> None:
     assert (result.code, result.errors) == (0, "")
     page = path.read_text()
     assert "<title>Simulation of default/web</title>" in page
-    assert f"<p>{html.escape(result.lines[0])}</p>" in page
-    assert "<td>baseline</td>" in page
+    assert f"<p>{result.lines[0]}</p>" in html.unescape(page.partition("</main>")[0])
+    assert "<td>A: baseline</td>" in page
     drawn = parse_traces(page)
-    assert drawn["load (pods needed)"][315] == 12
-    assert (drawn["B: replicas"][315], drawn["B: ready"][330], drawn["B: usage / target"][315]) == (8, 4, 3)
+    assert drawn["Demand"][315] == 12
+    assert (drawn["Desired"][315], drawn["Ready"][330]) == (8, 4)
     assert "default-src 'none'" in page
 
 

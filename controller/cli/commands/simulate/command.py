@@ -210,7 +210,9 @@ class _Runner:
             for config in configs
         ]
         self.builders = [SummaryBuilder() for _ in configs]
-        self.report = None if args.report is None else Report([config.label for config in configs])
+        self.report = (
+            None if args.report is None else Report([(config.label, config.autoscaler.spec) for config in configs])
+        )
 
     def syncs(self, duration_ns: int, sync_period_ns: int) -> Iterator[tuple[Step, ...]]:
         """Yield one tuple per sync, with a step for each variant."""

@@ -1,80 +1,59 @@
-"""The HTML report of a simulation: load, replicas and usage over time for each variant."""
+"""The HTML report of a simulation: a comparison of all variants, and a timeline for each."""
 
-import html
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
-from controller.analysis.html_report import COLORS, STEPS, layout, render_page, trace
-from controller.analysis.recording import timeline
+from controller.algorithm.result import Written
+from controller.analysis.charts.figures import comparison_figure, timeline_figure
+from controller.analysis.charts.points import Point, build_point
+from controller.analysis.charts.report import Section, Table, render_report
 from controller.analysis.simulation.loop import Step
 from controller.analysis.simulation.summary import SummaryBuilder
+from controller.api.spec import Spec
 from controller.cli.commands.simulate.views import HEADERS, cells
 from controller.cli.variants import LETTERS
-from controller.util.timestamps import NANOSECONDS
 
-
-class _Series(msgspec.Struct):
-    """The time series of one variant."""
-
-    replicas: list[float | None] = []
-    ready: list[float | None] = []
-    ratios: list[float | None] = []
+_DEFINITIONS: Final = {
+    "Replicas, mean": "The lowest, highest and average replica count.",
+    "Pod-hours": "Replicas multiplied by time, as a measure of cost.",
+    "Up, down": "The number of scale-ups and scale-downs.",
+    "Reversals": "Rescales in the opposite direction to the previous rescale.",
+    "Overloaded": "The time during which the load per ready pod was more than 10% above the target.",
+    "Peak": "The highest load per ready pod, relative to the target.",
+    "Unserved": "The share of the load that exceeded the capacity of the ready pods.",
+    "Demand": "The number of pods that would serve the load at exactly the baseline's target.",
+}
 
 
 class Report:
     """Collects simulation steps and renders them as HTML."""
 
-    def __init__(self, labels: Sequence[str]) -> None:
-        """Start an empty report with one label per variant."""
-        self._labels = tuple(labels)
-        self._series = tuple(_Series() for _ in labels)
-        self._times_s: list[float] = []
-        self._loads: list[float | None] = []
+    def __init__(self, variants: Sequence[tuple[str, Spec]], start_ns: int = 0) -> None:
+        """Take each variant's label and spec. `start_ns` is the load's wall-clock start, or 0 to show elapsed time."""
+        self._specs = {f"{letter}: {label}": spec for letter, (label, spec) in zip(LETTERS, variants, strict=False)}
+        self._points: dict[str, list[Point]] = {name: [] for name in self._specs}
+        self._start_ns = start_ns
+        self._demand: list[float] = []
 
     def add(self, steps: Sequence[Step]) -> None:
         """Add one sync, with a step for each variant."""
-        self._times_s.append(steps[0].t_ns / NANOSECONDS)
-        self._loads.append(round(steps[0].load, 3))
-        for series, step in zip(self._series, steps, strict=True):
-            decision, scaled_to = step.decision, step.conclusion.scaled_to
-            series.replicas.append(decision.replicas if scaled_to is None else scaled_to)
-            series.ready.append(step.ready)
-            series.ratios.append(timeline.highest_ratio(decision))
+        self._demand.append(round(steps[0].load, 3))
+        for (name, spec), step in zip(self._specs.items(), steps, strict=True):
+            write = None if step.conclusion.scaled_to is None else Written()
+            point = build_point(self._start_ns + step.t_ns, spec, (), step.decision, write)
+            self._points[name].append(replace(point, ready=step.ready))
 
     def render(self, title: str, description: str, builders: Sequence[SummaryBuilder]) -> str:
         """Render the report, with one summary row per variant."""
-        body = (
-            f"<p>{html.escape(description)}</p>",
-            '<div class="chart" id="simulation"></div>',
-            *self._render_table(builders),
-        )
-        return render_page(title, "\n".join(body), {"simulation": self._build_figure()})
-
-    def _render_table(self, builders: Sequence[SummaryBuilder]) -> Iterator[str]:
-        yield (
-            "<table><tr><th></th>"
-            + "".join(f'<th class="n">{header.lower()}</th>' for header in HEADERS)
-            + "<th></th></tr>"
-        )
-        for letter, label, builder in zip(LETTERS, self._labels, builders, strict=False):
-            numbers = "".join(f'<td class="n">{cell}</td>' for cell in cells(builder.summary()))
-            yield f"<tr><td>{letter}</td>{numbers}<td>{html.escape(label)}</td></tr>"
-        yield "</table>"
-
-    def _build_figure(self) -> dict[str, Any]:
-        lines = [trace("load (pods needed)", self._times_s, self._loads, {"color": "#aaaaaa", "width": 4})]
-        for index, (letter, series) in enumerate(zip(LETTERS, self._series, strict=False)):
-            lines.extend(self._build_traces(letter, series, COLORS[index % len(COLORS)]))
-        return {"data": lines, "layout": layout("seconds since the start", "replicas", "usage / target")}
-
-    def _build_traces(self, letter: str, series: _Series, color: str) -> Iterator[dict[str, Any]]:
-        """Yield the traces of one variant, which share a legend entry."""
-        group = {"legendgroup": letter}
-        hidden = {**group, "showlegend": False}
-        yield {**trace(f"{letter}: replicas", self._times_s, series.replicas, {**STEPS, "color": color}), **group}
-        ready = {**STEPS, "color": color, "dash": "dot"}
-        yield {**trace(f"{letter}: ready", self._times_s, series.ready, ready), **hidden}
-        usage = {"width": 1.5, "color": color}
-        yield {**trace(f"{letter}: usage / target", self._times_s, series.ratios, usage), **hidden, "yaxis": "y2"}
+        elapsed, variants = not self._start_ns, self._points.items()
+        rows = [(name, *cells(builder.summary())) for name, builder in zip(self._points, builders, strict=True)]
+        table = Table(("Variant", *map(str.capitalize, HEADERS)), rows)
+        times_ms = [point.at_ms for point in next(iter(self._points.values()))]
+        replicas = {name: [point.replicas for point in points] for name, points in variants}
+        comparison = comparison_figure(times_ms, replicas, elapsed=elapsed) if len(variants) > 1 else None
+        sections = [Section("Summary", description.splitlines(), comparison, table, _DEFINITIONS)]
+        for name, points in variants:
+            sections.append(Section(name, figure=timeline_figure(points, {"Demand": self._demand}, elapsed=elapsed)))
+        return render_report(title, sections)

@@ -4,8 +4,10 @@ import pytest
 
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Path
+from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.recording.source import Frame, ReplayedSync
 from controller.analysis.recording.variant_diff import VariantStats, compare_variants
+from tests.support.builders import hpa, now, observation, scale
 
 Counts = tuple[int | None, int | None]
 """The (recorded, variant) desired replicas, or None where no count was computed."""
@@ -13,9 +15,12 @@ Counts = tuple[int | None, int | None]
 
 def collect_stats(*syncs: Counts) -> VariantStats:
     stats = VariantStats(0)
+    inputs = SyncInputs(hpa(), observation(scale(4)), History(), now())
     for number, counts in enumerate(syncs):
         decisions = [Decision(Path.ABOVE_MAX, 4, desired, (), History()) for desired in counts]
-        frame = Frame("shop/web", 15.0 * number, None, tuple(ReplayedSync(None, decision) for decision in decisions))
+        frame = Frame(
+            "shop/web", 15.0 * number, None, tuple(ReplayedSync(None, decision) for decision in decisions), inputs
+        )
         stats.add(compare_variants(frame), decisions[-1])
     return stats
 
