@@ -42,6 +42,9 @@ DOWNSCALE_STABILIZATION_S = 12
 # Scenarios that differ are retried. Differences caused by timing go away, but differences in logic do not.
 ATTEMPTS = 3
 
+# With more scenarios at once, events and target statuses lag by several periods on a busy machine.
+_SCENARIO_SLOTS = asyncio.Semaphore(14)
+
 # Both controllers get the same flags.
 _FLAGS = (
     "--horizontal-pod-autoscaler-sync-period=1s",
@@ -153,16 +156,18 @@ async def _run_scenarios(
     plane: ControlPlane, server: MetricsServer, scenarios: Sequence[Scenario], prefix: str = "control"
 ) -> Recording:
     """Run the scenarios concurrently, each in a new namespace."""
-    names = [await create_namespace(plane.admin, f"{prefix}-{scenario.name}") for scenario in scenarios]
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [
-                group.create_task(ScenarioDriver(plane.admin, server, name, scenario).run())
-                for name, scenario in zip(names, scenarios, strict=True)
-            ]
-    finally:
-        for name in names:
-            # Deleting only the HPAs stops all activity and is much cheaper than emptying the namespace.
-            await plane.admin.delete(autoscalers.path(name))
-            server.forget(name)
-    return {scenario.name: task.result() for scenario, task in zip(scenarios, tasks, strict=True)}
+
+    async def run(scenario: Scenario) -> list[Observation]:
+        async with _SCENARIO_SLOTS:
+            namespace = await create_namespace(plane.admin, f"{prefix}-{scenario.name}")
+            try:
+                return await ScenarioDriver(plane.admin, server, namespace, scenario).run()
+            finally:
+                # Deleting only the HPAs stops all activity and is much cheaper than emptying the namespace.
+                await plane.admin.delete(autoscalers.path(namespace))
+                server.forget(namespace)
+
+    longest_first = sorted(scenarios, key=lambda scenario: -sum(step.hold_periods for step in scenario.steps))
+    async with asyncio.TaskGroup() as group:
+        tasks = {scenario.name: group.create_task(run(scenario)) for scenario in longest_first}
+    return {scenario.name: tasks[scenario.name].result() for scenario in scenarios}

@@ -48,6 +48,11 @@ class KnownDifference:
 _POD = r"- response 200 (ADDED|MODIFIED|DELETED) \.spec\."
 KNOWN_DIFFERENCES = (
     KnownDifference(
+        "GET /version",
+        r"- response 200 \.(emulation|minCompatibility)M(ajor|inor): str",
+        "the lab reports its version only in gitVersion, major and minor",
+    ),
+    KnownDifference(
         ".*",
         r"- response .*\.managedFields\[\]\.fields(Type: str|V1: map)",
         "the lab does not track field ownership",
