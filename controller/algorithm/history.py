@@ -34,12 +34,14 @@ class RolloutState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
     Attributes:
         replicas, ratio: The replica count and usage ratio of the last sync in which all pods were warm.
-        spikes: The usage ratio of each start-up spike, by pod name.
+        spikes: The usage ratio of each starting pod's spike by pod name, or 0 for a pod without a spike.
+        warm: The start time of each pod that has been warm, by pod name. StatefulSets reuse names.
     """
 
     replicas: int = 0
     ratio: float = 0.0
     spikes: Mapping[str, float] = {}
+    warm: Mapping[str, int | None] = {}
 
 
 class ExtensionState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

@@ -10,8 +10,11 @@ follow that order.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, TypedDict, Unpack
 
+from msgspec.structs import replace
+
 from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.api import observed, spec
+from controller.api.extensions import PREFIX, parse_extensions
 from controller.api.observed import Container, Observation, Pod, PodRequests, Reading, Scale, ScaleFailure
 from controller.api.selectors import LabelSelector, LabelSelectorRequirement
 from controller.api.spec import Autoscaler, Behavior, MetricSpec, Policy, Rules, Settings
@@ -78,6 +81,12 @@ def hpa(
     target = spec.Reference("Deployment", name, "apps/v1")
     hpa_spec = spec.Spec(target, replicas_max, replicas_min, metrics or spec.DEFAULT_METRICS, behavior)
     return Autoscaler(namespace, name, hpa_spec, settings)
+
+
+def annotate(autoscaler: Autoscaler, **annotations: str) -> Autoscaler:
+    """Set `hpa-controller.io/` annotations. Underscores in the names become hyphens."""
+    extensions = parse_extensions({PREFIX + name.replace("_", "-"): text for name, text in annotations.items()})
+    return replace(autoscaler, spec=replace(autoscaler.spec, extensions=extensions))
 
 
 def resource_metric(

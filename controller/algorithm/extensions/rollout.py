@@ -21,7 +21,7 @@ from controller.api import conditions
 from controller.api.observed import Pod, PodsReading, Reading, ResourceReading
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, PodsMetric, ResourceMetric, Target
 
-_GROWTH_FACTOR: Final = 1.4
+_GROWTH_FACTOR: Final = 1.25
 """Growth in usage per pod that proves more load. Three times the load on twice the pods gives 1.5."""
 
 
@@ -37,18 +37,22 @@ def correct_evaluation(
     The results of the individual metrics, and therefore `status.currentMetrics`, stay as upstream calculates them.
     """
     current, proposals = context.scale.replicas, []
-    if current == 0:
+    if current <= 0:
         return decision, evaluation
     states = dict(decision.history.extensions.rollout)
     for index, (metric, result) in enumerate(zip(autoscaler.metrics, evaluation.results, strict=True)):
         corrected: int | None
-        if isinstance(result, Proposal) and isinstance(result.details, SingleValueDetails):
-            corrected = _correct_single_value(result.details, context)
+        details = result.details if isinstance(result, Proposal) else None
+        if isinstance(details, SingleValueDetails):
+            corrected = _correct_single_value(details, context)
         else:
             # Spikes are tracked for a failed metric too. CPU fails while all pods are starting.
             pods = _sample_pods(metric, readings[index : index + 1], context, autoscaler.spec.extensions.warm_up_ns)
             resource = metric.name if isinstance(metric, ResourceMetric | ContainerResourceMetric) else ""
-            corrected, states[index] = _correct_per_pod(pods, resource, states.get(index, RolloutState()), context)
+            counted = details.usage.counted if details else 0
+            corrected, states[index] = _correct_per_pod(
+                pods, resource, counted, states.get(index, RolloutState()), context
+            )
         if isinstance(result, Proposal):
             # The median is the correction, limited to the range from the current count to upstream's proposal.
             replicas = result.replicas if corrected is None else sorted((current, corrected, result.replicas))[1]
@@ -79,37 +83,49 @@ def _correct_single_value(details: SingleValueDetails, context: MetricContext) -
 
 
 def _correct_per_pod(
-    pods: list[SampledPod], resource: str, state: RolloutState, context: MetricContext
+    pods: list[SampledPod], resource: str, counted: int, state: RolloutState, context: MetricContext
 ) -> tuple[int | None, RolloutState]:
-    """Return the replicas that a per-pod metric needs, or None if upstream's proposal stands, and the new state."""
+    """Return the replicas that a per-pod metric needs, or None if upstream's proposal stands, and the new state.
+
+    `resource` is empty for a Pods metric. `counted` is the number of samples that upstream used.
+    """
     current, threshold, live = context.scale.replicas, 1 + context.tolerance.up, _get_live_pods(context.pods)
     if not pods:
         return None, state
+    # A warm pod stays warm. If it becomes ready a second time, it is probably overloaded.
+    pods = [
+        replace(entry, is_starting=False) if (entry.pod.name, entry.pod.started_ns) in state.warm.items() else entry
+        for entry in pods
+    ]
     warm = [entry for entry in pods if not entry.is_starting]
+    state = replace(state, warm={entry.pod.name: entry.pod.started_ns for entry in warm})
     if len(warm) == len(live) == current:
-        return None, RolloutState(current, fmean(entry.ratio for entry in warm))
+        ratio = fmean(entry.ratio for entry in warm)
+        # For an AverageValue target, upstream also counts the last samples of pods that no longer exist.
+        return _scale_by(ratio, context) if counted > current else None, RolloutState(current, ratio, warm=state.warm)
 
     state = replace(state, spikes=find_spikes(pods, state.spikes, threshold, is_cpu=resource == "cpu"))
     serving = {pod.name for pod in live if is_ready(pod)} | {entry.pod.name for entry in warm}
     starting = [entry for entry in pods if entry.is_starting and entry.pod.name in serving]
     trusted = warm
     if not any(is_ready(entry.pod) for entry in warm):
-        trusted = warm + [entry for entry in starting if entry.pod.name not in state.spikes]
-        starting = [entry for entry in starting if entry.pod.name in state.spikes]
+        trusted = warm + [entry for entry in starting if not state.spikes[entry.pod.name]]
+        starting = [entry for entry in starting if state.spikes[entry.pod.name]]
     if not trusted:
         # Workers can report a custom metric, such as their backlog, without ever being ready.
-        return None if not resource and not serving and state.spikes else current, state
+        return None if not resource and not serving and any(state.spikes.values()) else current, state
 
     ratio = fmean(entry.ratio for entry in trusted)
-    demand = ratio * len(trusted)
+    loads = [entry.ratio for entry in trusted]
     for entry in starting:
         # A starting pod carries at most the load of a warm pod, and only since it became ready.
-        is_distorted = resource == "cpu" or entry.pod.name in state.spikes
-        demand += min(entry.ratio, ratio * (get_ready_fraction(entry.pod, trusted[0].sample) if is_distorted else 1))
+        is_distorted = resource == "cpu" or state.spikes[entry.pod.name]
+        share = get_ready_fraction(entry.pod, trusted[0].sample) if is_distorted else 1
+        loads.append(min(entry.ratio, ratio * share))
 
-    # Requests spread over surge pods but memory does not, so the ratio after the rollout lies between two bounds.
-    size = max(len(serving), current)
-    lowest, highest = demand / size, ratio * size / current
+    # When the surge pods go, their requests move to the other pods but their memory does not. The ratio after the
+    # rollout therefore lies between two bounds. The lower one takes the busiest pods, because a canary may be idle.
+    lowest, highest = sum(sorted(loads)[-current:]) / current, ratio * max(len(serving), current) / current
     if lowest > threshold:
         return _scale_by(lowest, context), state
     if state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR:

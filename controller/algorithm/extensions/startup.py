@@ -60,7 +60,7 @@ def get_ready_fraction(pod: Pod, sample: Sample) -> float:
 def find_spikes(
     pods: list[SampledPod], previous: Mapping[str, float], threshold: float, *, is_cpu: bool
 ) -> dict[str, float]:
-    """Return the usage ratio of each start-up spike, by pod name.
+    """Return the usage ratio of each starting pod's spike by pod name, or 0 for a pod without a spike.
 
     Args:
         pods: The target's sampled pods.
@@ -70,16 +70,16 @@ def find_spikes(
     """
     warm = [entry.ratio for entry in pods if not entry.is_starting and is_ready(entry.pod)]
     warm_ratio = fmean(warm) if warm else None
-    spikes = {}
+    spikes = {entry.pod.name: 0.0 for entry in pods if entry.is_starting}
     for entry in pods:
         if not entry.is_starting or entry.ratio <= threshold:
             continue
         spike = previous.get(entry.pod.name, 0)
         if get_ready_fraction(entry.pod, entry.sample) == 0:
-            is_spike = True
+            is_spike = entry.sample.timestamp_ns >= (entry.pod.started_ns or 0)  # Else it is a predecessor's sample.
         elif warm_ratio is not None:
             is_spike = entry.ratio > warm_ratio * threshold
-        elif spike:
+        elif entry.pod.name in previous:
             # Normal load adds at most one target to a spike. A drop by half means that the spike is over.
             is_spike = entry.ratio <= spike + threshold and (entry.ratio > spike / 2 or not entry.was_ready_throughout)
         else:
