@@ -64,6 +64,15 @@ class StatusComparison(msgspec.Struct, frozen=True):
     reason: str = ""
     fields: tuple[Field, ...] = ()
 
+    @property
+    def replicas_differ(self) -> bool:
+        """Whether the controllers chose different replica counts."""
+        return _replicas_differ(self.fields)
+
+
+def _replicas_differ(fields: Sequence[Field]) -> bool:
+    return any(field.name == "desiredReplicas" for field in fields)
+
 
 def compare_status(
     before: Status,
@@ -90,7 +99,7 @@ def compare_status(
             fields = diff_statuses(after, _compute_status(before, after, _shift(candidate, shift_ns)))
             if not fields:
                 return StatusComparison("agree")
-            closest = fields if closest is None else min(closest, fields, key=len)
+            closest = min(closest or fields, fields, key=lambda found: (_replicas_differ(found), len(found)))
     fields = closest or ()
     if any(condition.reason in WRITE_FAILED for condition in after.conditions):
         return StatusComparison("input", "the other controller's scale write failed", fields)

@@ -99,7 +99,7 @@ class Lab:
         self.server = LabServer(self.cluster, port=port, seed=seed)
         self.prometheus = LabPrometheus(self.cluster.clock, SeriesStore())
         self.kubeconfig = directory / "kubeconfig"
-        self.notes: list[str] = []
+        self.notes = list(scenario.notes)
         recorder = EventRecorder(self.cluster)
         self._workloads = WorkloadManager(self.cluster, recorder)
         self._kubelet = Kubelet(self.cluster, recorder, seed)

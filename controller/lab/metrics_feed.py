@@ -53,6 +53,10 @@ class ObjectKey(msgspec.Struct, frozen=True):
     name: str
 
 
+def _merge(samples: Sequence[Sample], sample: Sample) -> list[Sample]:
+    return [*(other for other in samples if other.series != sample.series), sample]
+
+
 class MetricsFeed:
     """The current values of all metrics.
 
@@ -92,6 +96,14 @@ class MetricsFeed:
     def set_external(self, namespace: str, metric: str, *samples: Sample) -> None:
         """Replace the samples of an external metric. With no samples, queries return an empty list."""
         self.external[namespace, metric] = list(samples)
+
+    def update_custom(self, metric: str, described: ObjectKey, sample: Sample) -> None:
+        """Set one series of a custom metric, keeping the series with other labels."""
+        self.set_custom(metric, described, *_merge(self.custom.get(metric, {}).get(described, ()), sample))
+
+    def update_external(self, namespace: str, metric: str, sample: Sample) -> None:
+        """Set one series of an external metric, keeping the series with other labels."""
+        self.set_external(namespace, metric, *_merge(self.external.get((namespace, metric), ()), sample))
 
     def groups(self) -> dict[str, tuple[str, ...]]:
         """Return the versions of each installed metrics API group."""

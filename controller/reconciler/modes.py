@@ -22,6 +22,7 @@ from controller.util.flags import is_namespace
 Mode = Literal["write", "shadow", "freeze"]
 MODES: Final[tuple[str, ...]] = get_args(Mode)
 
+DEFAULT_CONFIG_MAP: Final = "hpa-controller-modes"
 MODE_KEY: Final = "mode"
 """The ConfigMap key for the default mode. `mode.NAMESPACE` sets the mode of one namespace."""
 
@@ -30,9 +31,11 @@ MODES_ANNOTATION: Final = "hpa-controller.io/modes-configmap"
 
 WARNING_INTERVAL_S: Final = 60.0
 
-_RESUME_HINT: Final = "run `hpa-controller promote NAMESPACE` to enable writes"
-_RESUME_ALL_HINT: Final = "run `hpa-controller promote --all` to enable writes"
-_SHADOW: Final = BlockReason("shadow", f"the namespace is in shadow mode: {_RESUME_HINT}")
+_RESUME_HINT: Final = "run `kubectl hpa unfreeze NAMESPACE` to restore its previous mode"
+_RESUME_ALL_HINT: Final = "run `kubectl hpa unfreeze --all` to restore the previous modes"
+_SHADOW: Final = BlockReason(
+    "shadow", "the namespace is in shadow mode: run `kubectl hpa promote NAMESPACE` to enable writes"
+)
 _FROZEN: Final = BlockReason("frozen", f"the namespace is frozen: {_RESUME_HINT}")
 _ALL_FROZEN: Final = BlockReason("frozen", f"all namespaces are frozen: {_RESUME_ALL_HINT}")
 _NOT_LOADED: Final = BlockReason("frozen", "writes are disabled until the modes ConfigMap has been read")
@@ -162,7 +165,7 @@ class ModeStore:
         for problem in self._modes.problems.values():
             _log.error("invalid entry in the modes ConfigMap is treated as freeze", problem=problem)
         if self._modes.frozen:
-            _log.warning("frozen: run `hpa-controller promote` to resume scaling", namespaces=list(self._modes.frozen))
+            _log.warning("frozen: run `kubectl hpa unfreeze` to resume scaling", namespaces=list(self._modes.frozen))
 
 
 class _StagedModes:

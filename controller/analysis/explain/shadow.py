@@ -16,17 +16,13 @@ class Differences(msgspec.Struct, frozen=True):
     logic: int = 0
 
 
-class ComparisonCounts(msgspec.Struct, frozen=True):
-    """Comparison counts for one HPA."""
+class ComparisonCounts(msgspec.Struct, frozen=True, rename="camel"):
+    """Comparison counts for one HPA. `replica_differences` counts the `differences` that include desired replicas."""
 
     comparisons: int
     differences: Differences
-    hpa: str = ""
-
-    @property
-    def agreeing(self) -> int:
-        """The number of comparisons without a difference."""
-        return self.comparisons - self.differences.input - self.differences.logic
+    hpa: str
+    replica_differences: int
 
 
 class Difference(msgspec.Struct, frozen=True):

@@ -81,13 +81,16 @@ class Row(msgspec.Struct, frozen=True, rename="camel"):
     ratio: float | None = None
     limited_by: Limit = ""
     last_scale: str | None = None
-    last_scale_s: float | None = None
-    synced_s: float | None = None
-    data_age_s: float | None = None
-    lag_s: float | None = None
+    last_scale_s: float | None = msgspec.field(default=None, name="lastScaleAgeSeconds")
+    synced_s: float | None = msgspec.field(default=None, name="syncAgeSeconds")
+    data_age_s: float | None = msgspec.field(default=None, name="dataAgeSeconds")
+    lag_s: float | None = msgspec.field(default=None, name="lagSeconds")
     error: str = ""
     not_written: str = ""
     twin: bool = False
+    reference: str = ""
+    min_replicas: int | None = None
+    max_replicas: int | None = None
 
 
 class TopResponse(msgspec.Struct, frozen=True, rename="camel"):

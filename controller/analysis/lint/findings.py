@@ -12,6 +12,17 @@ NOT_SUPPORTED: Final = "FieldValueNotSupported"
 FORBIDDEN: Final = "FieldValueForbidden"
 TOO_LONG: Final = "FieldValueTooLong"
 
+_RULES: Final = """
+annotation-ignored annotation-of-v1 annotation-unreadable behavior-empty container-missing cpu-huge
+described-object-group foreign-pods ineffective-annotation invalid-annotation key-repeated memory-tiny metric-repeated
+object-target owner-repeated period-short quantity-altered queries-unreadable query-refused query-unused
+replicas-fixed replicas-set request-missing requests-zero resource-unmeasured same-name same-target scaling-disabled
+selector-invalid server-field status-ignored stuck-at-zero target-field-ignored target-missing target-not-scalable
+target-rounded target-type tolerance-dropped tolerance-large utilization-unreachable vpa-conflict
+"""
+RULES: Final = frozenset(_RULES.split())
+"""The warning codes that `--ignore` accepts."""
+
 
 class FieldError(msgspec.Struct, frozen=True):
     """A validation error, like apimachinery's `field.Error`.

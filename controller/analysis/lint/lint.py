@@ -7,10 +7,12 @@ import msgspec
 
 from controller.analysis.lint.admission import Admission, DecodeFailure, admit, is_autoscaler
 from controller.analysis.lint.findings import LintWarning
-from controller.analysis.lint.load import STDIN, Document, Loaded, LoadError, Undecodable, load
+from controller.analysis.lint.load import STDIN, Document, Loaded, LoadError, Undecodable, drop_replaced, load
 from controller.analysis.lint.rules import related as related_rules
 from controller.analysis.lint.rules import spec as spec_rules
-from controller.analysis.lint.tree import describe_missing_string, format_path, get_string
+from controller.analysis.lint.rules.neighbors import Neighbors
+from controller.analysis.lint.schema import GROUP
+from controller.analysis.lint.tree import describe_missing_string, format_path
 from controller.api.spec import Gates
 
 UNDECODABLE = "Undecodable"
@@ -62,14 +64,32 @@ def lint_files(paths: Sequence[str], stdin: BinaryIO, gates: Gates, *, recursive
     loaded = load(paths, stdin, recursive=recursive)
     if not loaded:
         raise LoadError(f"{', '.join('stdin' if path == STDIN else path for path in paths)}: no objects to check")
-    return lint(loaded, gates)
+    return lint(drop_non_manifests(loaded), gates)
+
+
+def drop_non_manifests(loaded: Sequence[Loaded]) -> list[Loaded]:
+    """Drop what is not a Kubernetes object from the files without HPAs, such as Helm values and CI configuration.
+
+    Standard input is kept, because it may hold the error message of a failed command.
+    """
+    files = {"stdin"} | {
+        item.file
+        for item in loaded
+        if (item.may_be_hpa if isinstance(item, Undecodable) else is_autoscaler(item) or item.group == GROUP)
+    }
+    return [item for item in loaded if item.file in files or (isinstance(item, Document) and item.kind)]
 
 
 def lint(loaded: Sequence[Loaded], gates: Gates) -> list[LintResult]:
     """Return one result per HPA or undecodable document, in input order. Other objects only provide context."""
     workloads = related_rules.index_workloads(item for item in loaded if isinstance(item, Document))
     outcomes = [_admit_document(item, gates) for item in loaded]
-    conflicts = iter(related_rules.check_conflicts([item for item in outcomes if isinstance(item, Admission)]))
+    admissions = [item for item in outcomes if isinstance(item, Admission)]
+    conflicts = iter(related_rules.check_conflicts(admissions))
+    targets = {item.document: related_rules.find_target(item, workloads) for item in admissions}
+    applied = [item for item in drop_replaced(loaded)[0] if isinstance(item, Document)]
+    neighbors = Neighbors(applied, set(targets.values()))
+    unscaled = related_rules.list_unscaled(applied, targets.values())
     results = []
     for outcome in outcomes:
         if isinstance(outcome, Admission):
@@ -77,7 +97,12 @@ def lint(loaded: Sequence[Loaded], gates: Gates) -> list[LintResult]:
                 *spec_rules.check_manifest(outcome, gates),
                 *next(conflicts),
                 *related_rules.check_workload(outcome, workloads, gates),
+                *neighbors.check_autoscalers(outcome),
             ]
+            if target := targets[outcome.document]:
+                rule_warnings += neighbors.check_selector(outcome, target)
+            else:
+                rule_warnings += related_rules.check_missing_target(outcome, unscaled)
             results.append(_build_result(outcome, rule_warnings))
         elif outcome is not None:
             results.append(outcome)
@@ -126,6 +151,9 @@ def _build_result(admission: Admission, rule_warnings: Sequence[LintWarning]) ->
         )
         for item in rule_warnings
     )
+    # The API server only warns about unknown fields, but kubectl requests strict validation.
+    errors += tuple(item for item in warnings if item.kind == "unknown-field")
+    warnings = tuple(item for item in warnings if item.kind != "unknown-field")
     return LintResult(
         document.file, document.line, _get_name(document), errors, warnings, None if errors else admission.stored
     )
@@ -140,5 +168,4 @@ def _build_decode_failure(document: Document, refused: DecodeFailure) -> LintRes
 
 
 def _get_name(document: Document) -> str:
-    parts = (get_string(document.root, "metadata", "namespace"), get_string(document.root, "metadata", "name"))
-    return "/".join(part for part in parts if part)
+    return "/".join(filter(None, (document.namespace, document.name)))

@@ -20,6 +20,7 @@ STDIN: Final = "-"
 
 _URL: Final = re.compile("https?://")
 
+_HPA_HEADER: Final = re.compile(r"""(kind|apiVersion)["']? *: *["']?(HorizontalPodAutoscaler|autoscaling/)""")
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
 _SEPARATOR: Final = "---"
 _TEMPLATE: Final = "{{"
@@ -59,13 +60,32 @@ class Document(msgspec.Struct, frozen=True, eq=False):
         """The kind, or "" if it is missing or not a string."""
         return get_string(self.root, "kind")
 
+    @property
+    def name(self) -> str:
+        """The name, or "" if it is missing."""
+        return get_string(self.root, "metadata", "name")
+
+    @property
+    def namespace(self) -> str:
+        """The namespace, or "" if it is omitted."""
+        return get_string(self.root, "metadata", "namespace")
+
+    @property
+    def location(self) -> str:
+        """The `FILE:LINE` at which the object starts."""
+        return f"{self.file}:{self.line}"
+
 
 class Undecodable(msgspec.Struct, frozen=True):
-    """A document that failed to parse. It does not affect the other documents in its file."""
+    """A document that failed to parse. It does not affect the other documents in its file.
+
+    `may_be_hpa` is False if the file has neither an HPA's kind nor its apiVersion anywhere.
+    """
 
     file: str
     line: int
     message: str
+    may_be_hpa: bool = True
 
 
 Loaded = Document | Undecodable
@@ -92,12 +112,32 @@ def load(paths: Sequence[str], stdin: BinaryIO, *, recursive: bool = False) -> l
             for file in _list_files(FilePath(path), recursive=recursive):
                 with file.open("rb") as opened:
                     data = _read_limited(str(file), opened)
-                result.extend(parse_documents(str(file), data))
+                may_be_hpa = _HPA_HEADER.search(_decode_bytes(data)) is not None
+                result.extend(
+                    msgspec.structs.replace(item, may_be_hpa=may_be_hpa) if isinstance(item, Undecodable) else item
+                    for item in parse_documents(str(file), data)
+                )
         except OSError as error:
             if _URL.match(path):
                 raise LoadError(f"{path}: URLs are not supported; pipe the file to -f - with curl") from error
             raise LoadError(f"{error.filename or path}: {describe_error(error)}") from error
     return result
+
+
+def drop_replaced(loaded: Sequence[Loaded]) -> tuple[list[Loaded], list[str]]:
+    """Keep the last definition of each object, like `kubectl apply`. Also return a note for each replacement."""
+    latest: dict[object, Loaded] = {}
+    notes = []
+    for index, item in enumerate(loaded):
+        key: object = index
+        if isinstance(item, Document) and item.name:
+            key = item.group, item.kind, item.namespace or "default", item.name
+            if earlier := latest.get(key):
+                notes.append(
+                    f"{item.location}: {item.kind} {item.name} replaces the one at {earlier.file}:{earlier.line}"
+                )
+        latest[key] = item
+    return list(latest.values()), notes
 
 
 def parse_documents(file: str, data: bytes) -> list[Loaded]:

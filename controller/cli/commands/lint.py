@@ -1,29 +1,43 @@
 """`hpa-controller lint`: validate HPA manifests offline and warn about common mistakes."""
 
 import argparse
+import difflib
 import sys
 
+from msgspec.structs import replace
+
 from controller.analysis.lint import lint, render
+from controller.analysis.lint.findings import RULES
 from controller.analysis.lint.load import LoadError
 from controller.api.gates import GateError, parse_gates
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_USAGE, print_error, print_lines
+from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_USAGE, format_json_lines, print_error, print_lines
 
-USAGE = "-f FILE... [FLAGS]"
+USAGE = "[-f] FILE... [FLAGS]"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `lint`."""
+    parser.add_argument("files", nargs="*", metavar="FILE", help="same as -f")
     parser.add_argument(
         "-f",
         "--filename",
         nargs="+",
         action="extend",
-        required=True,
+        default=[],
         metavar="FILE",
         help="YAML or JSON files, directories, or - for standard input",
     )
     parser.add_argument("-R", "--recursive", action="store_true", help="include subdirectories")
+    parser.add_argument("--strict", action="store_true", help="exit with code 1 on warnings too")
+    parser.add_argument(
+        "--ignore",
+        type=_parse_rules,
+        action="extend",
+        default=[],
+        metavar="RULE",
+        help="hide the warnings of a rule, such as replicas-set (repeatable or comma-separated)",
+    )
     add_output_flag(parser)
     add_emulated_version_flag(parser)
     parser.add_argument(
@@ -34,14 +48,35 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def _parse_rules(text: str) -> list[str]:
+    rules = [rule.strip() for rule in text.split(",")]
+    for rule in rules:
+        if rule not in RULES:
+            similar = difflib.get_close_matches(rule, RULES, n=1, cutoff=0.75)
+            fix = f"did you mean {similar[0]}?" if similar else "use the name in brackets after a warning"
+            raise argparse.ArgumentTypeError(f"{rule!r} is not a warning rule; {fix}")
+    return rules
+
+
 def run(args: argparse.Namespace) -> int:
-    """Print the findings. Return 1 if any document has errors."""
+    """Print the findings. Return 1 if there are errors, or warnings with `--strict`."""
+    paths = [*args.files, *args.filename]
+    if not paths:
+        return print_error("lint: specify a file, a directory, or - for standard input", EXIT_USAGE)
     try:
         gates = parse_gates(args.feature_gates, args.emulated_version)
-        results = lint.lint_files(args.filename, sys.stdin.buffer, gates, recursive=args.recursive)
+        results = lint.lint_files(paths, sys.stdin.buffer, gates, recursive=args.recursive)
     except GateError as error:
         return print_error(f"--feature-gates: {error}", EXIT_USAGE)
     except LoadError as error:
         return print_error(str(error), EXIT_USAGE)
-    print_lines(*(render.format_json_lines(results) if args.output == "json" else render.format_text(results)))
-    return EXIT_FAILED if lint.has_errors(results) else EXIT_OK
+    results = [
+        replace(result, warnings=tuple(item for item in result.warnings if item.kind not in args.ignore))
+        for result in results
+    ]
+    if args.output == "text":
+        print_lines(*render.format_text(results))
+    else:
+        print_lines(*format_json_lines(render.format_json_lines(results), args.output))
+    has_warnings = any(result.warnings for result in results)
+    return EXIT_FAILED if lint.has_errors(results) or (args.strict and has_warnings) else EXIT_OK

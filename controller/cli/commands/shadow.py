@@ -13,8 +13,8 @@ from controller.analysis.explain.formatting import format_metric_statuses
 from controller.analysis.explain.shadow import PATH, Difference, Differences, ShadowResponse
 from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError, printable
-from controller.cli.flags import add_output_flag
-from controller.cli.output import EXIT_USAGE, print_error, print_lines
+from controller.cli.flags import add_no_headers_flag, add_output_flag
+from controller.cli.output import EXIT_USAGE, print_error, print_lines, print_object
 from controller.cli.remote.client import connect_controller
 from controller.cli.remote.flags import (
     add_connection_flags,
@@ -26,7 +26,7 @@ from controller.cli.remote.flags import (
 )
 from controller.cli.remote.request import get_json, run_request
 
-USAGE: Final = "[[NAMESPACE/]NAME] [-n NAMESPACE] [--last N] [--output text|json] [FLAGS]"
+USAGE: Final = "[[NAMESPACE/]NAME] [-n NAMESPACE] [--last N] [-o FORMAT] [FLAGS]"
 LAST_DEFAULT: Final = 5
 LAST_MAX: Final = 1_000_000
 METRICS: Final = "currentMetrics"
@@ -42,7 +42,9 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help=f"number of recent differences to show (default {LAST_DEFAULT}, or all with -o json)",
     )
+    parser.add_argument("-A", "--all-namespaces", action="store_true", help="include all namespaces (the default)")
     add_output_flag(parser)
+    add_no_headers_flag(parser)
     add_connection_flags(parser)
 
 
@@ -58,11 +60,11 @@ async def _shadow(args: argparse.Namespace) -> None:
         body, comparison = await get_json(controller, PATH, ShadowResponse)
         own_namespace = controller.namespace
     hpa = "/".join(resolve_hpa(args, own_namespace)) if args.hpa else args.namespace and f"{args.namespace}/"
-    if args.output == "json":
+    if args.output != "text":
         is_unfiltered = not hpa and args.last is None
-        print_lines(
-            body.decode() if is_unfiltered else msgspec.json.encode(_filter(comparison, hpa, args.last)).decode()
-        )
+        print_object(body if is_unfiltered else _filter(comparison, hpa, args.last), args.output)
+    elif args.no_headers:
+        print_lines(*list(_format_table(_filter(comparison, hpa, 0)))[1:])
     else:
         width = shutil.get_terminal_size((100, 40)).columns if sys.stdout.isatty() else 120
         print_lines(*format_comparison(comparison, hpa, LAST_DEFAULT if args.last is None else args.last, width))
@@ -88,7 +90,9 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
 
     `hpa` is a filter: `namespace/name`, `namespace/`, or "" for all HPAs.
     """
-    response = _filter(response, hpa, last)
+    # Prefer the differences that matter for a migration when choosing the last few.
+    ranked = sorted(response.latest, key=lambda item: (_replicas_differ(item), item.kind == "logic"))
+    response = _filter(msgspec.structs.replace(response, latest=tuple(ranked)), hpa, last)
     hpas, skipped = response.hpas, response.left_to_others
     if skipped:
         for key, writer in sorted(skipped.items()):
@@ -98,18 +102,38 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
         yield "no decisions by another controller observed" + (f" for {hpa.rstrip('/')}" if hpa else "")
         return
     compared = sum(item.comparisons for item in hpas)
-    agreeing = sum(item.agreeing for item in hpas)
+    differing = sum(item.replica_differences for item in hpas)
+    agreeing = compared - differing
     # Round down, so that 100% means that every decision agrees.
     share = f"{1000 * agreeing // compared / 10:.1f}%" if compared else "none"
-    yield f"{agreeing} of {compared} decisions agree ({share})"
+    yield f"{agreeing} of {compared} decisions agree on desired replicas ({share})"
+    if status_only := response.differences.input + response.differences.logic - differing:
+        yield f"Other status fields differ in {status_only} of these."
+    if differing:
+        yield from textwrap.wrap(
+            "If replicas often differ, compare the flags and metrics sources of both controllers.", width
+        )
     yield ""
-    names = max(len("NAMESPACE/NAME"), *(len(item.hpa) for item in hpas))
-    yield f"{'NAMESPACE/NAME':<{names}}  {'AGREE':>7}  INPUT-DIFF  LOGIC-DIFF"
-    for item in sorted(hpas, key=lambda item: (-item.differences.logic, -item.differences.input, item.hpa)):
-        yield f"{item.hpa:<{names}}  {item.agreeing:>7}  {item.differences.input:>10}  {item.differences.logic:>10}"
+    yield from _format_table(response)
     for difference in response.latest:
         yield ""
         yield from _format_difference(difference, width)
+
+
+def _format_table(response: ShadowResponse) -> Iterator[str]:
+    names = max(map(len, ("NAMESPACE/NAME", *(item.hpa for item in response.hpas))))
+    yield f"{'NAMESPACE/NAME':<{names}}  COMPARED  REPLICAS-DIFF  INPUT-DIFF  LOGIC-DIFF"
+    for item in sorted(
+        response.hpas, key=lambda item: (-item.replica_differences, -item.differences.logic, -item.differences.input)
+    ):
+        yield (
+            f"{item.hpa:<{names}}  {item.comparisons:>8}  {item.replica_differences:>13}  "
+            f"{item.differences.input:>10}  {item.differences.logic:>10}"
+        )
+
+
+def _replicas_differ(item: Difference) -> bool:
+    return any(field.name == "desiredReplicas" for field in item.fields)
 
 
 def _matches(hpa: str, key: str) -> bool:
@@ -117,7 +141,10 @@ def _matches(hpa: str, key: str) -> bool:
 
 
 def _format_difference(item: Difference, width: int) -> Iterator[str]:
-    heading = f"{item.time}  {item.hpa}: {item.writer} decided differently ({item.kind}): {item.because}"
+    verdict = (
+        "chose different replicas" if _replicas_differ(item) else "chose the same replicas with a different status"
+    )
+    heading = f"{item.time}  {item.hpa}: {item.writer} {verdict} ({item.kind}): {item.because}"
     yield from textwrap.wrap(_escape(heading), width, subsequent_indent="    ")
     for field in item.fields:
         yield f"    {field.name}"

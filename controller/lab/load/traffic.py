@@ -155,11 +155,11 @@ class Traffic:
         if queue is not None:
             series = queue.external_metric
             sample = Sample(format_milli(stats.backlog), series.labels, timestamp=timestamp)
-            feed.set_external(namespace, series.name, sample)
+            feed.update_external(namespace, series.name, sample)
         if service is not None and service.object_metric is not None:
             described = service.object_metric.object
             key = self._object_key(namespace, described.kind, described.name, described.api_version)
-            feed.set_custom(service.object_metric.metric, key, Sample(format_milli(stats.rate), timestamp=timestamp))
+            feed.update_custom(service.object_metric.metric, key, Sample(format_milli(stats.rate), timestamp=timestamp))
         if service is not None and service.pods_metric:
             self._meter.prune_pods_metric(namespace, service.pods_metric, {pod["metadata"]["name"] for pod in pods})
             for pod in pods:
@@ -212,11 +212,11 @@ class Traffic:
         labels = equivalent.label_values(source["metric"].get("selector"))
         sample = Sample(format_milli(value), labels, timestamp=timestamp)
         if metric.get("external") is not None:
-            feed.set_external(namespace, source["metric"]["name"], sample)
+            feed.update_external(namespace, source["metric"]["name"], sample)
             return
         described: dict[str, Any] = source["describedObject"]
         key = self._object_key(namespace, described["kind"], described["name"], described.get("apiVersion", ""))
-        feed.set_custom(source["metric"]["name"], key, sample)
+        feed.update_custom(source["metric"]["name"], key, sample)
 
     def _object_key(self, namespace: str, kind: str, name: str, api_version: str) -> ObjectKey:
         """Return the custom metrics key of an object. The plural of an unknown kind is guessed."""

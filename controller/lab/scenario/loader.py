@@ -21,6 +21,8 @@ from controller.lab.scenario.model import (
 )
 
 API_VERSION: Final = "lab.hpa-controller.io/v1alpha1"
+_SERVER_FIELDS: Final = ("resourceVersion", "uid", "managedFields")
+"""The fields of `kubectl get` output that are meaningless in another cluster."""
 
 T = TypeVar("T")
 
@@ -36,13 +38,18 @@ class _Header(msgspec.Struct, rename="camel"):
     metadata: _Metadata | None = None
 
 
-def load_scenario(*paths: Path) -> Scenario:
+def load_scenario(*paths: Path, recursive: bool = False) -> Scenario:
     """Load one scenario from files and directories. Raise `ScenarioError` if any document is invalid."""
     objects: list[Manifest] = []
     loads: list[Load] = []
     timelines: list[Timeline] = []
     lab: Manifest | None = None
-    for manifest in _read_manifests(paths):
+    try:
+        loaded = manifests.load([str(path) for path in paths], sys.stdin.buffer, recursive=recursive)
+    except manifests.LoadError as error:
+        raise ScenarioError(str(error)) from error
+    documents, notes = manifests.drop_replaced(loaded)
+    for manifest in _to_manifests(documents):
         if manifest.value["apiVersion"] != API_VERSION:
             objects.append(manifest)
             continue
@@ -59,14 +66,10 @@ def load_scenario(*paths: Path) -> Scenario:
             case _:
                 raise _error(manifest, "unknown kind; expected Lab, Load or Timeline")
     settings = Settings() if lab is None else _parse_settings(lab)
-    return Scenario(tuple(objects), tuple(loads), tuple(timelines), settings)
+    return Scenario(tuple(objects), tuple(loads), tuple(timelines), settings, tuple(notes))
 
 
-def _read_manifests(paths: Sequence[Path]) -> Iterator[Manifest]:
-    try:
-        documents = manifests.load([str(path) for path in paths], sys.stdin.buffer)
-    except manifests.LoadError as error:
-        raise ScenarioError(str(error)) from error
+def _to_manifests(documents: Sequence[manifests.Loaded]) -> Iterator[Manifest]:
     for document in documents:
         location = f"{document.file}:{document.line}"
         if isinstance(document, manifests.Undecodable):
@@ -77,7 +80,10 @@ def _read_manifests(paths: Sequence[Path]) -> Iterator[Manifest]:
         except msgspec.ValidationError as error:
             raise ScenarioError(f"{location}: {str(error).replace('`$.', '`')}") from error
         # Like kubectl, treat a null field as unset.
-        value["metadata"] = {name: item for name, item in (value.get("metadata") or {}).items() if item is not None}
+        metadata = value.get("metadata") or {}
+        value["metadata"] = {
+            name: item for name, item in metadata.items() if item not in (None, "") and name not in _SERVER_FIELDS
+        }
         yield Manifest(location, value)
 
 
@@ -99,8 +105,6 @@ def _parse_load(manifest: Manifest, existing: Sequence[Load]) -> Load:
         metadata.get("namespace", "default"), metadata["name"], _parse_spec(manifest, LoadSpec), manifest.location
     )
     for other in existing:
-        if (other.namespace, other.name) == (load.namespace, load.name):
-            raise _error(manifest, f"the Load at {other.location} has the same name")
         if other.target_key == load.target_key:
             raise _error(manifest, f"the Load at {other.location} has the same target")
     return load

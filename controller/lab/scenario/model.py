@@ -192,3 +192,4 @@ class Scenario(msgspec.Struct, frozen=True):
     loads: tuple[Load, ...] = ()
     timelines: tuple[Timeline, ...] = ()
     settings: Settings = Settings()
+    notes: tuple[str, ...] = ()

@@ -88,6 +88,7 @@ class ShadowComparator:
     Attributes:
         counts: Number of comparisons by outcome.
         by_key: The same counts per HPA.
+        replica_differences: Number of comparisons with different desired replicas, per HPA.
         latest: The most recent disagreements, oldest first.
     """
 
@@ -99,6 +100,7 @@ class ShadowComparator:
         self._last_write = ("", 0)
         self.counts: Counter[Kind] = Counter()
         self.by_key: dict[str, Counter[Kind]] = {}
+        self.replica_differences: Counter[str] = Counter()
         self.latest: deque[Disagreement] = deque(maxlen=DISAGREEMENTS_MAX)
 
     def on_foreign_write(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
@@ -120,6 +122,7 @@ class ShadowComparator:
             state = self._states.get(old.key)
             self._forget(old.key)
             self.by_key.pop(old.key, None)
+            self.replica_differences.pop(old.key, None)
             if new is None and state is not None:
                 self._deleted_ns[old.key] = state.last.now.monotonic_ns
 
@@ -217,6 +220,7 @@ class ShadowComparator:
         self.by_key.setdefault(outcome.key, Counter())[comparison.kind] += 1
         if comparison.kind == "agree":
             return
+        self.replica_differences[outcome.key] += comparison.replicas_differ
         self.latest.append(outcome)
         write = _log.warning if comparison.kind == "logic" else _log.info
         write(

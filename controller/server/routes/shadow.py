@@ -37,7 +37,7 @@ def shadow_route(comparator: ShadowComparator, writers: ForeignWriters) -> Handl
             comparisons=comparator.counts.total(),
             differences=_count_differences(comparator.counts),
             hpas=tuple(
-                ComparisonCounts(hpa=key, comparisons=counts.total(), differences=_count_differences(counts))
+                ComparisonCounts(counts.total(), _count_differences(counts), key, comparator.replica_differences[key])
                 for key, counts in sorted(comparator.by_key.items())
             ),
             left_to_others=dict(writers.yielded),

@@ -104,7 +104,13 @@ def build_rows(
     rows = []
     for hpa, summary in snapshot:
         if selector is None or selector.matches(_decode_labels(hpa)):
-            row = replace(build_row(hpa.namespace, hpa.name, summary, now_ns, period_s), twin=hpa.key in duplicates)
+            row = replace(
+                build_row(hpa.namespace, hpa.name, summary, now_ns, period_s),
+                twin=hpa.key in duplicates,
+                reference=f"{hpa.spec.target.kind}/{hpa.spec.target.name}",
+                min_replicas=1 if hpa.spec.replicas_min is None else hpa.spec.replicas_min,
+                max_replicas=hpa.spec.replicas_max,
+            )
             rows.append(row if hpa.problem is None else replace(row, limited_by="error", error=hpa.problem))
     rows.sort(key=lambda row: (row.namespace, row.name))
     return rows

@@ -63,7 +63,7 @@ def test_top_shows_state_of_each_hpa(cluster: FakeCluster) -> None:
         ([], ["queue"]),
         (["-n=shop", "-l", "team=back"], ["api"]),
         (["-A", "-l", "team in (back)"], ["mail/queue", "shop/api"]),
-        (["-n=shop", "--sort=ratio"], ["web", "api", "broken"]),
+        (["-n=shop", "--sort-by=ratio"], ["web", "api", "broken"]),
     ],
 )
 def test_top_filters_and_sorts(cluster: FakeCluster, arguments: list[str], names: list[str]) -> None:

@@ -67,7 +67,9 @@ def test_clean_stop_leaves_valid_recording(
 
 def test_early_end_keeps_partial_recording(cluster: FakeCluster, servers: Servers, path: Path) -> None:
     cluster.ports[8082] = servers.start(listen(stream(3)))
-    run_cli("record", "shop/web", "-o", path, cluster.flag()).assert_error(3, "HPA was deleted; partial: 3 syncs")
+    run_cli("record", "shop/web", "--output-file", path, cluster.flag()).assert_error(
+        3, "HPA was deleted; partial: 3 syncs"
+    )
     assert check_file(path).compared == 3
 
 
@@ -87,12 +89,14 @@ def test_namespace_is_percent_encoded(cluster: FakeCluster, servers: Servers) ->
 )
 def test_failed_start_keeps_existing_file(servers: Servers, path: Path, handler: Handler, error: str) -> None:
     path.write_text("precious")
-    run_cli("record", "shop/web", "-o", path, servers.address_flag({PATH: handler})).assert_error(1, error)
+    run_cli("record", "shop/web", "--output-file", path, servers.address_flag({PATH: handler})).assert_error(1, error)
     assert path.read_text() == "precious"
 
 
 def test_unreachable_controller_creates_no_file(path: Path) -> None:
-    run_cli("record", "shop/web", "-o", path, "--introspection-address=127.0.0.1:1").assert_error(3, "refused")
+    run_cli("record", "shop/web", "--output-file", path, "--introspection-address=127.0.0.1:1").assert_error(
+        3, "refused"
+    )
     assert not path.exists()
 
 
@@ -100,21 +104,21 @@ def test_unreachable_controller_creates_no_file(path: Path) -> None:
 def test_full_disk_keeps_file_only_with_header(servers: Servers, path: Path, limit: int, *, is_kept: bool) -> None:
     address = servers.address_flag(stream(50))
     with files_no_larger_than(limit):
-        result = run_cli("record", "shop/web", "-o", path, address)
+        result = run_cli("record", "shop/web", "--output-file", path, address)
     result.assert_error(2, "file too large")
     assert path.exists() == is_kept
 
 
 def test_write_error_does_not_remove_existing_path(servers: Servers, path: Path) -> None:
     path.symlink_to("/dev/full")
-    run_cli("record", "shop/web", "-o", path, servers.address_flag(stream(1))).assert_error(2, "no space")
+    run_cli("record", "shop/web", "--output-file", path, servers.address_flag(stream(1))).assert_error(2, "no space")
     assert path.is_symlink()
 
 
 def test_unknown_and_untrusted_lines_are_saved_verbatim(servers: Servers, path: Path) -> None:
-    run_cli("record", "shop/web", "-o", path, servers.address_flag(stream(1)))
+    run_cli("record", "shop/web", "--output-file", path, servers.address_flag(stream(1)))
     body = path.read_bytes().replace(b'"cpu"', rb'"\u001b[2J"') + b'{"newer":true}\n'
-    result = run_cli("record", "shop/web", "-o", path, servers.address_flag({PATH: respond(body)}))
+    result = run_cli("record", "shop/web", "--output-file", path, servers.address_flag({PATH: respond(body)}))
     result.assert_error(3, "stopped or is unreachable")
     assert r"\x1b[2J" in result.lines[0]
     assert "cannot display" in result.lines[1]
@@ -122,6 +126,6 @@ def test_unknown_and_untrusted_lines_are_saved_verbatim(servers: Servers, path: 
 
 
 def test_broken_pipe_stops_recording_only_if_stdout_is_the_file(servers: Servers, path: Path) -> None:
-    assert run_with_broken_pipe("record", "shop/web", "-o=-", servers.address_flag(stream(3))) == 141
-    assert run_with_broken_pipe("record", "shop/web", f"-o={path}", servers.address_flag(stream(3))) == 3
+    assert run_with_broken_pipe("record", "shop/web", "--output-file=-", servers.address_flag(stream(3))) == 141
+    assert run_with_broken_pipe("record", "shop/web", f"--output-file={path}", servers.address_flag(stream(3))) == 3
     assert check_file(path).compared == 3

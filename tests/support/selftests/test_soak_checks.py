@@ -55,7 +55,7 @@ def test_too_few_samples_fail() -> None:
 
 def test_lost_hpas_are_reported() -> None:
     ages_s = {"a": 0.5, "b": 11.0, "c": None, "old": 99.0}
-    rows: list[dict[str, object]] = [{"name": name, "syncedS": age_s} for name, age_s in ages_s.items()]
+    rows: list[dict[str, object]] = [{"name": name, "syncAgeSeconds": age_s} for name, age_s in ages_s.items()]
     assert find_lost_hpas(rows, {"a", "b", "c", "d"}, 10.0) == [
         "d is not known",
         "old is gone and still known",

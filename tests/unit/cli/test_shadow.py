@@ -20,7 +20,7 @@ def difference(hpa: str, kind: Kind = "logic") -> Difference:
 
 def make_response(**hpas: tuple[int, int, int]) -> ShadowResponse:
     compared = [
-        ComparisonCounts(sum(counts), Differences(counts[1], counts[2]), name.replace("_", "/"))
+        ComparisonCounts(sum(counts), Differences(counts[1], counts[2]), name.replace("_", "/"), counts[2])
         for name, counts in hpas.items()
     ]
     total = Differences(
@@ -32,9 +32,12 @@ def make_response(**hpas: tuple[int, int, int]) -> ShadowResponse:
 
 def test_hpas_with_differences_come_first() -> None:
     shown = list(format_comparison(make_response(shop_a=(5, 0, 0), shop_b=(3, 1, 0), shop_c=(1, 0, 1)), "", 5, 100))
-    assert shown[0] == "9 of 11 decisions agree (81.8%)"
-    assert [line.split()[0] for line in shown[2:6]] == ["NAMESPACE/NAME", "shop/c", "shop/b", "shop/a"]
-    assert shown[3].split()[1:] == ["1", "0", "1"]
+    assert shown[:2] == [
+        "10 of 11 decisions agree on desired replicas (90.9%)",
+        "Other status fields differ in 1 of these.",
+    ]
+    assert [line.split()[0] for line in shown[4:8]] == ["NAMESPACE/NAME", "shop/c", "shop/b", "shop/a"]
+    assert shown[5].split()[1:] == ["2", "1", "0", "1"]
 
 
 def test_agreement_is_rounded_down() -> None:
@@ -131,7 +134,7 @@ def test_no_comparisons() -> None:
     assert "no decisions" in next(format_comparison(make_response(), "", 5, 100))
 
 
-@pytest.mark.parametrize("width", [60, 80, 200])
+@pytest.mark.parametrize("width", [70, 80, 200])
 def test_lines_fit_width(width: int) -> None:
     long = make_response(shop_c=(1, 0, 1))
     long = replace(long, latest=(replace(long.latest[0], ours="word " * 100),))

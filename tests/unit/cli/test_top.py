@@ -38,8 +38,9 @@ def test_rows_fit_width_without_truncating_values(width: int) -> None:
     assert all("1234.567/1000" in line for line in lines[1:])
 
 
-def test_wide_table_shows_error() -> None:
-    [_, line] = render_table([make_row(1, "failed", "the metric is gone")], 200, namespaced=True)
+@pytest.mark.parametrize("width", [80, 200])
+def test_error_is_shown_at_any_width(width: int) -> None:
+    [_, line] = render_table([make_row(1, "failed", "the metric is gone")], width, namespaced=True)
     assert isinstance(line, Text)
     assert (line.plain.endswith("the metric is gone"), line.style) == (True, "red")
 

@@ -1,6 +1,7 @@
 """Warnings about `spec.metrics`: misleading targets, unsupported resources and duplicates."""
 
 import difflib
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -84,14 +85,14 @@ def _check_target(kind: str, target: dict[str, Any], path: Path) -> Iterator[Lin
         yield LintWarning(
             "object-target",
             (*path, "type"),
-            f"type {target['type']} does not match {set_field}, so the metric fails; use type: {_TYPES[set_field]}",
+            f"type {target['type']} does not match {set_field}, so the metric fails; {_suggest_fix(kind, target, set_field)}",
         )
         return
     if target["type"] != _TYPES[field]:
         yield LintWarning(
             "target-type",
             (*path, "type"),
-            f"type {target['type']} is ignored because {field} is set; use type: {_TYPES[field]}",
+            f"type {target['type']} is ignored because {field} is set; {_suggest_fix(kind, target, field)}",
         )
     for name in present:
         if name != field:
@@ -100,6 +101,38 @@ def _check_target(kind: str, target: dict[str, Any], path: Path) -> Iterator[Lin
             )
     if field != "averageUtilization":
         yield from _check_rounding(target[field], (*path, field))
+
+
+def _suggest_fix(kind: str, target: dict[str, Any], field: str) -> str:
+    """Suggest how to make a target's type match `field`, keeping the more likely meaning."""
+    if field == "value":
+        rename = "rename value to averageValue" + (
+            "" if target["type"] == "AverageValue" else " with type: AverageValue"
+        )
+        return (
+            f"{rename}, which divides the metric by the replica count. type: Value compares the undivided metric, "
+            "so a total that does not fall as pods are added scales to maxReplicas"
+        )
+    if kind in ("Resource", "ContainerResource") and _is_misplaced_percentage(target):
+        return f"rename averageValue to averageUtilization for {target[field]}% of the request"
+    return f"use type: {_TYPES[field]}"
+
+
+def _is_misplaced_percentage(target: dict[str, Any]) -> bool:
+    return target["type"] == "Utilization" and re.fullmatch(r"\d{2,3}", target.get("averageValue", "")) is not None
+
+
+def parse_selector(selector: dict[str, Any]) -> selectors.Selector:
+    """Parse a decoded LabelSelector, or raise `SelectorError`."""
+    return selectors.from_object(
+        LabelSelector(
+            tuple(sorted(selector.get("matchLabels", {}).items())),
+            tuple(
+                LabelSelectorRequirement(entry["key"], entry["operator"], tuple(entry.get("values", ())))
+                for entry in selector.get("matchExpressions", ())
+            ),
+        )
+    )
 
 
 def _check_rounding(text: str, path: Path) -> Iterator[LintWarning]:
@@ -124,7 +157,7 @@ def _check_resource(source: dict[str, Any], path: Path) -> Iterator[LintWarning]
             (*path, "name"),
             f"the resource metrics API reports only cpu and memory, not {name}, so this metric will fail; {fix}",
         )
-    if "averageValue" not in target:
+    if "averageValue" not in target or _is_misplaced_percentage(target):
         return
     text, milli = target["averageValue"], quantity.milli(target["averageValue"])
     average: Path = (*path, "target", "averageValue")
@@ -146,15 +179,7 @@ def _check_selector(identifier: dict[str, Any], path: Path) -> Iterator[LintWarn
     if selector is None:
         return
     try:
-        selectors.from_object(
-            LabelSelector(
-                tuple(sorted(selector.get("matchLabels", {}).items())),
-                tuple(
-                    LabelSelectorRequirement(entry["key"], entry["operator"], tuple(entry.get("values", ())))
-                    for entry in selector.get("matchExpressions", ())
-                ),
-            )
-        )
+        parse_selector(selector)
     except selectors.SelectorError as error:
         yield LintWarning(
             "selector-invalid",

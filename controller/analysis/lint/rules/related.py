@@ -1,5 +1,6 @@
 """Warnings that involve several manifests: conflicting HPAs, and workloads that do not match their HPA."""
 
+import difflib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -16,6 +17,7 @@ from controller.api import quantity
 from controller.api.spec import Autoscaler, ContainerResourceMetric, Gates, Reference, Settings, Spec, Target
 
 _REPLICAS: Final[Path] = ("spec", "replicas")
+_SIMILAR: Final = 0.65
 _DEFAULT_TOLERANCE: Final = 0.1
 """The default of --horizontal-pod-autoscaler-tolerance."""
 
@@ -79,7 +81,7 @@ def index_workloads(documents: Iterable[Document]) -> Workloads:
 
 def check_workload(admission: Admission, available: Workloads, gates: Gates) -> Iterator[LintWarning]:
     """Yield warnings about the HPA's scale target, if its manifest is part of the input."""
-    workload = _find_target(admission, available)
+    workload = find_target(admission, available)
     if workload is None:
         return
     replicas = find(workload.root, _REPLICAS)
@@ -133,7 +135,39 @@ def _tolerance_up(admission: Admission, gates: Gates) -> float:
     return _DEFAULT_TOLERANCE
 
 
-def _find_target(admission: Admission, available: Workloads) -> Document | None:
+def list_unscaled(documents: Iterable[Document], targets: Iterable[Document | None]) -> list[Document]:
+    """Return the scalable workloads that are not among the targets."""
+    scaled = {(item.kind, item.namespace, item.name) for item in targets if item}
+    return [
+        item
+        for item in documents
+        if item.kind in ("Deployment", "StatefulSet", "Rollout")
+        and (item.kind, item.namespace, item.name) not in scaled
+    ]
+
+
+def check_missing_target(admission: Admission, unscaled: Sequence[Document]) -> Iterator[LintWarning]:
+    """Warn if the target is absent but a similar workload is present. Otherwise, it is probably defined elsewhere."""
+    reference, hpa = admission.stored["spec"]["scaleTargetRef"], admission.document
+    by_name = {item.name: item for item in unscaled}
+    similar = difflib.get_close_matches(reference["name"], by_name, n=1, cutoff=_SIMILAR)
+    meant = by_name.get(similar[0] if similar else hpa.name)
+    if meant is None or admission.errors:
+        return
+    actual = {"apiVersion": meant.api_version, "kind": meant.kind, "name": meant.name}
+    fixes = [f"{field}: {value}" for field, value in actual.items() if reference.get(field) != value]
+    if hpa.namespace and meant.namespace not in ("", hpa.namespace):
+        fixes.append(f"metadata.namespace: {meant.namespace}")
+    if fixes:
+        yield LintWarning(
+            "target-missing",
+            ("spec", "scaleTargetRef"),
+            f"the target is not in these manifests; to scale {_format_workload(meant)} ({meant.location}), "
+            f"use {' and '.join(fixes)}",
+        )
+
+
+def find_target(admission: Admission, available: Workloads) -> Document | None:
     """Find the target's manifest in the HPA's namespace. An omitted namespace matches if it is unambiguous."""
     reference = admission.stored["spec"]["scaleTargetRef"]
     group = reference.get("apiVersion", "").rpartition("/")[0]
@@ -143,11 +177,13 @@ def _find_target(admission: Admission, available: Workloads) -> Document | None:
         for document in available.get((group, reference["kind"].lower(), reference["name"]), [])
         if names.matches_kind(reference["kind"], document.kind)
     ]
-    namespaces = [get_string(document.root, "metadata", "namespace") for document in candidates]
+    # The last definition wins, as with `kubectl apply`. Overlays repeat names, so prefer the HPA's own file.
+    candidates = sorted(reversed(candidates), key=lambda document: document.file != admission.document.file)
+    namespaces = [document.namespace for document in candidates]
     if namespace in namespaces:
         return candidates[namespaces.index(namespace)]
     if not namespace:
-        return candidates[0] if len(candidates) == 1 else None
+        return candidates[0] if len(set(namespaces)) == 1 else None
     return candidates[namespaces.index("")] if "" in namespaces else None
 
 

@@ -1,7 +1,7 @@
 """Collects syncs and lab events for the views."""
 
 import re
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable
 from typing import Final
 
@@ -13,6 +13,7 @@ from controller.analysis.recording.timeline import format_reasons
 from controller.lab.lab import LabEvent
 
 _EVENTS_MAX: Final = 200
+_HISTORY_MAX: Final = 240
 _SELECTOR: Final = re.compile(r"\((?:nil|&LabelSelector\{.*\})\)")
 """Matches the selector suffix of upstream's metric descriptions, which is too long to display."""
 
@@ -37,6 +38,7 @@ class Activity:
     Attributes:
         last: The latest sync of each HPA, by `namespace/name`.
         syncs: The sync count of each HPA.
+        replicas: The replica count after each recent sync of each HPA, oldest first.
         introspection_address: Returns the controller's introspection `host:port`, or an empty string before it
             listens.
         sources: A description of the metrics read from Prometheus, or empty.
@@ -49,6 +51,7 @@ class Activity:
         self.sources = ""
         self.last: dict[str, SyncView] = {}
         self.syncs: Counter[str] = Counter()
+        self.replicas: dict[str, deque[int]] = {}
         self.events: dict[tuple[str, str, str], tuple[LabEvent, int]] = {}
         self._listeners: list[Callable[[SyncView | LabEvent], None]] = []
 
@@ -61,6 +64,8 @@ class Activity:
         sync_view = _to_view(sync)
         self.last[sync_view.key] = sync_view
         self.syncs[sync_view.key] += 1
+        replicas = sync_view.replicas if sync_view.scaled_to is None else sync_view.scaled_to
+        self.replicas.setdefault(sync_view.key, deque(maxlen=_HISTORY_MAX)).append(replicas or 0)
         for listener in self._listeners:
             listener(sync_view)
 

@@ -10,13 +10,13 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Final, TextIO
 
-from controller.cli.flags import add_emulated_version_flag
+from controller.cli.flags import add_emulated_version_flag, add_output_flag
 from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
 from controller.lab.scenario.faults import NAMED_FAULTS
 from controller.lab.units import parse_duration_s
 from controller.manager import options as settings
 from controller.util.files import describe_error
-from controller.util.flags import count, file_path, parse_int_in_range
+from controller.util.flags import count, file_path, output_file, parse_int_in_range
 
 USAGE = "[-f FILE...] [FLAGS] [-- RUN_FLAGS]"
 SPEED_MAX: Final = 100.0
@@ -29,13 +29,15 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-f",
         "--filename",
-        action="append",
+        nargs="+",
+        action="extend",
         default=[],
         type=file_path,
         metavar="FILE",
         help="scenario file or directory with workloads, HPAs and optional Load objects; repeatable "
         "(default: a built-in example)",
     )
+    parser.add_argument("-R", "--recursive", action="store_true", help="include subdirectories")
     add_emulated_version_flag(parser)
     parser.add_argument(
         "--duration",
@@ -58,13 +60,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help="inject one of the faults listed below about every 30s; repeatable",
     )
-    parser.add_argument(
-        "-o",
-        "--output",
-        choices=("text", "json"),
-        default="text",
-        help="text: a live table on a terminal, otherwise log lines; json: one object per line (default text)",
-    )
+    add_output_flag(parser)
     parser.add_argument(
         "--port", type=_parse_port, default=0, metavar="PORT", help="API server port (default: any free port)"
     )
@@ -72,7 +68,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         "--seed", type=count, default=1, metavar="NUMBER", help="random seed for names, noise and faults (default 1)"
     )
     parser.add_argument(
-        "--log-file", type=file_path, metavar="FILE", help="controller log file (default: next to the kubeconfig)"
+        "--log-file", type=output_file, metavar="FILE", help="controller log file (default: next to the kubeconfig)"
     )
     parser.add_argument(
         "run_flags", nargs="*", metavar="RUN_FLAGS", help="flags after -- are passed to `hpa-controller run`"
@@ -102,6 +98,7 @@ def run(parsed: argparse.Namespace) -> int:
                 seed=parsed.seed,
                 log_file=parsed.log_file or Path(directory) / "controller.log",
                 run_flags=tuple(parsed.run_flags),
+                recursive=parsed.recursive,
             )
             with _open_log(options.log_file) as stream:
                 log.configure("info", "json", stream)

@@ -10,6 +10,7 @@ from controller.manager import options as settings
 from controller.manager.flags import add_flags
 from controller.manager.options import Options
 from controller.metrics.options import FAMILIES, PROMETHEUS
+from controller.reconciler.modes import DEFAULT_CONFIG_MAP
 
 _FLAGS: Final = {
     "sync_period": "--horizontal-pod-autoscaler-sync-period",
@@ -40,6 +41,7 @@ def build_options(scenario: Scenario, run_flags: tuple[str, ...]) -> Options:
         scenario_flags.append(f"--feature-gates=HPAScaleToZero={scenario.settings.scale_to_zero}")
     fixed = [
         "--leader-elect=false",
+        f"--modes-configmap={DEFAULT_CONFIG_MAP}",
         *(f"--{name}-bind-address=0" for name in ("metrics", "health-probe")),
         "--introspection-bind-address=127.0.0.1:0",
     ]

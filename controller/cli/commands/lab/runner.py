@@ -49,6 +49,7 @@ class LabOptions(msgspec.Struct, frozen=True):
     seed: int
     log_file: Path
     run_flags: tuple[str, ...]
+    recursive: bool = False
 
 
 class LabClockAdapter:
@@ -73,7 +74,7 @@ async def run_lab(options: LabOptions, stop: asyncio.Event, stream: TextIO) -> N
         LabError: The lab or the controller failed.
         OSError: The port is in use, or writing to `stream` failed.
     """
-    scenario = load_scenario(*(options.files or (BUILT_IN,)))
+    scenario = load_scenario(*(options.files or (BUILT_IN,)), recursive=options.recursive)
     run_options = build_options(scenario, options.run_flags)
     activity = Activity(run_options.sync_period_s)
     lab = Lab(
@@ -143,8 +144,8 @@ async def _refresh(view: View, speed: float) -> None:
 
 
 def _build_view(options: LabOptions, stream: TextIO, writer: SafeWriter, activity: Activity, lab: Lab) -> View:
-    if options.output == "json":
-        return JsonView(writer, activity, lab)
+    if options.output != "text":
+        return JsonView(writer, activity, lab, options.output)
     if stream is sys.stdout and stream.isatty():
         return LiveView(Console(), activity, lab, options.speed)
     return LineView(writer, activity, lab)

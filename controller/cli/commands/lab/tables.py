@@ -1,11 +1,17 @@
 """The tables and text that the lab's views display."""
 
+import re
+import shlex
+import shutil
+import sys
+from pathlib import Path
 from typing import Final
 
 from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
+from controller.api.codec.errors import escape_controls
 from controller.cli.commands.lab.activity import Activity, SyncView
 from controller.lab.snapshot import HpaView, Summary
 from controller.lab.units import format_duration_s
@@ -13,7 +19,10 @@ from controller.lab.units import format_duration_s
 ROUTINE_EVENTS: Final = frozenset(("SuccessfulCreate", "SuccessfulDelete", "Scheduled", "Started", "Killing"))
 """Routine pod events that are hidden in text output."""
 
-_WIDE: Final = 140
+_WIDE: Final = 110
+_BLOCKS: Final = " ▁▂▃▄▅▆▇█"
+_GRAPH_ROWS_MAX: Final = 4
+_MILLI_VALUE: Final = re.compile(r"\b(\d+)m\b")
 _NARROW: Final = 72
 """Below this terminal width, tables show only their essential columns."""
 
@@ -23,53 +32,91 @@ _HEALTHY_STATUS: Final = {"AbleToScale": "True", "ScalingActive": "True", "Scali
 
 def hpa_table(views: list[HpaView], activity: Activity, width: int) -> Table:
     """Build the table of HPAs, dropping columns to fit `width`."""
-    wide, narrow = width >= _WIDE, width < _NARROW
-    table = Table(expand=True, box=None, pad_edge=True, header_style="bold")
-    table.add_column("HPA", no_wrap=True)
-    if not narrow:
-        table.add_column("LOAD", no_wrap=True, justify="right")
-    table.add_column("TARGETS", no_wrap=True, overflow="ellipsis", ratio=2)
-    table.add_column("READY", justify="right", no_wrap=True)
-    table.add_column("DESIRED", justify="right", no_wrap=True)
-    if not narrow:
-        table.add_column("REPLICAS", no_wrap=True)
-    if wide:
-        table.add_column("MIN-MAX", no_wrap=True)
-        table.add_column("WHY", no_wrap=True, overflow="ellipsis", ratio=4)
+    rows = []
     for view in views:
         sync_view = activity.last.get(view.key)
-        cells = [Text(view.name), Text(view.targets), Text(f"{view.ready}/{view.replicas}"), _desired(view, sync_view)]
-        if not narrow:
-            cells.insert(1, Text(view.load or "–"))
-            cells.append(Text(_bar(view), style="green" if view.replicas < view.replicas_max else "yellow"))
-        if wide:
-            cells += [
-                Text(f"{view.replicas_min}–{view.replicas_max}"),
-                Text(sync_view.why if sync_view else "no sync yet"),
-            ]
-        table.add_row(*cells)
+        rows.append(
+            {
+                "HPA": Text(view.name),
+                "LOAD": Text(view.load or "-"),
+                "TARGETS": Text(_format_targets(view.targets)),
+                "READY": Text(f"{view.ready}/{view.replicas}"),
+                "DESIRED": _desired(view, sync_view),
+                "MIN-MAX": Text(f"{view.replicas_min}-{view.replicas_max}"),
+                "WHY": Text(sync_view.why if sync_view else "no sync yet"),
+            }
+        )
+    hidden = () if width >= _WIDE else ("WHY",) if width >= _NARROW else ("WHY", "LOAD", "MIN-MAX")
+    shown = [title for title in (rows[0] if rows else ("HPA",)) if title not in hidden]
+    table = Table(expand="WHY" in shown, box=None, header_style="bold")
+    for title in shown:
+        table.add_column(title, no_wrap=title != "TARGETS", ratio=1 if title == "WHY" else None)
+    for row in rows:
+        table.add_row(*(row[title] for title in shown))
     return table
+
+
+def _format_targets(targets: str) -> str:
+    """Turn kubectl's `12299m/10` into `12.3/10`. CPU stays in millicores."""
+
+    def to_decimal(match: re.Match[str]) -> str:
+        value = int(match[1]) / 1000
+        return f"{round(value, 1 if value >= 1 else 3):.12g}"
+
+    return ", ".join(
+        part if part.startswith("cpu") else _MILLI_VALUE.sub(to_decimal, part) for part in targets.split(", ")
+    )
+
+
+def format_history(views: list[HpaView], activity: Activity, width: int, height: int) -> list[Text]:
+    """Graph each HPA's replicas from 0 to `maxReplicas`, with one column per sync, in at most `height` lines."""
+    views = views[: max(height - 1, 0)]
+    if not views:
+        return []
+    rows = min((height - 1) // len(views), _GRAPH_ROWS_MAX)
+    name_width = min(max(len(view.name) for view in views), width // 3)
+    columns, steps = max(width - name_width - 9, 1), len(_BLOCKS) - 1
+    lines = [Text(f"replicas, last {format_duration_s(round(columns * activity.period_s))}", style="bold")]
+    for view in views:
+        counts = list(activity.replicas.get(view.key, ()))[-columns:]
+        for row in reversed(range(rows)):
+            name, tick = (view.name, str(view.replicas_max)) if row == rows - 1 else ("", "" if row else "0")
+            line = Text(f" {name:<{name_width}.{name_width}} {tick:>4} {'┤' if tick else '│'}")
+            for count in counts:
+                # Leave the top of each graph empty, so that adjacent graphs do not merge.
+                level = max(round(min(count / view.replicas_max, 1) * (rows * steps - 2)), min(count, 1))
+                block = _BLOCKS[min(max(level - row * steps, 0), steps)]
+                line.append(block, style="green" if count < view.replicas_max else "yellow")
+            lines.append(line)
+    return lines
 
 
 def explain_command(views: list[HpaView], activity: Activity) -> str:
     """Suggest an `explain` command, preferring a failing HPA. Return an empty string until the endpoint is up."""
-    address = activity.introspection_address()
-    if not (views and address):
+    if not (views and activity.introspection_address()):
         return ""
     example = next((view for view in views if _is_failing(view)), views[0])
-    return f"hpa-controller explain {example.key} --introspection-address {address}"
+    return f"{_find_program()} explain {example.key}"
+
+
+def _find_program() -> str:
+    """Return a command that runs this program, even if it is not on PATH, as under `make run`."""
+    if shutil.which("hpa-controller"):
+        return "hpa-controller"
+    script = Path(sys.executable).with_name("hpa-controller")
+    return shlex.quote(str(script)) if script.exists() else f"{shlex.quote(sys.executable)} -m controller"
 
 
 def format_conditions(views: list[HpaView]) -> list[Text]:
-    """Format one line for each failing or limiting condition."""
+    """Format each failing or limiting condition. Failures wrap, because their cause is at the end."""
     lines = []
     for view in views:
         for kind, condition in sorted(view.conditions.items()):
             if condition.status != _HEALTHY_STATUS.get(kind, condition.status):
                 style = "red" if kind != "ScalingLimited" else "yellow"
-                text = Text(f" {view.name} ", no_wrap=True, overflow="ellipsis")
+                text = Text(f" {view.name} ", no_wrap=kind == "ScalingLimited", overflow="ellipsis")
                 text.append(f"{kind}={condition.status} {condition.reason}", style=style)
-                text.append(f" {condition.message}")
+                text.append(f" {escape_controls(condition.message)}")
                 lines.append(text)
     return [Text("conditions", style="bold"), *lines] if lines else []
 
@@ -118,12 +165,3 @@ def _desired(view: HpaView, sync_view: SyncView | None) -> Text:
     if desired == view.replicas:
         return Text(str(desired))
     return Text(f"{view.replicas}→{desired}", style="bold")
-
-
-def _bar(view: HpaView) -> str:
-    """Draw a bar of ready pods, unready pods and headroom up to `maxReplicas`."""
-    width = min(view.replicas_max, 20)
-    scale = width / view.replicas_max
-    ready = round(min(view.ready, view.replicas_max) * scale)
-    replicas = max(ready, round(min(view.replicas, view.replicas_max) * scale))
-    return "█" * ready + "▒" * (replicas - ready) + "·" * (width - replicas)

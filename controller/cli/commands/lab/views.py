@@ -3,7 +3,6 @@
 import io
 from typing import Any, Final, Protocol
 
-import msgspec
 from rich.console import Console, Group, RenderableType
 from rich.live import Live
 from rich.text import Text
@@ -13,16 +12,18 @@ from controller.cli.commands.lab.tables import (
     ROUTINE_EVENTS,
     explain_command,
     format_conditions,
+    format_history,
     hpa_table,
     summary_table,
 )
-from controller.cli.output import SafeWriter
+from controller.cli.output import SafeWriter, format_object
 from controller.lab.lab import Lab, LabEvent
 from controller.lab.snapshot import Summary
 from controller.lab.units import format_duration_s
 
 _LINES_WIDTH: Final = 100
-_EVENTS_MIN: Final = 4
+_EVENTS_MIN: Final = 3
+_EVENTS_MAX: Final = 8
 
 
 class View(Protocol):
@@ -42,10 +43,10 @@ class View(Protocol):
 
 
 class JsonView:
-    """Prints one JSON object per line, of type `start`, `sync`, `event`, `timeline`, `fault` or `summary`."""
+    """Prints a JSON or YAML stream of `start`, `sync`, `event`, `timeline`, `fault` and `summary` objects."""
 
-    def __init__(self, writer: SafeWriter, activity: Activity, lab: Lab) -> None:
-        self._writer, self._activity, self._lab = writer, activity, lab
+    def __init__(self, writer: SafeWriter, activity: Activity, lab: Lab, output: str) -> None:
+        self._writer, self._activity, self._lab, self._output = writer, activity, lab, output
 
     def start(self) -> None:
         """Print the `start` object and subscribe to syncs and events."""
@@ -101,8 +102,8 @@ class JsonView:
         )
 
     def _write(self, kind: str, **fields: Any) -> None:
-        line = msgspec.json.encode({"type": kind, "t": round(self._lab.elapsed_s, 2), **fields})
-        self._writer.write(line.decode() + "\n")
+        item = {"type": kind, "t": round(self._lab.elapsed_s, 2), **fields}
+        self._writer.write(format_object(item, self._output, stream=True) + "\n")
 
 
 class LineView:
@@ -124,7 +125,7 @@ class LineView:
         """Print the `explain` hint once the controller is listening."""
         hint = "" if self._hint_printed else explain_command(self._lab.snapshot(), self._activity)
         if hint:
-            self._write(hint)
+            self._write(f"{hint} --kubeconfig {self._lab.kubeconfig}")
             self._hint_printed = True
 
     def stop(self) -> None:
@@ -154,7 +155,7 @@ class LineView:
 
 
 class LiveView:
-    """Shows a full-screen table of HPAs above the latest events."""
+    """Shows the HPAs, their replica history and the latest events on a full screen."""
 
     def __init__(self, console: Console, activity: Activity, lab: Lab, speed: float) -> None:
         self._console, self._activity, self._lab, self._speed = console, activity, lab, speed
@@ -183,20 +184,23 @@ class LiveView:
         table = hpa_table(views, self._activity, width)
         below = format_conditions(views)
         head = self._header(explain_command(views, self._activity))
-        room = height - len(self._console.render_lines(Group(head, table, *below))) - 2
-        return Group(head, table, *below, Text("events", style="bold"), *self._events(max(_EVENTS_MIN, room)))
+        room = height - len(self._console.render_lines(Group(head, table, *below))) - 1
+        history = format_history(views, self._activity, width, room - _EVENTS_MIN)
+        events = self._events(min(max(_EVENTS_MIN, room - len(history)), _EVENTS_MAX))
+        return Group(head, table, *history, *below, Text("events", style="bold"), *events)
 
     def _header(self, explain: str) -> Text:
         faults = self._lab.active_faults
         text = Text(overflow="fold")
         text.append(f" {_format_elapsed(self._lab.elapsed_s)} ", style="reverse")
         text.append(f" ×{self._speed:g}  sync every {format_duration_s(self._activity.period_s)}  Ctrl-C to quit\n")
-        text.append(f" kubectl --kubeconfig {self._lab.kubeconfig} get hpa -w\n", style="cyan")
+        text.append(f" export KUBECONFIG={self._lab.kubeconfig}; kubectl get hpa\n", style="cyan")
         if explain:
             text.append(f" {explain}\n", style="cyan")
         if self._activity.sources:
             text.append(f" {self._activity.sources}\n", style="cyan")
-        for note in self._lab.notes:
+        notes = self._lab.notes
+        for note in (*notes[:2], *[f"… and {len(notes) - 2} more notes; -o json lists all"] * bool(notes[2:])):
             text.append(f" {note}\n", style="yellow")
         if faults:
             text.append(f" fault: {', '.join(faults)}\n", style="bold red")

@@ -3,41 +3,43 @@
 import argparse
 import shutil
 import sys
+from itertools import accumulate
 from typing import Final
 from urllib.parse import urlencode
 
+from msgspec.structs import replace
 from rich.text import Text
 
 from controller.analysis.explain.top import PATH, TopResponse
 from controller.api import selectors
-from controller.cli.commands.top.table import SORTS, render_table, sort_rows
-from controller.cli.flags import add_output_flag
-from controller.cli.output import EXIT_OK, Console, print_error
+from controller.cli.commands.top.table import SORT_PATHS, SORTS, render_table, sort_rows
+from controller.cli.flags import add_no_headers_flag, add_output_flag
+from controller.cli.output import EXIT_OK, EXIT_USAGE, Console, print_error, print_object
 from controller.cli.remote.client import ControllerClient
-from controller.cli.remote.flags import add_connection_flags, build_location
-from controller.cli.remote.request import WatchErrorReporter, get_json, poll, run_request
+from controller.cli.remote.flags import (
+    add_connection_flags,
+    add_hpa_arguments,
+    build_location,
+    resolve_hpa,
+    validate_hpa_arguments,
+)
+from controller.cli.remote.request import ResponseError, WatchErrorReporter, get_json, poll, run_request
 
-USAGE: Final = "[-n NAMESPACE | -A] [-l SELECTOR] [--sort COLUMN] [--watch] [FLAGS]"
+USAGE: Final = "[[NAMESPACE/]NAME] [-n NAMESPACE | -A] [-l SELECTOR] [--sort-by KEY] [--watch] [FLAGS]"
 _PIPED_COLUMNS: Final = 1000
 _CLEAR_SCREEN: Final = "\x1b[H\x1b[2J"
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `top`."""
-    scope = parser.add_mutually_exclusive_group()
-    scope.add_argument(
-        "-n",
-        "--namespace",
-        default="",
-        metavar="NAME",
-        help="namespace to list (default: from the kubeconfig)",
-    )
-    scope.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
+    add_hpa_arguments(parser, nargs="?", help="show only this HPA")
+    parser.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
     parser.add_argument(
         "-l", "--selector", type=_parse_selector, default="", metavar="SELECTOR", help="label selector, such as app=web"
     )
     parser.add_argument(
-        "--sort",
+        "--sort-by",
+        type=lambda key: SORT_PATHS.get(key.strip("{}."), key.lower()),
         choices=SORTS,
         default="name",
         help="sort key (default name): ratio is value/target, change is the size of the rescale, "
@@ -45,6 +47,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-w", "--watch", action="store_true", help="refresh the list continuously")
     add_output_flag(parser)
+    add_no_headers_flag(parser)
     add_connection_flags(parser)
 
 
@@ -58,6 +61,8 @@ def _parse_selector(text: str) -> str:
 
 def run(args: argparse.Namespace) -> int:
     """Query the controller and print the table."""
+    if problem := validate_hpa_arguments(args):
+        return print_error(f"top: {problem}", EXIT_USAGE)
     return run_request(_top(args))
 
 
@@ -67,10 +72,17 @@ async def _top(args: argparse.Namespace) -> None:
 
     async def fetch(controller: ControllerClient) -> tuple[bytes, TopResponse]:
         nonlocal namespace
-        namespace = "" if args.all_namespaces else args.namespace or controller.namespace
+        namespace, name = (
+            resolve_hpa(args, controller.namespace) if args.hpa else (args.namespace or controller.namespace, "")
+        )
+        namespace = "" if args.all_namespaces else namespace
         query = {"namespace": namespace, "labelSelector": args.selector}
         encoded = urlencode({name: value for name, value in query.items() if value})
-        return await get_json(controller, f"{PATH}?{encoded}" if encoded else PATH, TopResponse)
+        body, response = await get_json(controller, f"{PATH}?{encoded}" if encoded else PATH, TopResponse)
+        rows = sort_rows([row for row in response.rows if name in ("", row.name)], args.sort_by)
+        if name and not rows and not response.partial:
+            raise ResponseError(f"HPA {name} not found {_describe_scope(namespace, args.selector)}")
+        return body, replace(response, rows=tuple(rows))
 
     def on_error(reason: str) -> None:
         if is_full_screen:
@@ -78,15 +90,14 @@ async def _top(args: argparse.Namespace) -> None:
         else:
             errors(reason)
 
-    async for body, response in poll(build_location(args), fetch, watch=args.watch, on_error=on_error):
+    async for _, response in poll(build_location(args), fetch, watch=args.watch, on_error=on_error):
         if response.notes != latest.notes:
             for note in response.notes:
                 print_error(f"note: {note}", EXIT_OK)
         latest = response
         errors.reset()
-        if args.output == "json":
-            sys.stdout.write(body.decode() + "\n")
-            sys.stdout.flush()
+        if args.output != "text":
+            print_object(response, args.output, stream=args.watch)
         else:
             _show(args, response, namespace)
 
@@ -95,20 +106,22 @@ def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, wa
     size = shutil.get_terminal_size((120, 40))
     is_full_screen = args.watch and sys.stdout.isatty()
     warnings = [warning] * bool(warning) + [f"partial: {response.partial}"] * bool(response.partial)
-    rows, hidden = sort_rows(response.rows, args.sort), 0
+    # Like kubectl, do not truncate piped or wide output.
+    width = size.columns if is_full_screen or (sys.stdout.isatty() and not args.wide) else _PIPED_COLUMNS
+    rows = response.rows[: size.lines] if is_full_screen else response.rows
+    header, *entries = render_table(rows, width, namespaced=not namespace, wide=args.wide)
+    if not rows:
+        warnings.append(f"no HPAs found {_describe_scope(namespace, args.selector)}")
+    lines = [header] if rows and not args.no_headers else []
     if is_full_screen:
-        warnings = [_truncate(text, size.columns) for text in (*warnings, *response.notes[:1])]
-        room = max(1, size.lines - 3 - len(warnings))
-        rows, hidden = rows[:room], max(0, len(rows) - room)
-    # Like kubectl, do not truncate piped output.
-    width = size.columns if sys.stdout.isatty() else _PIPED_COLUMNS
-    lines = (
-        list(render_table(rows, width, namespaced=not namespace))
-        if rows
-        else [Text(_describe_empty(namespace, args.selector))]
-    )
-    lines[:0] = [Text(text, style="yellow") for text in warnings]
-    if hidden:
+        lines[:0] = [Text(_truncate(text, width), style="yellow") for text in (*warnings, *response.notes[:1])]
+        heights = accumulate(entry.plain.count("\n") + 1 for entry in entries)
+        entries = entries[: max(1, sum(height <= size.lines - 2 - len(lines) for height in heights))]
+    else:
+        for text in warnings:
+            print_error(text, EXIT_OK)
+    lines += entries
+    if hidden := len(response.rows) - len(entries):
         lines.append(Text(f"… and {hidden} more", style="bold"))
     if is_full_screen:
         sys.stdout.write(_CLEAR_SCREEN)
@@ -121,9 +134,9 @@ def _show(args: argparse.Namespace, response: TopResponse, namespace: str, *, wa
     sys.stdout.flush()
 
 
-def _describe_empty(namespace: str, selector: str) -> str:
+def _describe_scope(namespace: str, selector: str) -> str:
     where = f"in namespace {namespace}" if namespace else "in any namespace"
-    return f"no HPAs found {where}" + (f" with labels {selector}" if selector else "")
+    return where + (f" with labels {selector}" if selector else "")
 
 
 def _truncate(text: str, width: int) -> str:

@@ -1,5 +1,6 @@
 """Format the `top` table. Columns are padded by hand because rich's Table is slow with 10,000 rows."""
 
+import textwrap
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
@@ -8,9 +9,23 @@ from rich.text import Text
 from controller.analysis.explain.top import Row
 from controller.api.codec.errors import printable
 
-WIDE: Final = 120
-_COLUMNS_MIN: Final = 5
-"""The columns up to LIMIT are always shown."""
+_TITLES: Final = ("REFERENCE", "METRIC", "VALUE/TARGET", "MIN", "MAX", "REPLICAS", "LIMIT", "SCALED", "DATA", "LAG")
+_WIDE_ONLY: Final = ("DATA", "LAG")
+_SHRINK_STEPS: Final = (
+    ("LAG", 0),
+    ("DATA", 0),
+    ("METRIC", 24),
+    ("SCALED", 0),
+    ("METRIC", 10),
+    ("REFERENCE", 0),
+    ("NAME", 16),
+    ("METRIC", 6),
+    ("MIN", 0),
+    ("MAX", 0),
+)
+"""The order in which a narrow terminal reduces columns, and to which width. A width of 0 hides the column."""
+
+_NOTE_LINES_MAX: Final = 3
 
 _WARNING_LIMITS: Final = frozenset(("max", "failed", "error"))
 _MINUTE: Final = 60
@@ -19,6 +34,8 @@ _DAY: Final = 24 * _HOUR
 
 SORTS: Final[dict[str, Callable[[Row], tuple[float | str, ...]]]] = {
     "name": lambda row: (row.namespace, row.name),
+    "min": lambda row: (-(row.min_replicas or 0), row.namespace, row.name),
+    "max": lambda row: (-(row.max_replicas or 0), row.namespace, row.name),
     "ratio": lambda row: (-(row.ratio if row.ratio is not None else -1.0), row.namespace, row.name),
     "replicas": lambda row: (-(row.replicas or 0), row.namespace, row.name),
     "change": lambda row: (-_replica_delta(row), row.namespace, row.name),
@@ -27,43 +44,46 @@ SORTS: Final[dict[str, Callable[[Row], tuple[float | str, ...]]]] = {
     "lag": lambda row: (-(row.lag_s or 0.0), row.namespace, row.name),
     "limit": lambda row: (not row.limited_by, row.limited_by, row.namespace, row.name),
 }
-"""The sort key for each `--sort` value."""
+"""The sort key for each `--sort-by` value."""
+
+SORT_PATHS: Final = {
+    "metadata.name": "name",
+    "metadata.namespace": "name",
+    "spec.minReplicas": "min",
+    "spec.maxReplicas": "max",
+    "status.currentReplicas": "replicas",
+    "status.lastScaleTime": "scaled",
+}
+"""The JSONPaths of `kubectl get --sort-by` that have an equivalent key."""
 
 
-def render_table(rows: Sequence[Row], width: int, *, namespaced: bool) -> Iterator[Text]:
-    """Yield the header and one line per row. Narrow terminals lose the notes first, then the last columns."""
-    cells = [_format_cells(row, namespaced=namespaced) for row in rows]
-    titles = (
-        "NAMESPACE/NAME" if namespaced else "NAME",
-        "REPLICAS",
-        "VALUE/TARGET",
-        "METRIC",
-        "LIMIT",
-        "SCALED",
-        "DATA",
-        "LAG",
-    )
-    widths = [max(len(title), *(len(values[column]) for values in cells), 0) for column, title in enumerate(titles)]
-    spare = width - sum(widths) - 2 * (len(titles) - 1)
-    if spare < 0:
-        # Shorten metric names before HPA names.
-        for column, minimum in ((3, 12), (0, 16), (3, 6)):
-            cut = min(-spare, max(0, widths[column] - minimum))
-            widths[column] -= cut
-            spare += cut
-    shown = list(range(len(titles)))
-    while spare < 0 and len(shown) > _COLUMNS_MIN:
-        spare += widths[shown.pop()] + 2
-    notes = width >= WIDE and any(map(_format_note, rows))
-    header = "  ".join(_fit(titles[column], widths[column]) for column in shown)
-    yield Text(f"{header}  NOTE" if notes else header.rstrip(), style="bold")
-    for row, values in zip(rows, cells, strict=True):
-        line = "  ".join(_fit(values[column], widths[column]) for column in shown)
-        note = _format_note(row) if notes else ""
-        remaining = width - len(line) - 2
-        if note and remaining >= 20:  # noqa: PLR2004  # A shorter note would be unreadable.
-            line += "  " + (note if len(note) <= remaining else note[: remaining - 1] + "…")
-        yield Text(line.rstrip(), style=_choose_style(row))
+def render_table(rows: Sequence[Row], width: int, *, namespaced: bool, wide: bool = False) -> Iterator[Text]:
+    """Yield the header and one entry per row. A note that does not fit beside its row goes below it."""
+    header = {"NAME": "NAMESPACE/NAME" if namespaced else "NAME"} | {title: title for title in _TITLES}
+    cells = [dict(zip(header, _format_cells(row, namespaced=namespaced), strict=True)) for row in rows]
+    widths = {
+        title: max(len(values[title]) for values in (header, *cells))
+        for title in header
+        if wide or title not in _WIDE_ONLY
+    }
+    for title, minimum in _SHRINK_STEPS:
+        excess = sum(size + 2 for size in widths.values() if size) - 2 - width
+        if excess > 0 and widths.get(title, 0) > minimum:
+            widths[title] = minimum and max(minimum, widths[title] - excess)
+
+    def join(values: dict[str, str]) -> str:
+        return "  ".join(_fit(values[title] or "-", size) for title, size in widths.items() if size)
+
+    notes = [_format_note(row) for row in rows]
+    has_note_column = any(notes) and len(join(header)) + 2 + max(map(len, notes)) <= width
+    yield Text((join(header) + "  NOTE" * has_note_column).rstrip(), style="bold")
+    for row, values, note in zip(rows, cells, notes, strict=True):
+        if has_note_column:
+            lines = [f"{join(values)}  {note or '-'}"]
+        else:
+            wrapped = textwrap.wrap(note, max(width - 2, 10), max_lines=_NOTE_LINES_MAX, placeholder=" …")
+            lines = [join(values).rstrip(), *wrapped]
+        yield Text("\n  ".join(lines), style=_choose_style(row))
 
 
 def sort_rows(rows: Sequence[Row], by: str) -> list[Row]:
@@ -73,16 +93,16 @@ def sort_rows(rows: Sequence[Row], by: str) -> list[Row]:
 
 def _format_cells(row: Row, *, namespaced: bool) -> tuple[str, ...]:
     name = f"{row.namespace}/{row.name}" if namespaced else row.name
-    if row.synced_s is None:
-        return (name, "?", "", "error" if row.error else "not synced yet", row.limited_by, "", "", "")
-    replicas = "?" if row.replicas is None else str(row.replicas)
+    replicas = "" if row.replicas is None else str(row.replicas)
     if row.desired is not None and row.desired != row.replicas:
-        replicas += f" → {row.desired}"
+        replicas += f"→{row.desired}"
     return (
         name,
+        printable(row.reference),
+        printable(row.metric),
+        f"{row.current}/{row.target}" if row.metric else "<unknown>",
+        *("" if bound is None else str(bound) for bound in (row.min_replicas, row.max_replicas)),
         replicas,
-        f"{row.current}/{row.target}" if row.metric else "",
-        printable(row.metric) or ("error" if row.error else "–"),
         row.limited_by + ("*" if row.not_written else ""),
         format_age(row.last_scale_s),
         format_age(row.data_age_s),
@@ -104,12 +124,12 @@ def format_age(seconds: float | None) -> str:
 
 
 def _format_note(row: Row) -> str:
-    notes = [row.error] if row.error else []
+    notes = [row.error] if row.error else ["not synced yet"] * (row.synced_s is None)
     if row.twin:
         notes.insert(0, "also scaled by another hpa-controller")
     if row.not_written:
         notes.insert(0, f"not applied: {row.not_written}")
-    return printable("; ".join(notes))
+    return printable("; ".join(notes), 500)
 
 
 def _choose_style(row: Row) -> str:

@@ -55,7 +55,7 @@ def find_leaks(samples: Sequence[Sample]) -> list[str]:
 
 def find_lost_hpas(rows: Sequence[Mapping[str, Any]], there: Collection[str], oldest_s: float) -> list[str]:
     """Describe HPAs that are missing from the /top rows, remain there after deletion or are overdue for a sync."""
-    known = {str(row["name"]): row.get("syncedS") for row in rows}
+    known = {str(row["name"]): row.get("syncAgeSeconds") for row in rows}
     found = [f"{name} is not known" for name in there if name not in known]
     found += [f"{name} is gone and still known" for name in known if name not in there]
     for name, synced_s in known.items():

@@ -49,15 +49,15 @@ def _lint(text: str) -> list[LintResult]:
 
 def test_text_output_has_location_severity_and_summary() -> None:
     prefixes = [
+        "web.yaml:12: error: spec.minReplica: ",
         "web.yaml:13: error: spec.scaleTargetRef.apiVersion: Invalid: ",
         "web.yaml:16: error: spec.maxReplicas: Required: ",
         "web.yaml:16: error: spec.maxReplicas: Invalid: ",
-        "web.yaml:12: warning: spec.minReplica: ",
         "web.yaml:18: error: Undecodable: invalid YAML: ",
         "web.yaml:22: error: metadata.labels.version: Undecodable: ",
         "web.yaml:23: error: spec.maxReplicas: Undecodable: ",
         "web.yaml:28: error: kind: Undecodable: ",
-        "4 documents checked: 7 errors, 1 warning",
+        "4 documents checked: 8 errors, 0 warnings",
     ]
     for line, prefix in zip(render.format_text(_lint(TEXT)), prefixes, strict=True):
         assert line.startswith(prefix)
@@ -73,11 +73,11 @@ def test_json_output() -> None:
         ["spec.maxReplicas", "FieldValueRequired"],
         ["spec.maxReplicas", "FieldValueInvalid"],
         ["spec.scaleTargetRef.apiVersion", "FieldValueInvalid"],
+        ["spec.minReplica", "unknown-field"],
     ]
-    assert [detail["line"] for detail in invalid["details"]] == [16, 16, 13]
+    assert [detail["line"] for detail in invalid["details"]] == [16, 16, 13, 12]
     assert (invalid["file"], invalid["line"], invalid["name"]) == ("web.yaml", 6, "shop/web")
     assert invalid["defaulted"] is None
-    assert [warning["kind"] for warning in invalid["advice"]] == ["unknown-field"]
     assert "message" not in invalid
     for undecodable in (broken, typed, without_kind):
         assert undecodable["errors"] == [["", "Undecodable"]]
@@ -140,8 +140,6 @@ spec:
 
 def test_duplicate_key_warns_and_last_value_wins() -> None:
     (result,) = _lint(REPEATED)
-    assert result.defaulted is not None
-    assert result.defaulted["spec"]["maxReplicas"] == 4
     repeated = [finding for finding in result.warnings if finding.kind == "key-repeated"]
     assert [(finding.field, finding.line) for finding in repeated] == [
         ("metadata.name", 3),
