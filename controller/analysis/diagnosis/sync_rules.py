@@ -1,5 +1,6 @@
 """Rules that examine the samples of a sync and the syncs before it."""
 
+import re
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 from statistics import fmean
@@ -42,6 +43,8 @@ _SIGNIFICANT_FACTOR: Final = 1.5
 _FALLEN_FACTOR: Final = 1.2
 _FLAT_FACTOR: Final = 1.05
 _SATURATED_FRACTION: Final = 0.9
+_UNSHARED: Final = re.compile("memory|heap|latency|duration|response.?time", re.IGNORECASE)
+"""Names of per-pod metrics that usually do not depend on the number of replicas."""
 _REVISION_LABELS: Final = (*TEMPLATE_HASH_LABELS, "controller-revision-hash")
 
 
@@ -184,7 +187,7 @@ def _check_startup(sync: DecidedSync) -> Iterator[Cause]:
             comparison = f", other pods {format_amount(round(fmean(others)), resource)}" if others else ""
             yield Cause(
                 "startup-usage",
-                f"the start-up usage of {len(starting)} new {plural('pod', len(starting))} counts as load "
+                f"the start-up usage of {len(starting)} new {plural('pod', len(starting))} counted as load "
                 f"({metric_name(sync.metric)} {format_amount(round(average), resource)}{comparison})",
                 "set behavior.scaleUp.stabilizationWindowSeconds longer than the start-up"
                 + suggest_safeguard(sync.hpa, "rollout")
@@ -239,16 +242,17 @@ def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[
     # A per-pod value that rises shows growing load. Only a constant value is suspicious.
     is_flat = all(1 / _FLAT_FACTOR <= past.ratio / sync.ratio <= _FLAT_FACTOR for past in smaller)
     is_total = has_value_target(metric)
+    is_suspect = is_total or (resource != "cpu" and _UNSHARED.search(name))
     remedy = "scale on a metric that replicas share, such as requests per pod, or set the target above the idle value"
     if is_total:
         remedy = "if the metric is a total, use an AverageValue target: the amount that one replica can handle"
-    if smaller and not has_fallen and (is_total or is_flat):
+    if smaller and not has_fallen and (is_suspect or is_flat):
         text = f"{name} did not fall as the ready pods went from {smaller[-1].ready} to {sync.ready}"
         yield Cause("metric-not-falling", f"{text}, so the HPA keeps asking for more", remedy)
-    elif not has_fallen and sync.proposed > sync.hpa.spec.replicas_max and (is_total or resource == "memory"):
+    elif not has_fallen and sync.proposed > sync.hpa.spec.replicas_max and is_suspect:
         text = f"{name} has a Value target, which runs to the maximum unless more replicas lower the value"
         if not is_total:
-            text = f"{name} is above its target, and memory usage often does not fall as replicas are added"
+            text = f"{name} is above its target, and this kind of metric often does not fall as replicas are added"
         yield Cause("metric-not-falling", text, remedy, "advice")
 
 

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from typing import Final
 
-from controller.analysis.explain.formatting import resource_name
 from controller.api.metrics_apis import METRICS_APIS, MetricsApi
 from controller.api.spec import MetricSpec
 
@@ -14,11 +13,6 @@ _Remedy = Callable[[MetricSpec, MetricsApi], str]
 _Remedies = tuple[tuple[tuple[str, ...], _Remedy], ...]
 
 _POD_FIXES: Final[_Remedies] = (
-    (
-        ("missing request for", "missing pod-level request for"),
-        lambda metric, _: f"set resources.requests.{resource_name(metric)} in the pod template, or use averageValue",
-    ),
-    (("not found in Pod",), lambda *_: "correct the container name in the metric"),
     (
         ("no pods returned by selector of the scale target",),
         lambda *_: "check the target's events for pod creation errors, and check its selector",

@@ -2,8 +2,6 @@
 
 from collections.abc import Sequence
 
-from msgspec.structs import replace
-
 from controller.algorithm.decision import conclude
 from controller.algorithm.result import Decision, Path, SyncResult, Write, WriteFailed, Written
 from controller.analysis.diagnosis.cause import INFLATING_CODES, Cause
@@ -56,9 +54,6 @@ def explain_sync(
         alternatives = tuple(
             item for item in alternatives if not any(isinstance(change, SetMaxReplicas) for change in item.changes)
         )
-    if causes:
-        # The diagnosis knows the pods, so its fix replaces the guess from the error message.
-        metrics = tuple(replace(metric, remedy="") if " Pod " in metric.error else metric for metric in metrics)
     return Explanation(
         summary=_summarize(inputs, decision, metrics, write, not_written, causes),
         causes=causes,

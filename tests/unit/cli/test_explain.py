@@ -90,12 +90,11 @@ def test_incomplete_search_is_stated() -> None:
     assert lines[-1].startswith("note: ")
 
 
-def test_failed_metric_is_followed_by_fix() -> None:
+def test_cause_is_followed_by_fix() -> None:
     no_requests = pod(requests=requests(container(requests_milli={})))
     inputs = SyncInputs(hpa(cpu(60)), observation(scale(1), usage(900), pods=(no_requests,)), history((1, -15)), now())
     lines = render_sync(inputs)
-    at = next(at for at, line in enumerate(lines) if line.startswith("  failed: "))
-    assert lines[at + 1].startswith("  fix: set resources.requests.cpu")
+    assert lines[lines.index("Diagnosis") + 2].startswith("    fix: set resources.requests.cpu")
 
 
 def test_failed_metric_lists_unready_pods() -> None:

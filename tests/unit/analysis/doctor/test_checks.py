@@ -217,16 +217,14 @@ def test_init_container_cannot_be_measured() -> None:
     )
     [finding] = check(snapshot)
     assert finding.code == "container-missing"
-    assert finding.remedy.endswith(": app")
+    assert "(found: app)" in finding.text
 
 
 def test_pod_level_request_covers_containers() -> None:
     some = (container("app", {"cpu": 100}), container("proxy", {}))
-    assert find_missing_requests(requests(*some, pod_level_milli={"memory": 1000}), "cpu", "") == ()
-    assert find_missing_requests(requests(container("app", {}), pod_level_milli={"memory": 1000}), "cpu", "") == (
-        "app",
-    )
-    assert find_missing_requests(requests(*some), "cpu", "") == ("proxy",)
+    assert not check(with_target(Target(requests=requests(*some, pod_level_milli={"memory": 1000}))))
+    assert check(with_target(Target(requests=requests(some[1], pod_level_milli={"memory": 1000}))))
+    assert check(with_target(Target(requests=requests(*some))))
 
 
 def test_sidecars_need_requests_but_init_containers_do_not() -> None:
@@ -294,7 +292,7 @@ def test_missing_request_names_containers() -> None:
     [finding] = check(BROKEN["request-missing"])
     assert "container app of Deployment web" in finding.text
     both = replace(target("web"), requests=requests(container("app", {}), container("proxy", {})))
-    assert "containers app, proxy" in check(with_target(both))[0].text
+    assert [finding.text.split()[1] for finding in check(with_target(both))] == ["app", "proxy"]
 
 
 def test_missing_api_lists_only_hpas_that_use_it() -> None:

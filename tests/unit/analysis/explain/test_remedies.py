@@ -30,7 +30,7 @@ PROMETHEUS = replace(usage(300), origin="prometheus")
 CASES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
     "no request": (cpu(60), usage(300), (UNREQUESTED,), "resources.requests.cpu"),
     "no request with Prometheus": (cpu(60), PROMETHEUS, (UNREQUESTED,), "resources.requests.cpu"),
-    "no container": (container_metric("proxy", 60), usage(300, containers=("proxy",)), (pod(),), "container name"),
+    "no container": (container_metric("proxy", 60), usage(300, containers=("proxy",)), (pod(),), "correct the name"),
     "no pods": (cpu(60), usage(300), (), "selector"),
     "no samples": (cpu(60), ResourceReading(()), (pod(),), "kubectl top pods"),
     "API down": (cpu(60), DOWN, (pod(),), "kubectl get apiservices"),
@@ -49,9 +49,10 @@ CASES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
 @pytest.mark.parametrize(("metric", "reading", "pods", "expected"), CASES.values(), ids=CASES)
 def test_suggested_fix(metric: MetricSpec, reading: Reading, pods: tuple[Pod, ...], expected: str) -> None:
     inputs = SyncInputs(hpa(metric), observation(scale(1), reading, pods=pods), history((1, -15)), now())
-    [explanation] = explain_sync(inputs, None, search=False).metrics
-    assert explanation.error
-    assert expected in explanation.remedy if expected else not explanation.remedy
+    report = explain_sync(inputs, None, search=False)
+    assert report.metrics[0].error
+    remedy = report.metrics[0].remedy + "".join(cause.remedy for cause in report.causes)
+    assert expected in remedy if expected else not remedy
 
 
 def test_healthy_metric_has_no_fix() -> None:

@@ -211,12 +211,13 @@ def test_last_metric_decides_if_all_recommend_zero() -> None:
 
 
 @pytest.mark.parametrize(
-    ("metric", "target"), [(external_metric(average_milli=1000), "3"), (external_metric(value_milli=1000), "1")]
+    ("metric", "current"),
+    [(external_metric(average_milli=1000), "1.034 per replica"), (external_metric(value_milli=1000), "3.1")],
 )
-def test_external_value_and_target_are_totals(metric: MetricSpec, target: str) -> None:
+def test_external_target_matches_the_manifest(metric: MetricSpec, current: str) -> None:
     inputs = SyncInputs(hpa(metric), observation(scale(3), series(3100)), history((3, -15)), now())
     [explanation] = explain_sync(inputs, None, search=False).metrics
-    assert (explanation.current, explanation.target) == ("3.1", target)
+    assert (explanation.current, explanation.target) == (current, "1")
 
 
 def test_summary_mentions_raise_from_zero() -> None:

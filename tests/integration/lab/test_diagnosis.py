@@ -1,0 +1,111 @@
+"""`explain` and `doctor` name the cause of problems that users have reported, with and without the controller."""
+
+import asyncio
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from controller.cli.commands.lab.runner import LabClockAdapter
+from controller.lab.apiserver.kubeconfig import set_introspection_address
+from controller.lab.lab import BUILT_IN
+from controller.lab.scenario.loader import load_scenario
+from controller.util.clock import SystemClock
+from tests.integration.lab.harness import Harness, start_lab
+from tests.support.cli import Result, run_cli
+from tests.support.lab.clock import run_in_virtual_time
+
+CASES = Path(__file__).parents[2] / "data" / "cases"
+NEEDS_HISTORY = ("rollout-surge", "startup-usage")
+
+
+async def run(harness: Harness, *arguments: str) -> Result:
+    return await asyncio.to_thread(run_cli, *arguments, f"--kubeconfig={harness.lab.kubeconfig}")
+
+
+async def run_json(harness: Harness, *arguments: str) -> Any:
+    return json.loads((await run(harness, *arguments, "-o=json")).output)
+
+
+@pytest.mark.parametrize(
+    ("case", "at_s", "code", "cause", "remedies"),
+    [
+        (
+            "foreign-pods-drive-to-max",
+            180,
+            "foreign-pods",
+            "8 of the 18 selected pods belong to Deployment indexer",
+            ["owned-pods safeguard"],
+        ),
+        (
+            "injected-sidecar-wrong-remedy",
+            120,
+            "injected-container",
+            "mesh-proxy was injected",
+            ["injector's settings", "ContainerResource metric for container app"],
+        ),
+        ("no-ready-pods-scales-down", 420, "no-ready-pods", "no pod is ready", ["AverageValue", "outage safeguard"]),
+        ("rollout-scales-up-below-target", 720, "rollout-surge", "surge pod", ["rollout safeguard"]),
+        ("simulate-hides-value-runaway", 180, "metric-not-falling", "rps of Service gateway", ["AverageValue"]),
+        ("startup-cpu-runaway", 540, "startup-usage", "start-up usage", ["rollout safeguard"]),
+    ],
+)
+def test_cause_and_remedy(
+    case: str, at_s: int, code: str, cause: str, remedies: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def check(harness: Harness, *, is_local: bool) -> None:
+        [name] = harness.replicas()
+        output = (await run(harness, "explain", name)).output
+        text = " ".join(output.split())
+        assert cause in text.partition(". ")[0]
+        assert ("computed locally" in text) == is_local
+        assert "with maxReplicas" not in text
+        assert "set resources.requests" not in text
+        [finding] = (await run_json(harness, "doctor"))["findings"]
+        assert finding["code"] == code
+        assert cause in finding["text"]
+        assert all(remedy in text and remedy in finding["remedy"] for remedy in remedies)
+
+    async def main() -> None:
+        async with start_lab(load_scenario(CASES / case / "scenario.yaml")) as harness:
+            await asyncio.sleep(at_s)
+            await check(harness, is_local=False)
+            if code not in NEEDS_HISTORY:
+                monkeypatch.setattr(SystemClock, "now", lambda _: LabClockAdapter(harness.lab).now())
+                set_introspection_address(harness.lab.kubeconfig, "")
+                await check(harness, is_local=True)
+
+    run_in_virtual_time(main)
+
+
+def test_commands_need_only_the_kubeconfig(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+
+    async def main() -> None:
+        async with start_lab(load_scenario(BUILT_IN)) as harness:
+            await asyncio.sleep(22)
+            address = f"--introspection-address={harness.activity.introspection_address()}"
+            _, sync = (await run_json(harness, "explain", "web", "--last=2", address))["syncs"]
+            assert sync["observation"]["pods"][0]["requests"]["containers"][0]["requests"] == {
+                "cpu": 0.2,
+                "memory": 2**27,
+            }
+            assert sync["history"]["recommendations"][0]["at"][:10] == sync["time"][:10]
+            assert not re.findall(r'"\w+_\w+":', json.dumps(sync))
+            [worker] = (await run_json(harness, "explain", "worker"))["syncs"]
+            assert "(target 30" in worker["explained"]["summary"]
+            doctor = await run(harness, "doctor")
+            assert "partial" not in doctor.output
+            assert max(map(len, doctor.lines)) <= 80
+            remote = await run(harness, "top")
+            assert not remote.errors
+
+            set_introspection_address(harness.lab.kubeconfig, "")
+            local = await run(harness, "top")
+            assert [line.split()[0] for line in local.lines] == [line.split()[0] for line in remote.lines]
+            assert "stabilization history" in local.errors
+            (await run(harness, "explain", "nope")).assert_error(1, "HPA shop/nope not found")
+
+    run_in_virtual_time(main)
