@@ -39,6 +39,7 @@ nav:
   - Guides:
       - guides/replace-the-built-in-controller.md
       - guides/prometheus.md
+      - guides/safeguards.md
       - guides/modes.md
       - guides/explain.md
       - guides/lint.md

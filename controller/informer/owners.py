@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final
 
 from controller.api.codec.owners import OwnedObject, decode_owned_object
 from controller.api.observed import Owner, Pod
@@ -11,8 +10,6 @@ from controller.informer.factory import InformerFactory
 from controller.informer.informer import Informer
 from controller.informer.store import Store
 from controller.kube.list_watch import Collection, watch_name
-
-FIRST_LIST_WAIT_S: Final = 15.0
 
 
 class ReplicaSetOwners:
@@ -22,19 +19,19 @@ class ReplicaSetOwners:
         self._factory = factory
         self._informers: dict[str, tuple[Informer[Store[OwnedObject]], float]] = {}
 
-    async def get(self, namespace: str, pods: Iterable[Pod], *, wait: bool) -> dict[str, Owner | None]:
+    async def get(self, namespace: str, pods: Iterable[Pod], wait_s: float) -> dict[str, Owner | None]:
         """Return the controller of each pod's ReplicaSet by the ReplicaSet's uid, leaving out unknown ReplicaSets.
 
-        With `wait`, wait for the first list until `FIRST_LIST_WAIT_S` after the informer started. A stale cache is
+        Wait for the first list until at most `wait_s` after the informer started. A stale cache is
         still used, because ownership rarely changes.
         """
         names = {pod.owner.name for pod in pods if pod.owner is not None and pod.owner.kind == "ReplicaSet"}
         if not names:
             return {}
-        informer, deadline_s = self._ensure_informer(namespace if self._factory.namespaces else "")
-        if wait and not informer.has_settled:
+        informer, started_s = self._ensure_informer(namespace if self._factory.namespaces else "")
+        if not informer.has_settled:
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline_s):
+                async with asyncio.timeout_at(started_s + wait_s):
                     await informer.reflector.freshness.wait_settled()
         return {
             found.uid: found.owner for name in sorted(names) if (found := informer.store.get(f"{namespace}/{name}"))
@@ -49,5 +46,5 @@ class ReplicaSetOwners:
                 Store[OwnedObject](lambda item: item.key),
                 fallback="the owned-pods safeguard uses the selector for the pods of ReplicaSets",
             )
-            self._informers[scope] = informer, asyncio.get_running_loop().time() + FIRST_LIST_WAIT_S
+            self._informers[scope] = informer, asyncio.get_running_loop().time()
         return self._informers[scope]

@@ -32,9 +32,10 @@ class OwnershipReader:
             return observation
         others = [self.autoscalers.get(key) for key in observation.overlapping if key != autoscaler.key]
         targets = {(hpa.spec.target.kind, hpa.spec.target.name) for hpa in others if hpa is not None}
+        wait_s = 15 if is_enabled else 1  # Without the first list, the safeguard would count foreign pods.
         inputs = replace(
             observation.extensions,
-            replica_set_owners=await self.owners.get(autoscaler.namespace, observation.pods, wait=is_enabled),
+            replica_set_owners=await self.owners.get(autoscaler.namespace, observation.pods, wait_s),
             has_exclusive_target=(target.kind, target.name) not in targets,
         )
         return replace(observation, extensions=inputs)

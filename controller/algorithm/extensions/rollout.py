@@ -68,11 +68,6 @@ def correct_evaluation(
     )
 
 
-def count_surge_pods(pods: tuple[Pod, ...], replicas: int) -> int:
-    """Count the pods beyond `replicas` that are neither terminating nor finished."""
-    return max(0, len(_get_live_pods(pods)) - replicas)
-
-
 def _correct_single_value(details: SingleValueDetails, context: MetricContext) -> int:
     """Calculate an Object or External metric from `spec.replicas` instead of the number of pods."""
     current = context.scale.replicas
@@ -182,7 +177,7 @@ def _get_live_pods(pods: tuple[Pod, ...]) -> list[Pod]:
 
 def _name_causes(context: MetricContext) -> str:
     scale = context.scale
-    has_surge = scale.status_replicas > scale.replicas or count_surge_pods(context.pods, scale.replicas)
+    has_surge = max(scale.status_replicas, len(_get_live_pods(context.pods))) > scale.replicas
     if any(pod.deleted for pod in context.pods):
         return "surge, terminating and starting pods" if has_surge else "terminating and starting pods"
     return "surge and starting pods" if has_surge else "starting pods"

@@ -6,7 +6,7 @@ from prometheus_client import generate_latest
 
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.record import SyncRecord
-from controller.algorithm.result import Write, WriteFailed, Written
+from controller.algorithm.result import Effect, Write, WriteFailed, Written
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Observation, ReadFailure, Reading, ScaleFailure
 from controller.api.spec import Autoscaler
@@ -65,6 +65,14 @@ def test_inactive_series_has_reason_and_disappears_on_recovery(
     labels = f'condition="{condition}",hpa_name="web",namespace="shop",reason="{reason}"'
     assert scrape(metrics) == {f"hpa_controller_inactive{{{labels}}}": 1}
     metrics(sync(observe_usage(3, 100)))
+    assert scrape(metrics) == {}
+
+
+def test_extension_series_exists_while_the_extension_is_active() -> None:
+    metrics, record = AlertMetrics(), sync(observe_usage(3, 100))
+    metrics(replace(record, decision=replace(record.decision, effects=(Effect("pause", ""),))))
+    assert scrape(metrics) == {'hpa_controller_extension_active{extension="pause",hpa_name="web",namespace="shop"}': 1}
+    metrics(record)
     assert scrape(metrics) == {}
 
 
