@@ -24,6 +24,7 @@ SAFEGUARDS: Final = ("rollout", "owned-pods", "outage")
 
 _VALUE_CHARACTERS_MAX: Final = 4_096
 _CRON_FIELDS: Final = 5
+_SYNC_PERIOD_MAX: Final = "5m"
 
 _T = TypeVar("_T")
 _Replicas = Annotated[int, msgspec.Meta(ge=1, lt=2**31)]
@@ -92,6 +93,7 @@ class Extensions(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, 
     pause: Pause | None = None
     fallback: Fallback | None = None
     schedule: tuple[Window, ...] = ()
+    sync_period_ns: int = 0
 
 
 NO_EXTENSIONS: Final = Extensions()
@@ -119,6 +121,12 @@ def _parse_delay(text: str) -> int:
     return delay_ns
 
 
+def _parse_sync_period(text: str) -> int:
+    if not 0 < (period_ns := parse_duration(text)) <= parse_duration(_SYNC_PERIOD_MAX):
+        raise ValueError(f"duration {text!r} must be positive and at most {_SYNC_PERIOD_MAX}")
+    return period_ns
+
+
 def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
     def parse(text: str) -> _T:
         try:
@@ -132,6 +140,7 @@ def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
 
 ANNOTATIONS: Final = {
     "safeguards": Annotation("safeguards", parse_safeguards, "rollout,outage"),
+    "sync-period": Annotation("sync_period_ns", _parse_sync_period, "3s"),
     "warm-up": Annotation("warm_up_ns", _parse_delay, "90s"),
     "pause": Annotation("pause", _build_yaml_parser(Pause), '{direction: down, until: "2030-01-31T12:00:00Z"}'),
     "fallback": Annotation("fallback", _build_yaml_parser(Fallback), "{replicas: 10, after: 5m}"),

@@ -9,6 +9,7 @@ from prometheus_client.core import Metric
 
 from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.sharding import Shard
 from controller.informer.informer import Informer
 from controller.informer.pods import PodStore
 from controller.informer.reflector import Reflector, ReflectorTimeouts
@@ -41,10 +42,17 @@ class InformerFactory:
     """
 
     def __init__(
-        self, client: RestClient, monitor: Monitor, random: Random, sync_period_s: float, namespaces: Sequence[str] = ()
+        self,
+        client: RestClient,
+        monitor: Monitor,
+        random: Random,
+        sync_period_s: float,
+        namespaces: Sequence[str] = (),
+        shard: Shard | None = None,
     ) -> None:
         self._client = client
         self._monitor = monitor
+        self._shard = shard
         self._random = random
         # Cap the backoff so that every HPA is synced within two periods after an outage ends.
         self._timeouts = ReflectorTimeouts(backoff_max_s=min(WATCH_MAX_S, sync_period_s / 2))
@@ -73,10 +81,16 @@ class InformerFactory:
         Set `namespace` if `store` is a `MultiNamespaceStore` shared with the informers of other namespaces.
         See `Reflector` for `fallback` and `poll_if_forbidden`.
         """
+        shard = None if collection.resource == "configmaps" else self._shard  # Every shard needs the modes.
         reflector = Reflector(
             name,
             KubeListWatch(
-                self._client, collection, decode, idle_timeout_s=SOCKET_SILENCE_S, field_selector=field_selector
+                self._client,
+                collection,
+                decode,
+                idle_timeout_s=SOCKET_SILENCE_S,
+                field_selector=field_selector,
+                shard=shard,
             ),
             NamespaceStore(cast("MultiNamespaceStore[Any]", store), namespace) if namespace else store,
             random=self._random,

@@ -9,6 +9,7 @@ import structlog
 
 from controller.api.codec.errors import DecodeError, printable
 from controller.api.codec.objects import Identity, decode_bookmark, decode_identity, decode_list, decode_watch_line
+from controller.api.sharding import Shard
 from controller.kube.errors import ServerFailure
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
@@ -76,17 +77,20 @@ class KubeListWatch(Generic[T]):
         *,
         idle_timeout_s: float,
         field_selector: str = "",
+        shard: Shard | None = None,
     ) -> None:
+        """Create the source. A server without `ShardedListAndWatch` ignores `shard`, so it is also applied here."""
         self._client = client
         self._collection = collection
         self._name = watch_name(collection.resource, collection.namespace)
         self._decode = decode
         self._idle_timeout_s = idle_timeout_s
-        self._field_selector = field_selector
+        self._shard = shard
+        self._selectors = {"field_selector": field_selector, "shard_selector": shard.selector if shard else ""}
 
     async def list(self, limit: int, token: str) -> Page[T]:
         """Return one page of the collection."""
-        operation = self._collection.list(limit=limit, _continue=token, field_selector=self._field_selector)
+        operation = self._collection.list(limit=limit, _continue=token, **self._selectors)
         body = await self._client.call(operation, RequestClass.LIST, timeout_s=LIST_TIMEOUT_S)
         try:
             page = decode_list(body)
@@ -103,7 +107,7 @@ class KubeListWatch(Generic[T]):
             watch=True,
             allow_watch_bookmarks=True,
             timeout_seconds=int(timeout_s),
-            field_selector=self._field_selector,
+            **self._selectors,
             resource_version=version,
             send_initial_events=initial,
             resource_version_match="NotOlderThan" if initial else None,
@@ -126,7 +130,7 @@ class KubeListWatch(Generic[T]):
             case "ADDED" | "MODIFIED":
                 if decoded := self._decode_or_skip(body):
                     return Put(*decoded)
-                # Drop the outdated copy from the cache, as a new list would.
+                # Drop any cached copy, as a new list would. The event also advances the watch's resourceVersion.
                 identity = _try_decode_identity(body)
                 return Removed(identity.key, identity.resource_version) if identity else None
             case "DELETED":
@@ -141,6 +145,8 @@ class KubeListWatch(Generic[T]):
 
     def _decode_or_skip(self, body: bytes) -> tuple[T, str] | None:
         try:
+            if self._shard is not None and not self._shard.owns(decode_identity(body).namespace):
+                return None
             return self._decode(body)
         except DecodeError as error:
             identity = _try_decode_identity(body)

@@ -24,7 +24,7 @@ class Put(msgspec.Struct, Generic[T]):
 
 
 class Removed(msgspec.Struct):
-    """The object with this `namespace/name` key was deleted or can no longer be decoded."""
+    """The object with this `namespace/name` key was deleted, cannot be decoded or belongs to another shard."""
 
     key: str
     version: str

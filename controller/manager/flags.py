@@ -35,6 +35,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     _add_cluster_flags(parser)
     _add_coexistence_flags(parser)
     _add_lease_flags(parser)
+    _add_scalability_flags(parser)
     _add_monitoring_flags(parser)
     recording_flags.add_flags(parser)
     _add_history_flags(parser)
@@ -194,6 +195,27 @@ def _add_lease_flags(parser: argparse.ArgumentParser) -> None:
         "namespace of the Lease (default: the namespace of the pod or the kubeconfig context)",
         "NAMESPACE",
     )
+
+
+def _add_scalability_flags(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("large clusters")
+    add_flag(
+        group,
+        "--status-update-interval",
+        duration,
+        "0s",
+        "minimum interval between status writes that only move a metric by less than a tenth of its target; "
+        "0 writes every change",
+    )
+    add_flag(
+        group,
+        "--min-sync-period",
+        positive_duration,
+        "3s",
+        "lower bound for the hpa-controller.io/sync-period annotation",
+    )
+    add_flag(group, "--shard", count, "0", "index of this instance's shard, starting at 0")
+    add_flag(group, "--total-shards", positive_int, "1", "number of shards that divide the namespaces among them")
 
 
 def _add_coexistence_flags(parser: argparse.ArgumentParser) -> None:

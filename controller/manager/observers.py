@@ -10,7 +10,6 @@ from controller.analysis.explain.shadow import PATH as SHADOW_PATH
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Settings
 from controller.informer.store import Store
-from controller.kube.leaderelection.elector import LeaderElector
 from controller.kube.rest.client import RestClient
 from controller.manager.options import Options
 from controller.reconciler.foreign_writers import ForeignWriterDetector
@@ -19,7 +18,7 @@ from controller.server.observers.recorder import Recorder, RecordingEncoder
 from controller.server.observers.shadow import ShadowComparator
 from controller.server.observers.sync_log import SyncLog
 from controller.server.routes import explain, record, shadow, top
-from controller.server.routes.common import Availability
+from controller.server.routes.common import Availability, Election
 from controller.telemetry.families import gauge
 from controller.util.aio import notify
 from controller.util.clock import Clock
@@ -60,9 +59,9 @@ class SyncObservers:
         recording = () if self.recorder is None else (self.recorder,)
         return (self._sync_log, self._notify_stateful, self._broadcaster, *recording)
 
-    def routes(self, lease: LeaderElector | None, client: RestClient | None = None) -> Mapping[str, Handler]:
+    def routes(self, lease: Election | None, client: RestClient | None = None) -> Mapping[str, Handler]:
         """Return the handlers of the introspection server by path."""
-        availability = Availability(self._autoscalers.get, lease, self._options.identity)
+        availability = Availability(self._autoscalers.get, lease, self._options.identity, self._options.shard)
         options = self._options
         return {
             explain.PATH: explain.explain_route(self._sync_log, availability, client),

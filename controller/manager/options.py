@@ -10,6 +10,7 @@ import msgspec
 from controller.analysis.recording import flags as recording_flags
 from controller.analysis.recording.flags import RecordSettings
 from controller.api.gates import LATEST_VERSION, GateError, parse_gate_overrides, parse_gates, resolve_gates
+from controller.api.sharding import Shard
 from controller.api.spec import Settings
 from controller.kube.retry import LEASE_JITTER
 from controller.metrics.options import SourceSettings, source_settings
@@ -64,6 +65,10 @@ class Options(msgspec.Struct, frozen=True):
     record: RecordSettings | None = None
     # Checkpoints; None without --keep-history
     keep_history_interval_s: float | None = None
+    # Large clusters; `shard` is None with --total-shards=1
+    status_update_interval_s: float = 0.0
+    min_sync_period_s: float = 3.0
+    shard: Shard | None = None
     # Metrics sources
     sources: SourceSettings = SourceSettings()
 
@@ -122,6 +127,9 @@ def from_arguments(arguments: argparse.Namespace) -> Options:
         metrics_cert_dir=flags["metrics_cert_dir"],
         keep_history_interval_s=flags["keep_history_interval"] / NANOSECONDS if flags["keep_history"] else None,
         sources=sources,
+        status_update_interval_s=flags["status_update_interval"] / NANOSECONDS,
+        min_sync_period_s=flags["min_sync_period"] / NANOSECONDS,
+        shard=_build_shard(flags["shard"], flags["total_shards"]),
     )
     _validate(options)
     return options
@@ -149,7 +157,15 @@ def check_lease(namespace: str, name: str) -> None:
         )
 
 
+def _build_shard(index: int, total: int) -> Shard | None:
+    if index >= total:
+        raise OptionsError(f"--shard={index} must be less than --total-shards={total}: shards are numbered from 0")
+    return Shard(index, total) if total > 1 else None
+
+
 def _validate(options: Options) -> None:
+    if options.shard is not None and not options.leader_elect and not options.shadow:
+        raise OptionsError("--total-shards needs Leases to keep shards from overlapping: remove --leader-elect=false")
     if options.metrics_secure != bool(options.metrics_cert_dir):
         missing = "--metrics-cert-dir" if options.metrics_secure else "--metrics-secure"
         raise OptionsError(f"--metrics-secure and --metrics-cert-dir must be set together: {missing} is missing")

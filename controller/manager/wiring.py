@@ -18,6 +18,7 @@ from controller.kube.config import RestConfig
 from controller.kube.discovery import Discovery, ServerInfoReader
 from controller.kube.events.recorder import EventRecorder
 from controller.kube.leaderelection.elector import AlwaysLeading, LeaderElector, LeaseSettings, ReadOnly
+from controller.kube.leaderelection.shards import ShardElector
 from controller.kube.list_watch import Collection
 from controller.kube.permissions import rbac_hint
 from controller.kube.rest.client import RestClient
@@ -39,6 +40,8 @@ from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import MODES, MODES_ANNOTATION, Modes, ModeStore, decode_modes
 from controller.reconciler.ownership import OwnershipReader
 from controller.reconciler.reporter import Reporter
+from controller.reconciler.status_throttle import StatusThrottle
+from controller.reconciler.sync_period import SyncPeriods
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
 from controller.server.preflight import PreflightChecks
@@ -91,6 +94,7 @@ class Components:
             options, self.autoscalers, self.foreign_writers, self._clock, self.versions.get_settings
         )
         self.checkpointer = self._build_checkpointer()
+        self._status_throttle = self._build_status_throttle()
         self._init_control_loop(observers)
         self.preflight = PreflightChecks(
             self.server_info, self.autoscalers, self.versions.get_settings, options.sources.from_apis
@@ -119,7 +123,7 @@ class Components:
     def _init_informers(self) -> None:
         options = self.options
         self.informers = InformerFactory(
-            self.client, self.monitor, self._random, options.sync_period_s, options.namespaces
+            self.client, self.monitor, self._random, options.sync_period_s, options.namespaces, options.shard
         )
         self.autoscalers, self.pods = self.informers.autoscalers, self.informers.pods
         self.event_recorder = EventRecorder(self.client, self._clock, self._random)
@@ -139,7 +143,10 @@ class Components:
         """Connect the informer, the event handlers, the queue and the controller."""
         clock, get_settings, selector_index = self._clock, self.versions.get_settings, SelectorIndex()
         epoch_s = self._loop.time() - clock.now().wall_ns / NANOSECONDS
-        rate_limiter = SyncPeriodRateLimiter(self.options.sync_period_s, lambda: len(self.autoscalers), epoch_s)
+        periods = SyncPeriods(self.autoscalers, self.options.sync_period_s, self.options.min_sync_period_s)
+        rate_limiter = SyncPeriodRateLimiter(
+            self.options.sync_period_s, lambda: len(self.autoscalers), epoch_s, periods.get_s
+        )
         self.queue = RateLimitingQueue(rate_limiter, QUEUE_NAME, self.monitor.registry)
         self.histories = HistoryCache(self.foreign_writers, self.checkpointer)
         steps = self._build_sync_steps(selector_index, extra_observers)
@@ -166,14 +173,21 @@ class Components:
         return SyncSteps(
             gate=gate,
             fetcher=Fetcher(self.autoscalers, scales, self.histories, reader, self._clock, options.sync_period_s),
-            writer=Writer(scales, KubeStatusWriter(self.client), self.event_recorder, gate),
+            writer=Writer(scales, KubeStatusWriter(self.client), self.event_recorder, gate, self._status_throttle),
             histories=self.histories,
             reporter=Reporter(
                 self.monitor, observers if self.checkpointer is None else (self.checkpointer, *observers)
             ),
         )
 
-    def _build_elector(self) -> LeaderElector:
+    def _build_status_throttle(self) -> StatusThrottle | None:
+        if not self.options.status_update_interval_s:
+            return None
+        throttle = StatusThrottle(self.options.status_update_interval_s, self._loop.time, self._random)
+        self.informers.add_event_handler(throttle)
+        return throttle
+
+    def _build_elector(self) -> LeaderElector | ShardElector:
         options = self.options
         check_lease(self._lease_namespace, options.lease_name)
         lease = LeaseSettings(
@@ -185,6 +199,8 @@ class Components:
             options.retry_period_s,
             {MODES_ANNOTATION: options.modes_configmap},
         )
+        if options.shard is not None:
+            return ShardElector(lease, options.shard, self._clock, self._random)
         return LeaderElector(lease, self._clock, self._random)
 
     def _build_metrics_client(self) -> MetricsRouter:
@@ -196,7 +212,7 @@ class Components:
             period_s=self.options.sync_period_s,
             monitor=self.monitor,
             pod_counter=self.pods,
-            whole_cluster=not self.options.namespaces,
+            whole_cluster=not self.options.namespaces and self.options.shard is None,
         )
         return build_metrics_router(self.options.sources, dependencies)
 
@@ -204,15 +220,22 @@ class Components:
         options = self.options
         silence_ns = round(options.foreign_writer_silence_periods * options.sync_period_s * NANOSECONDS)
         return ForeignWriterDetector(
-            self._clock, self.event_recorder, self.modes, self._leadership, shadow=options.shadow, silence_ns=silence_ns
+            self._clock,
+            self.event_recorder,
+            self.modes,
+            self._leadership,
+            shadow=options.shadow,
+            silence_ns=silence_ns,
+            status_interval_ns=round(options.status_update_interval_s * NANOSECONDS),
         )
 
     def _build_checkpointer(self) -> Checkpointer | None:
         options = self.options
         if options.keep_history_interval_s is None:
             return None
+        prefix = options.shard.get_lease_name(options.lease_name) if options.shard else options.lease_name
         checkpointer = Checkpointer(
-            ConfigMapStore(self.client, self._lease_namespace, options.lease_name),
+            ConfigMapStore(self.client, self._lease_namespace, prefix),
             self.autoscalers,
             self._leadership,
             self._clock,
@@ -259,6 +282,12 @@ class Components:
             "hpa_controller_hpas", "Number of HPAs by mode.", [((mode,), modes[mode]) for mode in MODES], ("mode",)
         )
         yield from self.informers.families()
+        if shard := self.options.shard:
+            yield gauge("hpa_controller_shard_ordinal", "Index of this instance's shard.", [((), shard.index)])
+            yield gauge("hpa_controller_total_shards", "Configured number of shards.", [((), shard.total)])
+        if self._status_throttle is not None:
+            deferred = [((), self._status_throttle.deferred_count)]
+            yield counter("hpa_controller_status_updates_deferred", "Minor status changes not written.", deferred)
         if self.checkpointer is not None:
             yield from self.checkpointer.collect()
         yield from self.observers.families(syncing=is_syncing)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
+from contextvars import ContextVar
 from typing import Final, Generic, TypeVar
 
 import msgspec
@@ -11,6 +12,9 @@ V = TypeVar("V")
 
 TTL_MAX_S: Final = 3.0
 STALE_MAX_S: Final = 2.0
+
+MAX_AGE_S: Final[ContextVar[float | None]] = ContextVar("max_age_s", default=None)
+"""The oldest cached response that the current task accepts. It is set for HPAs with a shortened sync period."""
 
 
 def cache_ttl_s(period_s: float) -> float:
@@ -60,7 +64,8 @@ class SingleFlightCache(Generic[K, V]):
         """Return the cached value, or wait for a read. Exceptions from `read` propagate."""
         now_s = self._time_s()
         entry = self._get_usable(key, now_s)
-        if entry is not None:
+        max_age_s = MAX_AGE_S.get()
+        if entry is not None and (max_age_s is None or now_s - entry.start_s <= max_age_s):
             if not self._is_fresh(entry, now_s):
                 self._ensure_read(key, now_s)
             return entry.value
@@ -97,6 +102,7 @@ class SingleFlightCache(Generic[K, V]):
         return task
 
     async def _load(self, key: K, start_s: float) -> V:
+        MAX_AGE_S.set(None)  # Nested lookups, such as API discovery, keep their own TTL.
         value = await self._read(key)
         ttl_s = self._ttl_s(key)
         self._evict_expired(ttl_s)

@@ -186,6 +186,7 @@ class HorizontalController:
             term=self._steps.gate.term,
             ready_s=now_s - lag_s,
             started_s=now_s,
+            period_s=rate_limiter.get_period_s(key),
             is_retry=key in self._retried,
         )
         return self._syncs[key]
@@ -213,7 +214,7 @@ class HorizontalController:
                 return self._retry_once(sync, 0.0)
             case StaleCache():
                 reporter.report_postponed("cache-not-alive")
-                return self._retry_once(sync, STALE_CACHE_RETRY_PERIODS * self.queue.rate_limiter.period_s)
+                return self._retry_once(sync, STALE_CACHE_RETRY_PERIODS * sync.period_s)
             case NotLeading():
                 reporter.report_postponed("not-leading")
             case AutoscalerDeleted():

@@ -25,6 +25,7 @@ from controller.api.spec import (
 from controller.api.status import Status
 from controller.informer.pods import PodStore
 from controller.informer.store import Store
+from controller.metrics.cache import MAX_AGE_S, cache_ttl_s
 from controller.metrics.client import ExternalQuery, MetricQuery, Metrics, ObjectQuery, PodsQuery, ResourceQuery
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.ownership import OwnershipReader
@@ -53,15 +54,15 @@ class Fetcher:
         histories: HistoryCache,
         metrics: "MetricsReader",
         clock: Clock,
-        ttl_s: float,
+        period_s: float,
     ) -> None:
-        """Create the fetcher. A result expires if it waits longer than `ttl_s` for a worker."""
+        """Create the fetcher. A result expires if it waits for a worker longer than the default `period_s`."""
         self._autoscalers = autoscalers
         self._scales = scales
         self._histories = histories
         self._metrics = metrics
         self._clock = clock
-        self._ttl_s = ttl_s
+        self._period_s = period_s
         self._tasks: set[asyncio.Task[Inputs]] = set()
 
     async def fetch(self, sync: Sync) -> Inputs | None:
@@ -102,6 +103,8 @@ class Fetcher:
 
     async def _read(self, sync: Sync, reading: ScaleReading | None) -> Inputs:
         hpa = sync.hpa
+        if sync.period_s < self._period_s:
+            MAX_AGE_S.set(cache_ttl_s(sync.period_s))
         if reading is None:
             # The first sync of a term bypasses the cache, which may not have the previous leader's last write yet.
             is_first = self._histories.get(sync.key, sync.term) is None
@@ -115,7 +118,7 @@ class Fetcher:
         return Inputs(reading, history, observation, durations_s, asyncio.get_running_loop().time())
 
     def _is_valid(self, sync: Sync, inputs: Inputs) -> bool:
-        if asyncio.get_running_loop().time() - inputs.fetched_s > self._ttl_s and sync.fetch_count < FETCHES_MAX:
+        if asyncio.get_running_loop().time() - inputs.fetched_s > self._period_s and sync.fetch_count < FETCHES_MAX:
             return False
         # At zero replicas, the ScaledToZero condition determines whether metrics are needed.
         scale, old, new = inputs.observation.scale, inputs.observation.status, sync.hpa.status

@@ -67,11 +67,12 @@ class ForeignWriterDetector:
         *,
         shadow: bool,
         silence_ns: int,
+        status_interval_ns: int = 0,
     ) -> None:
         """Create the detector.
 
         `shadow` blocks all writes, regardless of `modes`. `silence_ns` is how long a foreign write blocks an HPA;
-        0 disables blocking.
+        0 disables blocking. A second installation is assumed to defer writes by the same `status_interval_ns`.
         """
         self._clock = clock
         self._event_recorder = event_recorder
@@ -79,6 +80,7 @@ class ForeignWriterDetector:
         self._leadership = leadership
         self._shadow = shadow
         self._silence_ns = silence_ns
+        self._duplicate_ttl_ns = silence_ns + 2 * status_interval_ns
         self._silence_text = f"{silence_ns / NANOSECONDS:g}s"
         self._listeners: list[WriteListener] = []
         self._states: defaultdict[str, _WriterState] = defaultdict(_WriterState)
@@ -101,7 +103,11 @@ class ForeignWriterDetector:
         """The keys of the HPAs that a second hpa-controller installation also writes. Empty on a standby."""
         if not self._is_leading_in(self._leadership.term):
             return []
-        return sorted(key for key, state in self._states.items() if self._is_recent(state.duplicate_seen_ns))
+        return sorted(
+            key
+            for key, state in self._states.items()
+            if self._is_recent(state.duplicate_seen_ns, self._duplicate_ttl_ns)
+        )
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Check an informer event for a foreign write. The managedFields of a newly seen HPA are ignored."""
@@ -130,7 +136,7 @@ class ForeignWriterDetector:
         if mode_reason is not None:
             state.yielded_term = None  # Foreign writes are expected in these modes and must not raise an alert.
             return mode_reason
-        if self._is_recent(state.last_write.seen_ns):
+        if self._is_recent(state.last_write.seen_ns, self._silence_ns):
             return self._yield_to(state.last_write.manager, hpa)
         self._take_over_from(state.last_write.manager, hpa)
         return None
@@ -178,7 +184,7 @@ class ForeignWriterDetector:
     def _report_duplicate(self, hpa: HorizontalPodAutoscaler) -> None:
         """Warn about a second installation, but keep writing. If both yielded, neither would scale the HPA."""
         state = self._states[hpa.key]
-        if not self._is_recent(state.duplicate_seen_ns):
+        if not self._is_recent(state.duplicate_seen_ns, self._duplicate_ttl_ns):
             _log.warning(
                 "another hpa-controller is also scaling this HPA", hpa=hpa.key, remedy=DUPLICATE_CONTROLLER_FIX
             )
@@ -207,8 +213,8 @@ class ForeignWriterDetector:
             self._event_recorder.emit(hpa, Event("Normal", "ForeignWriterSilent", message))
         state.last_write = state.yielded_term = None
 
-    def _is_recent(self, seen_ns: int | None) -> bool:
-        return seen_ns is not None and self._clock.now().monotonic_ns - seen_ns < self._silence_ns
+    def _is_recent(self, seen_ns: int | None, ttl_ns: int) -> bool:
+        return seen_ns is not None and self._clock.now().monotonic_ns - seen_ns < ttl_ns
 
     def _is_leading_in(self, term: int | None) -> bool:
         try:

@@ -74,6 +74,9 @@ class EnqueueHandler:
             self._enqueue_new(hpa)
 
     def _on_update(self, old: HorizontalPodAutoscaler, new: HorizontalPodAutoscaler) -> None:
+        if new.spec.extensions.sync_period_ns != old.spec.extensions.sync_period_ns:
+            self._queue.forget(new.key)  # Restart the schedule, so that the old period does not count as lag.
+            self._queue.add_rate_limited(new.key)
         if new.generation != old.generation and self._get_settings().gates.generation:
             self._controller.enqueue(new.key)
 
@@ -86,4 +89,4 @@ class EnqueueHandler:
         if is_at_least(self._get_settings().gates, "1.37"):
             self._queue.add(hpa.key)
         else:
-            self._queue.add_after(hpa.key, self._queue.rate_limiter.period_s)
+            self._queue.add_after(hpa.key, self._queue.rate_limiter.get_period_s(hpa.key))

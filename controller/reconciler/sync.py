@@ -55,6 +55,7 @@ class Sync(msgspec.Struct, kw_only=True):
         term: The leader term in which the sync started.
         ready_s: The loop time at which the sync should have started.
         started_s: The loop time at which it did start.
+        period_s: The HPA's sync period.
         is_retry: Whether the previous sync was abandoned because of a stale cache or a spec change.
         is_parked: Whether the sync is waiting for `fetch_task` without a worker.
         is_dirty: Whether another sync must follow immediately.
@@ -68,6 +69,7 @@ class Sync(msgspec.Struct, kw_only=True):
     term: int
     ready_s: float
     started_s: float
+    period_s: float
     is_retry: bool
     is_parked: bool = False
     is_dirty: bool = False

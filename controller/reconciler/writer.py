@@ -13,6 +13,7 @@ from controller.api.objects import EventSink, ScaleReading, Scales, StatusWriter
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.status import Status
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, WriteBlocked
+from controller.reconciler.status_throttle import StatusThrottle
 from controller.reconciler.sync import Sync
 from controller.reconciler.write_gate import AutoscalerDeleted, WriteGate
 
@@ -35,11 +36,19 @@ class TargetChanged(Exception):
 class Writer:
     """Sends the writes of a sync. The API client checks the gate just before it sends each request."""
 
-    def __init__(self, scales: Scales, statuses: StatusWriter, event_recorder: EventSink, gate: WriteGate) -> None:
+    def __init__(
+        self,
+        scales: Scales,
+        statuses: StatusWriter,
+        event_recorder: EventSink,
+        gate: WriteGate,
+        throttle: StatusThrottle | None = None,
+    ) -> None:
         self._scales = scales
         self._statuses = statuses
         self._event_recorder = event_recorder
         self._gate = gate
+        self._throttle = throttle
 
     async def rescale(self, sync: Sync, reading: ScaleReading, decision: Decision) -> Write | None:
         """Set the target's replica count, retrying conflicts that do not affect the decision.
@@ -87,7 +96,8 @@ class Writer:
                 self._emit(sync, *result.events)
             return None
         self._emit(sync, *result.events)
-        error = await self._write_status(sync, result.status) if result.status_changed else None
+        is_needed = self._throttle.should_write(sync.hpa, result.status) if self._throttle else result.status_changed
+        error = await self._write_status(sync, result.status) if is_needed else None
         self._emit(sync, *result.events_after_status)
         return error
 
@@ -127,6 +137,8 @@ class Writer:
                 self._emit(sync, events.failed_update_status(str(error)))
             return f"failed to update status for {sync.hpa.name}: {error}"
         self._gate.after_status_write(sync, version)
+        if self._throttle:
+            self._throttle.record_write(sync.key)
         return None
 
     def _emit(self, sync: Sync, *batch: events.Event) -> None:

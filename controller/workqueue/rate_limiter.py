@@ -30,16 +30,24 @@ class SyncPeriodRateLimiter:
     spreads the load and lets the HPAs of a namespace share one metrics request. Times are event loop times.
     """
 
-    def __init__(self, period_s: float, count_hpas: Callable[[], int], epoch_s: float = 0.0) -> None:
+    def __init__(
+        self,
+        period_s: float,
+        count_hpas: Callable[[], int],
+        epoch_s: float = 0.0,
+        get_period_s: Callable[[str], float] | None = None,
+    ) -> None:
         """Create the rate limiter.
 
         Args:
-            period_s: The sync period. Must be positive.
+            period_s: The default sync period. Must be positive.
             count_hpas: Returns the number of HPAs, which determines the number of slots.
             epoch_s: The loop time of the Unix epoch. It gives all replicas the same slots, so HPAs keep their
                 schedule across a failover.
+            get_period_s: Returns the sync period of a key, if keys can override the default.
         """
         self.period_s = period_s
+        self.get_period_s = get_period_s or (lambda _: period_s)
         self._count_hpas = count_hpas
         self._epoch_s = epoch_s
         self._slot_count = SLOTS_MIN
@@ -54,19 +62,20 @@ class SyncPeriodRateLimiter:
 
         Syncs that were missed during a slow sync are skipped.
         """
-        due_s = self._started_s.get(key, now_s) + self.period_s
-        slew_s, offset_s = SLEW * self.period_s, self._slot_offset_s(key)
+        period_s = self.get_period_s(key)
+        due_s = self._started_s.get(key, now_s) + period_s
+        slew_s, offset_s = SLEW * period_s, self._slot_offset_s(key)
         # All keys of a slot get exactly the same float, so the queue orders them the same way in every period.
-        slot_s = offset_s + math.floor((due_s + slew_s - offset_s) / self.period_s) * self.period_s
-        return max(slot_s, due_s - slew_s, now_s + min(DELAY_MIN_S, DELAY_MIN_PERIODS * self.period_s))
+        slot_s = offset_s + math.floor((due_s + slew_s - offset_s) / period_s) * period_s
+        return max(slot_s, due_s - slew_s, now_s + min(DELAY_MIN_S, DELAY_MIN_PERIODS * period_s))
 
     def overdue_s(self, key: str, now_s: float) -> float:
         """Return by how much the time since the last start of `key` exceeds the longest regular interval, or 0."""
-        return max(0.0, now_s - self._started_s.get(key, now_s) - (1 + SLEW) * self.period_s)
+        return max(0.0, now_s - self._started_s.get(key, now_s) - (1 + SLEW) * self.get_period_s(key))
 
     def delay_until_slot_s(self, key: str, now_s: float) -> float:
         """Return the delay until the next slot of the key's namespace, at most one period."""
-        return (self._slot_offset_s(key) - now_s) % self.period_s
+        return (self._slot_offset_s(key) - now_s) % min(self.period_s, self.get_period_s(key))
 
     def forget(self, key: str) -> None:
         """Drop the last start time of `key`."""

@@ -1,14 +1,21 @@
 """An HTTP client for the leader's introspection endpoints, by address or through a port-forward."""
 
+import asyncio
 import os
 import random
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
-from typing import Any, Final
+from http import HTTPStatus
+from typing import Any, Final, NoReturn
 
 import aiohttp
+from yarl import URL
 
-from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, UnreachableError, find_leader_port
+from controller.analysis.explain import shadow, top
+from controller.api.codec.errors import UNDECODABLE
+from controller.api.sharding import find_shard
+from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, UnreachableError, find_leader_ports
+from controller.cli.remote.merge import merge_shadow, merge_top
 from controller.kube import port_forward
 from controller.kube.config import RestConfig, load
 from controller.kube.discovery import is_configuration_error
@@ -81,11 +88,68 @@ class ControllerClient:
             ) from error
 
 
+class _MissingShard(ControllerClient):
+    """A shard without a leader. Every request raises `UnreachableError`."""
+
+    def __init__(self, index: int, reason: str) -> None:
+        super().__init__(f"shard {index}", None, None, None)
+        self._message = f"cannot reach shard {index}: {reason}"
+
+    async def get(self, path: str) -> NoReturn:  # noqa: ARG002 - overrides the base method
+        raise UnreachableError(self._message)
+
+    def stream(self, path: str, idle_timeout_s: float) -> NoReturn:  # noqa: ARG002 - overrides the base method
+        raise UnreachableError(self._message)
+
+
+class ShardedClient(ControllerClient):
+    """Presents all shards as one controller."""
+
+    def __init__(self, connection: Connection, shards: list[ControllerClient]) -> None:
+        super().__init__(f"the controller ({len(shards)} shards)", None, connection, None)
+        self._shards = shards
+
+    async def get(self, path: str) -> tuple[int, bytes]:
+        """Query the shard that owns the path's namespace, or merge `/top` or `/shadow` from all shards."""
+        url = URL(path)
+        if url.path not in (top.PATH, shadow.PATH) or url.query.get("namespace"):
+            return await self._route(url).get(path)
+        bodies, errors = [], []
+        for result in await asyncio.gather(*(shard.get(path) for shard in self._shards), return_exceptions=True):
+            if isinstance(result, UnreachableError):
+                errors.append(str(result))
+            elif isinstance(result, BaseException):
+                raise result
+            elif result[0] != HTTPStatus.OK:
+                return result
+            else:
+                bodies.append(result[1])
+        # An incomplete shadow report could hide differences and approve a migration.
+        if not bodies or (errors and url.path == shadow.PATH):
+            raise UnreachableError("; ".join(errors))
+        try:
+            return HTTPStatus.OK, merge_top(bodies, errors) if url.path == top.PATH else merge_shadow(bodies)
+        except UNDECODABLE as error:
+            raise UnreachableError(
+                f"cannot decode a shard's response: {error}; use the controller's version"
+            ) from error
+
+    @asynccontextmanager
+    async def stream(self, path: str, idle_timeout_s: float) -> AsyncIterator[tuple[int, AsyncIterator[bytes]]]:
+        """Stream from the shard that owns the path's namespace."""
+        async with self._route(URL(path)).stream(path, idle_timeout_s) as response:
+            yield response
+
+    def _route(self, url: URL) -> ControllerClient:
+        """Select the shard for `?namespace=` or for a path that ends in `NAMESPACE/NAME`."""
+        return self._shards[find_shard(url.query.get("namespace") or url.parent.name, len(self._shards))]
+
+
 @asynccontextmanager
 async def connect_controller(
     location: ControllerLocation, cluster: tuple[Connection, RestClient] | None = None
 ) -> AsyncIterator[ControllerClient]:
-    """Yield a client for the given address, or else for the leader in the cluster.
+    """Yield a client for the given address, or else for the leaders of all shards in the cluster.
 
     `cluster` is an open connection to reuse, so that a login plug-in runs only once.
 
@@ -106,7 +170,8 @@ async def connect_controller(
             yield controller
         return
     async with nullcontext(cluster) if cluster else connect_cluster(location) as (connection, client):
-        yield await find_leader(connection, client, location)
+        leaders = await find_leaders(connection, client, location)
+        yield leaders[0] if len(leaders) == 1 else ShardedClient(connection, leaders)
 
 
 @asynccontextmanager
@@ -147,15 +212,22 @@ def describe_fallback(error: UnreachableError, location: ControllerLocation) -> 
     return str(error)
 
 
-async def find_leader(connection: Connection, client: RestClient, location: ControllerLocation) -> ControllerClient:
-    """Return a client that port-forwards to the leader's pod, or raise `UnreachableError`."""
+async def find_leaders(
+    connection: Connection, client: RestClient, location: ControllerLocation
+) -> list[ControllerClient]:
+    """Return one port-forwarding client per shard, in shard order. Raise `UnreachableError` if there is no leader."""
     try:
-        port = await find_leader_port(client, location)
+        ports = await find_leader_ports(client, location)
     except ApiError as error:
         raise _wrap_api_error(
             connection.config, error, f"; or {DIRECT_HINT}" if isinstance(error, AuthError) else ""
         ) from error
-    return ControllerClient(f"the controller in {port}", None, connection, port)
+    return [
+        _MissingShard(index, port)
+        if isinstance(port, str)
+        else ControllerClient(f"the controller in {port}", None, connection, port)
+        for index, port in enumerate(ports)
+    ]
 
 
 def _wrap_api_error(config: RestConfig, error: ApiError, hint: str = "") -> UnreachableError | ConfigurationError:

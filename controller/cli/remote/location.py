@@ -5,9 +5,12 @@ from collections.abc import Mapping
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from controller.api.sharding import Shard
 from controller.kube.errors import ApiError, AuthError, NotFound
 from controller.kube.flowcontrol import RequestClass
+from controller.kube.leaderelection.shards import parse_total_shards
 from controller.kube.list_watch import Collection
 from controller.kube.port_forward import PodPort
 from controller.kube.rest.client import RestClient
@@ -17,6 +20,7 @@ PORT_DEFAULT: Final = 8082
 _CONTROLLER_PODS: Final = "app.kubernetes.io/part-of=hpa-controller,app.kubernetes.io/component=controller"
 """Selects the chart's pods, regardless of `nameOverride`."""
 _BIND: Final = re.compile(r"--introspection-bind-address[= ](\S+)")
+_SHARD_FLAGS: Final = re.compile(r"--(shard|total-shards)[= ]([1-9][0-9]{0,3})")
 _HOST_NAME_MAX: Final = 63
 """The kubelet truncates longer pod names to form the hostname."""
 
@@ -90,17 +94,59 @@ class LeaseInfo(msgspec.Struct, frozen=True):
     annotations: Mapping[str, str] = {}
 
 
-async def find_leader_port(client: RestClient, location: ControllerLocation) -> PodPort:
-    """Return the introspection port of the Lease holder, or of any running controller pod if there is no holder.
+async def find_leader_ports(client: RestClient, location: ControllerLocation) -> list[PodPort | str]:
+    """Return the introspection port of each shard's leader, or the reason that the shard has none.
+
+    An unsharded installation has one entry. If the Lease has no holder, any running pod of each shard is used.
 
     Raises:
-        UnreachableError: There is no such pod.
+        UnreachableError: There is no controller pod.
         ApiError: A request failed.
     """
     lease = await find_lease(client, location)
+    if not lease.identity:
+        return _select_pod_per_shard(await _find_running_pods(client, location, lease.namespace))
+    if (total := parse_total_shards(lease.identity)) == 1:
+        return [await _find_holder_port(client, location, lease)]
+    main = replace(location, lease_namespace=lease.namespace)
+    ports = [await _find_shard_port(client, main, Shard(index, total)) for index in range(total)]
+    if all(isinstance(port, str) for port in ports):
+        # Shards never release the main Lease, so it may be left over from an earlier installation.
+        return _select_pod_per_shard(await _find_running_pods(client, location, lease.namespace))
+    return ports
+
+
+async def _find_shard_port(client: RestClient, main: ControllerLocation, shard: Shard) -> PodPort | str:
+    location = replace(main, lease_name=shard.get_lease_name(main.lease_name))
+    lease = await find_lease(client, location)
+    if not lease.identity:
+        return f"Lease {location.lease_namespace}/{location.lease_name} has no holder"
+    try:
+        return await _find_holder_port(client, location, lease)
+    except UnreachableError as error:
+        return str(error)
+
+
+def _select_pod_per_shard(pods: list[_Pod]) -> list[PodPort | str]:
+    """Return a port for each shard of the first pod's installation."""
+    first = pods[0]
+    by_shard = {_get_shard(pod): pod for pod in reversed(pods) if pod.metadata.namespace == first.metadata.namespace}
+    total = _get_shard(first).total
+    selected = (by_shard.get(Shard(index, total)) for index in range(total))
+    return ["no pod is running" if pod is None else _get_introspection_port(pod) for pod in selected]
+
+
+def _get_shard(pod: _Pod) -> Shard:
+    flags = dict(_SHARD_FLAGS.findall(_get_command_line(pod)))
+    return Shard(int(flags.get("shard", 0)), int(flags.get("total-shards", 1)))
+
+
+def _get_command_line(pod: _Pod) -> str:
+    return " ".join(word for item in pod.spec.containers for word in (*(item.command or ()), *(item.args or ())))
+
+
+async def _find_holder_port(client: RestClient, location: ControllerLocation, lease: LeaseInfo) -> PodPort:
     identity, namespace = lease.identity, lease.namespace
-    if not identity:
-        return _get_introspection_port(await _find_running_pod(client, location, namespace))
     # The identity is hostname_uuid, and a pod's hostname is its name.
     name = identity.rpartition("_")[0] or identity
     try:
@@ -156,8 +202,8 @@ async def _find_pod_by_hostname(client: RestClient, host: str) -> _Pod | None:
     return min(found, key=_pod_key, default=None)
 
 
-async def _find_running_pod(client: RestClient, location: ControllerLocation, lease_namespace: str) -> _Pod:
-    """Return any running controller pod. No pod holds the Lease with `--leader-elect=false` or `--shadow`."""
+async def _find_running_pods(client: RestClient, location: ControllerLocation, lease_namespace: str) -> list[_Pod]:
+    """Return the running controller pods. No pod holds the Lease with `--leader-elect=false` or `--shadow`."""
     found = await _list_pods(client, location.lease_namespace)
     running = [pod for pod in found if pod.status.phase == "Running"]
     if not running:
@@ -166,7 +212,7 @@ async def _find_running_pod(client: RestClient, location: ControllerLocation, le
             f"no running hpa-controller pod found, and Lease {location.lease_name} {state}; "
             f"if the controller runs outside the cluster, {DIRECT_HINT}"
         )
-    return min(running, key=_pod_key)
+    return sorted(running, key=_pod_key)
 
 
 def _pod_key(pod: _Pod) -> tuple[str, str]:
@@ -183,10 +229,7 @@ async def _list_pods(client: RestClient, namespace: str) -> list[_Pod]:
 
 def _get_introspection_port(pod: _Pod) -> PodPort:
     """Read the introspection port from the pod's command line."""
-    command_line = " ".join(
-        word for item in pod.spec.containers for word in (*(item.command or ()), *(item.args or ()))
-    )
-    matched = _BIND.search(command_line)
+    matched = _BIND.search(_get_command_line(pod))
     where = f"pod {pod.metadata.namespace}/{pod.metadata.name}"
     if pod.status.phase not in ("", "Running"):
         raise UnreachableError(f"{where} holds the Lease, but is {pod.status.phase}")

@@ -10,7 +10,7 @@ from controller.kube.errors import ApiError, NotFound
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.urls import path_of
 from controller.metrics.bulkhead import Bulkhead
-from controller.metrics.cache import SingleFlightCache
+from controller.metrics.cache import MAX_AGE_S, SingleFlightCache
 from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, ResourceQuery
 from controller.metrics.resource.cluster_usage import REQUEST_ITEMS, ClusterUsage, PodCounter
 from controller.metrics.resource.demand import DemandTracker
@@ -86,6 +86,9 @@ class ResourceMetricsClient:
 
     async def _groups(self, query: ResourceQuery) -> Iterable[UsageGroup]:
         namespace, selector = query.namespace, query.selector
+        if MAX_AGE_S.get() is not None:
+            # One HPA with a short period must not multiply the large lists that the other HPAs share.
+            return await self._get_by_selector(namespace, selector)
         start_s = self._time_s()
         try:
             usages = None if self._cluster is None else await self._cluster.usages(namespace)

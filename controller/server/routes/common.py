@@ -8,6 +8,7 @@ from aiohttp import web
 
 from controller.analysis.explain.response import ErrorResponse
 from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.sharding import Shard, find_shard
 
 
 class Election(Protocol):
@@ -26,12 +27,17 @@ class Availability:
     """Explains why this instance is not syncing HPAs. Each method returns an empty string if there is no problem."""
 
     def __init__(
-        self, get_hpa: Callable[[str], HorizontalPodAutoscaler | None], election: Election | None, identity: str = ""
+        self,
+        get_hpa: Callable[[str], HorizontalPodAutoscaler | None],
+        election: Election | None,
+        identity: str = "",
+        shard: Shard | None = None,
     ) -> None:
         """Take a cache lookup by key, the election (None if disabled), and this instance's holder identity."""
         self._get_hpa = get_hpa
         self._election = election
         self._identity = identity
+        self._shard = shard
 
     def check_leader(self) -> str:
         """Return why this instance is not the leader."""
@@ -46,6 +52,8 @@ class Availability:
 
     def check_hpa(self, key: str) -> str:
         """Return why this instance will not sync the HPA `namespace/name`."""
+        if self._shard and (owner := find_shard(key.partition("/")[0], self._shard.total)) != self._shard.index:
+            return f"HPA {key} belongs to shard {owner}, but this instance is shard {self._shard.index}"
         hpa = self._get_hpa(key)
         if hpa is None:
             return f"HPA {key} not found"

@@ -104,8 +104,9 @@ def build_rows(
     rows = []
     for hpa, summary in snapshot:
         if selector is None or selector.matches(_decode_labels(hpa)):
+            expected_s = max(period_s, hpa.spec.extensions.sync_period_ns / NANOSECONDS)
             row = replace(
-                build_row(hpa.namespace, hpa.name, summary, now_ns, period_s),
+                build_row(hpa.namespace, hpa.name, summary, now_ns, expected_s),
                 twin=hpa.key in duplicates,
                 reference=f"{hpa.spec.target.kind}/{hpa.spec.target.name}",
                 min_replicas=1 if hpa.spec.replicas_min is None else hpa.spec.replicas_min,

@@ -26,6 +26,8 @@ from controller.reconciler.handlers import EnqueueHandler
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import Modes, ModeStore
 from controller.reconciler.reporter import Reporter
+from controller.reconciler.status_throttle import StatusThrottle
+from controller.reconciler.sync_period import SyncPeriods
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
 from controller.server.observers.shadow import ShadowComparator
@@ -58,9 +60,15 @@ class ControllerFixture:
     """
 
     def __init__(
-        self, settings: Settings = NO_STABILIZATION, *, observers: tuple[SyncObserver, ...] = (), shadow: bool = False
+        self,
+        settings: Settings = NO_STABILIZATION,
+        *,
+        observers: tuple[SyncObserver, ...] = (),
+        shadow: bool = False,
+        throttle: StatusThrottle | None = None,
     ) -> None:
         self.settings = settings
+        self._throttle = throttle
         self.election = FakeLeadership()
         self.journal = Journal()
         self.scales = FakeScales(self.election, self.journal)
@@ -101,12 +109,15 @@ class ControllerFixture:
         gate = WriteGate(self.autoscalers, lambda _: self.is_fresh, election, self.foreign_writers)
         reader = MetricsReader(self.pods, self.metrics, self.selector_index, query_annotations=True)
         fetcher = Fetcher(self.autoscalers, self.scales, histories, reader, clock, PERIOD_S)
-        writer = Writer(self.scales, self.statuses, self.recorder, gate)
+        writer = Writer(self.scales, self.statuses, self.recorder, gate, self._throttle)
         return SyncSteps(gate, fetcher, writer, histories, Reporter(self.monitor, observers))
 
     def build_controller(self, steps: SyncSteps, clock: Clock) -> HorizontalController:
         """Build a controller with its own queue."""
-        queue = RateLimitingQueue(SyncPeriodRateLimiter(PERIOD_S, lambda: 1), "test", CollectorRegistry())
+        periods = SyncPeriods(self.autoscalers, PERIOD_S, min_s=3.0)
+        queue = RateLimitingQueue(
+            SyncPeriodRateLimiter(PERIOD_S, lambda: 1, get_period_s=periods.get_s), "test", CollectorRegistry()
+        )
         return HorizontalController(self.autoscalers, queue, steps, lambda: self.settings, clock)
 
     @asynccontextmanager
