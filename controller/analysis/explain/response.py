@@ -50,7 +50,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     error: str = ""
     pods_used: int | None = None
     pods: tuple[PodExplanation, ...] = ()
-    ages_s: tuple[float, float] | None = None
+    ages_s: tuple[float, float] | None = msgspec.field(default=None, name="sampleAgeSeconds")
     origin: str = ""
     remedy: str = ""
 

@@ -106,7 +106,7 @@ async def test_query_reads_only_its_own_namespace(
 
         reported = (await env.controller.explain(f"{namespace}/web"))["syncs"][-1]["explained"]["metrics"][0]
         assert reported["origin"] == "annotation"
-        assert 0 <= reported["agesS"][1] < _AGE_MAX_S
+        assert 0 <= reported["sampleAgeSeconds"][1] < _AGE_MAX_S
         metrics = await env.controller.metrics()
         labels = {"family": "external", "source": "annotation"}
         assert metrics.total("hpa_controller_sample_age_seconds_count", **labels) > 0
