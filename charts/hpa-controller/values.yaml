@@ -63,7 +63,8 @@ shadow: false
 foreignWriterSilencePeriods: null
 # -- Name of the ConfigMap for `kubectl hpa freeze`, `promote` and `demote`, in the Lease's namespace.
 # Helm does not manage this ConfigMap, so upgrades keep the current modes.
-modesConfigMap: ""
+# Defaults to the Lease's name followed by `-modes`, unless `shadow` is true or `rbac.create` is false. `""` disables modes.
+modesConfigMap: null
 
 ## High availability
 

@@ -47,6 +47,7 @@ COMMANDS: Final = {
     "promote": ("modes.command", "Switch namespaces to write mode, which enables scaling"),
     "demote": ("modes.command", "Switch namespaces to read-only shadow mode"),
     "freeze": ("modes.command", "Stop all scaling and status updates immediately"),
+    "unfreeze": ("modes.command", "End a freeze and restore the previous modes"),
     "completion": ("completion", "Print a shell completion script"),
     "version": ("version", "Print the version"),
 }

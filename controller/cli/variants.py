@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.analysis.lint import lint
-from controller.analysis.lint.load import STDIN, load
+from controller.analysis.lint.load import STDIN, drop_replaced, load
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import ReplaySource
 from controller.analysis.recording.variants import Variant, override_settings
@@ -17,6 +17,7 @@ from controller.api.codec.errors import printable
 from controller.api.extensions import SAFEGUARDS, Extensions, parse_extensions
 from controller.api.gates import parse_gates
 from controller.api.spec import Gates
+from controller.cli.output import EXIT_OK, print_error
 
 _HPA: Final = "hpa="
 _ALL_GATES: Final = parse_gates("AllAlpha=true,AllBeta=true")
@@ -38,7 +39,9 @@ class Manifest:
         """
         self._file = file
         self._gates_hint = gates_hint
-        self._loaded = load([file], sys.stdin.buffer)
+        self._loaded, notes = drop_replaced(lint.drop_non_manifests(loaded := load([file], sys.stdin.buffer)) or loaded)
+        for note in notes:
+            print_error(f"note: {note}", EXIT_OK)
         # The actual gates are not known yet, so start with the most permissive ones.
         self._results = lint.lint(self._loaded, _ALL_GATES)
         self._by_gates = {_ALL_GATES: self._results}
@@ -56,7 +59,7 @@ class Manifest:
         """Return the defaulted v2 spec for the key `hpa`. Errors in other HPAs are ignored.
 
         Raises:
-            ManifestError: The HPA is missing, duplicated, or invalid with these gates.
+            ManifestError: The HPA is missing or invalid with these gates.
         """
         selected = self._select(hpa)
         _require_spec(selected)
@@ -78,11 +81,8 @@ class Manifest:
         # Manifests often omit the namespace.
         for name in (hpa, hpa.partition("/")[2]):
             found = [result for result in self._results if name and result.name == name]
-            if len(found) == 1:
-                return found[0]
             if found:
-                lines = " and ".join(f"{result.file}:{result.line}" for result in found[:2])
-                raise ManifestError(f"{self._file}: {name} is defined {len(found)} times, at {lines}; keep one")
+                return found[-1]
         for result in self._results:
             if not result.name:
                 _require_spec(result)  # The undecodable document may be the requested HPA.

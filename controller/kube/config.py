@@ -31,6 +31,7 @@ class RestConfig(msgspec.Struct, frozen=True):
         server_name: The name to expect in that certificate, if it is not the URL's host.
         proxy: The URL of an HTTP, HTTPS or SOCKS5 proxy.
         headers: Impersonation headers, sent with every request.
+        timeout_s: If set, replaces the timeout of every request.
         introspection_address: The controller's `host:port`, from the cluster's `CLUSTER_EXTENSION`. The lab sets it.
     """
 
@@ -48,6 +49,7 @@ class RestConfig(msgspec.Struct, frozen=True):
     proxy: str | None = None
     headers: tuple[tuple[str, str], ...] = ()
     introspection_address: str = ""
+    timeout_s: float | None = None
 
     def __repr__(self) -> str:
         """Describe the configuration without its secrets."""

@@ -35,6 +35,7 @@ from controller.reconciler.checkpoint.store import ConfigMapStore
 from controller.reconciler.controller import HorizontalController, SyncSteps
 from controller.reconciler.fetch import Fetcher, MetricsReader
 from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.reconciler.freeze_events import FreezeEventEmitter
 from controller.reconciler.handlers import EnqueueHandler
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.modes import MODES, MODES_ANNOTATION, Modes, ModeStore, decode_modes
@@ -45,6 +46,7 @@ from controller.reconciler.sync_period import SyncPeriods
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
 from controller.server.preflight import PreflightChecks
+from controller.server.routes import modes
 from controller.server.server import Server, ServerOptions
 from controller.telemetry.families import counter, gauge
 from controller.telemetry.monitor import PrometheusMonitor
@@ -170,6 +172,8 @@ class Components:
         )
         gate = WriteGate(self.autoscalers, self.informers.is_fresh, self._leadership, self.foreign_writers)
         observers = (*self.observers.observers, *extra_observers)
+        if options.modes_configmap:
+            observers += (FreezeEventEmitter(self.modes, self.event_recorder, self._loop.time),)
         return SyncSteps(
             gate=gate,
             fetcher=Fetcher(self.autoscalers, scales, self.histories, reader, self._clock, options.sync_period_s),
@@ -259,7 +263,10 @@ class Components:
             self.monitor.registry,
             ready=self.informers.not_ready_reason,
             reporters=reporters if self.elector is None else (self.elector, *reporters),
-            introspection=self.observers.routes(self.elector, self.client),
+            introspection={
+                **self.observers.routes(self.elector, self.client),
+                modes.PATH: modes.modes_route(modes.ModesSource(self._lease_namespace, options.modes_configmap)),
+            },
         )
 
     def _get_mode(self, hpa: HorizontalPodAutoscaler) -> str:

@@ -34,7 +34,6 @@ async def test_mode_changes_apply_without_restart(
     control_plane: ControlPlane, metrics_server: MetricsServer, namespace: str
 ) -> None:
     admin = control_plane.admin
-    await admin.create(CONFIG_MAPS, {"metadata": {"name": "modes"}})
     rule = {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["modes"], "verbs": ["list", "watch"]}
     await roles.define_cluster_role(admin, "e2e:modes", [rule])
     await roles.bind_role(admin, LEASE_NAMESPACE, "e2e:modes", roles.user(USER))
@@ -50,65 +49,53 @@ async def test_mode_changes_apply_without_restart(
     ):
 
         async def assert_no_writes(length: int) -> None:
-            """Change the load and assert that the controller writes only its Lease."""
+            """Change the load and assert that the controller writes only its Lease and events."""
             mark = control_plane.audit_log.position()
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
             await controller.wait_for_syncs(4)
             writes = [request for request in controller.requests(mark) if request.is_write]
-            assert {request.resource for request in writes} <= {"leases"}
+            assert {request.resource for request in writes} <= {"leases", "events"}
 
         async def scale_for(length: int) -> None:
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
             await workload.wait_for_replicas(length // 10)
 
         await scale_for(30)
-        frozen = await command(control_plane, "freeze", *lease_flags)
+        frozen = await command(control_plane, "freeze", "--all", *lease_flags)
         assert (frozen.status, frozen.errors) == (0, "")
         await controller.wait_for_metric("hpa_controller_hpas", 1, mode="freeze")
         await assert_no_writes(50)
-        assert any("hpa-controller promote" in line for line in await controller.findings())
+        assert any("unfreeze --all" in line for line in await controller.findings())
         explained = await controller.explain(f"{namespace}/{WORKER}")
         assert explained["syncs"][-1]["withheld"]["reason"] == "frozen"
 
-        assert "promote --all" in (await command(control_plane, "promote", namespace, *lease_flags)).errors
-        assert (await command(control_plane, "promote", "--all", *lease_flags)).status == 0
+        assert (await command(control_plane, "unfreeze", "--all", *lease_flags)).status == 0
         await workload.wait_for_replicas(5)
 
         demoted = await command(control_plane, "demote", namespace, *lease_flags)
         assert demoted.status == 0
         await controller.wait_for_metric("hpa_controller_hpas", 1, mode="shadow")
         await assert_no_writes(70)
-        shown = await command(control_plane, "modes", namespace, "elsewhere", *lease_flags)
-        assert shown.output.split()[-4:] == [namespace, "shadow", "elsewhere", "write"]
-        promoted = await command(control_plane, "promote", namespace, "elsewhere", *lease_flags)
-        assert promoted.status == 0
-        assert "elsewhere" in promoted.errors, "a missing namespace must cause a warning"
+        denied = await command(control_plane, "promote", namespace, "--as=nobody", *lease_flags)
+        assert (denied.status, 'User "nobody"' in denied.errors) == (3, True), denied
+        assert (await command(control_plane, "promote", namespace, *lease_flags)).status == 0
         await workload.wait_for_replicas(7)
     await admin.delete(f"{CONFIG_MAPS}/modes")
 
 
-async def test_freeze_warns_if_no_controller_is_running(control_plane: ControlPlane, namespace: str) -> None:
-    await control_plane.admin.create(f"/api/v1/namespaces/{namespace}/configmaps", {"metadata": {"name": "modes"}})
-    frozen = await command(control_plane, "freeze", f"--lease-namespace={namespace}")
-    assert frozen.status == 0
-    assert f"{namespace}/hpa-controller" in frozen.errors
+async def test_freeze_fails_if_no_controller_is_running(control_plane: ControlPlane, namespace: str) -> None:
+    frozen = await command(control_plane, "freeze", "--all", f"--lease-namespace={namespace}")
+    assert frozen.status == 1
+    assert f"{namespace}/modes" in frozen.errors
 
 
 async def test_freeze_fails_if_leader_ignores_modes(control_plane: ControlPlane) -> None:
-    await control_plane.admin.create(CONFIG_MAPS, {"metadata": {"name": "modes"}})
     lease_flags = (f"--lease-namespace={LEASE_NAMESPACE}", "--lease-name=no-modes")
     async with ControllerProcess.start(control_plane, "no-modes") as controller:
         await controller.wait_leading()
-        result = await command(control_plane, "freeze", *lease_flags)
+        result = await command(control_plane, "freeze", "--all", *lease_flags)
         assert result.status == 1, result
         assert "--modes-configmap" in result.errors
-    await control_plane.admin.delete(f"{CONFIG_MAPS}/modes")
-
-
-async def test_freeze_fails_without_configmap(control_plane: ControlPlane, namespace: str) -> None:
-    result = await command(control_plane, "freeze", f"--lease-namespace={namespace}")
-    assert result.status == 1
-    assert f"{namespace}/modes" in result.errors
 
 
 async def test_missing_configmap_permission_is_reported(control_plane: ControlPlane) -> None:

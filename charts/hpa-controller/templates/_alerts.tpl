@@ -4,7 +4,7 @@
 {{- $excluded := list -}}
 {{- if .Values.shadow -}}
 {{- $excluded = list "HPAControllerNoLeader" "HPAForeignWriter" -}}
-{{- else if not .Values.modesConfigMap -}}
+{{- else if not (include "hpa-controller.modesConfigMap" .) -}}
 {{- $excluded = list "HPAShadowDifference" -}}
 {{- end -}}
 {{- $alerts := list -}}

@@ -45,7 +45,7 @@ leaderElectRetryPeriod: leader-elect-retry-period
 - {{ printf "--leader-elect-resource-name=%s" (include "hpa-controller.leaseName" .) | quote }}
 {{- end }}
 - {{ printf "--leader-elect-resource-namespace=%s" (include "hpa-controller.leaseNamespace" .) | quote }}
-{{- with .Values.modesConfigMap }}
+{{- with include "hpa-controller.modesConfigMap" . }}
 - {{ printf "--modes-configmap=%s" . | quote }}
 {{- end }}
 {{- if and .Values.keepHistory (not .Values.shadow) }}

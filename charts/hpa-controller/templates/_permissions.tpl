@@ -9,7 +9,7 @@ resourceMetricsApi: {{ has "api" (get $sources "resource" | default (list "api")
 customMetricsApi: {{ has "api" (get $sources "custom" | default (list "api")) }}
 externalMetricsApi: {{ has "api" (get $sources "external" | default (list "api")) }}
 metricsSecure: {{ not (empty .Values.metrics.secure) }}
-modes: {{ not (empty .Values.modesConfigMap) }}
+modes: {{ not (empty (include "hpa-controller.modesConfigMap" .)) }}
 keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- end -}}
 
@@ -19,7 +19,7 @@ keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- $lease := include "hpa-controller.leaseName" $root -}}
 {{- $names := list -}}
 {{- if eq (index . 1) "lease" -}}{{- $names = list $lease -}}
-{{- else if eq (index . 1) "modes" -}}{{- $names = list $root.Values.modesConfigMap -}}
+{{- else if eq (index . 1) "modes" -}}{{- $names = list (include "hpa-controller.modesConfigMap" $root) -}}
 {{- else -}}{{- range until 32 -}}{{- $names = append $names (printf "%s-history-%d" $lease .) -}}{{- end -}}
 {{- end -}}
 {{- toJson $names -}}
@@ -44,4 +44,12 @@ keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
   verbs: {{ toJson .verbs }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* The name of the modes ConfigMap, or "". The controller writes nothing while it may not read the ConfigMap, so the
+default applies only if the chart grants that permission. */}}
+{{- define "hpa-controller.modesConfigMap" -}}
+{{- if kindIs "string" .Values.modesConfigMap -}}{{- .Values.modesConfigMap -}}
+{{- else if and .Values.rbac.create (not .Values.shadow) -}}{{- include "hpa-controller.leaseName" . -}}-modes
+{{- end -}}
 {{- end -}}

@@ -45,7 +45,9 @@ def check_modes(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     frozen, shadowed = (_find_blocked(snapshot, reason) for reason in ("frozen", "shadow"))
     if frozen:
         text = f"autoscaling is frozen for {_format_scope(frozen)}"
-        remedy = f"to resume, {_PROMOTE}; `hpa-controller modes` shows the current modes"
+        remedy = (
+            "to resume, run `kubectl hpa unfreeze NAMESPACE` (or --all); `kubectl hpa modes` shows the current modes"
+        )
         yield Finding("problem", "frozen", _CONTROLLER, text, remedy, _keys(frozen))
     if shadowed:
         text = f"shadow mode (read-only) is on for {_format_scope(shadowed)}"

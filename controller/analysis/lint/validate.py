@@ -178,7 +178,11 @@ def _validate_target_fields(source: str, target: dict[str, Any], path: Path) -> 
         case "external" if value and average:
             yield FieldError((*path, "value"), FORBIDDEN, "value and averageValue cannot both be set; remove one")
         case "pods" if not average:
-            yield FieldError((*path, "averageValue"), REQUIRED, "set the target average per pod")
+            yield FieldError(
+                (*path, "averageValue"),
+                REQUIRED,
+                "rename value to averageValue" if value else "set the target average per pod",
+            )
         case "resource" | "containerResource" if not utilization and not average:
             yield FieldError(
                 (*path, "averageUtilization"),

@@ -111,8 +111,11 @@ def run(args: argparse.Namespace) -> int:
         print_error(f"{failure}; partial: {_format_count(writer.syncs)}", failure.code)
     if writer.name != "-":
         summary = f"Saved {writer.syncs} {plural('sync', writer.syncs)} of {writer.header.hpa} to {writer.name}"
-        summary += f"; view with `hpa-controller replay {writer.name}`\n"
-        (sys.stdout if args.output == "text" else sys.stderr).write(summary)
+        summary += f"; view with `hpa-controller replay {writer.name}`"
+        if args.output == "text":
+            print_lines(summary)
+        else:
+            print_error(summary, EXIT_OK)
     return EXIT_OK if failure is None else failure.code
 
 

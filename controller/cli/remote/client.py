@@ -9,6 +9,7 @@ from http import HTTPStatus
 from typing import Any, Final, NoReturn
 
 import aiohttp
+from msgspec.structs import replace
 from yarl import URL
 
 from controller.analysis.explain import shadow, top
@@ -50,7 +51,9 @@ class ControllerClient:
         with self._map_errors():
             if self._http is None:
                 assert self._connection is not None  # noqa: S101  # Set if there is no HTTP session.
-                return await port_forward.get(self._connection, self._port, path, TIMEOUT_S)
+                return await port_forward.get(
+                    self._connection, self._port, path, self._connection.config.timeout_s or TIMEOUT_S
+                )
             async with self._http.get(path) as response:
                 return response.status, await response.read()
 
@@ -163,7 +166,9 @@ async def connect_controller(
         address, namespace = address or config.introspection_address, config.namespace
     if address:
         async with aiohttp.ClientSession(
-            f"http://{address}", trust_env=False, timeout=aiohttp.ClientTimeout(total=TIMEOUT_S)
+            f"http://{address}",
+            trust_env=False,
+            timeout=aiohttp.ClientTimeout(total=location.request_timeout_s or TIMEOUT_S),
         ) as http:
             controller = ControllerClient(address, http, None, None)
             controller.namespace = namespace
@@ -185,6 +190,7 @@ async def connect_cluster(
         ConfigurationError: There is no usable kubeconfig.
     """
     config = load(location.kubeconfig or None, environment=os.environ, context=location.context or None)
+    config = replace(config, headers=location.impersonation or config.headers, timeout_s=location.request_timeout_s)
     connection = Connection(config, SystemClock())
     try:
         yield (

@@ -179,6 +179,7 @@ class RestClient:
             with suppress(CredentialsError):
                 await self._connection.credentials.get()
             self._has_logged_in = True
+        timeout_s = self._connection.config.timeout_s or timeout_s
         limiter, is_queued = self._limiters[request_class], True
         try:
             async with asyncio.timeout(None if request_class in SYNC_READS else timeout_s) as timeout, limiter.permit:

@@ -65,18 +65,19 @@ class Meter:
             name = node["metadata"]["name"]
             feed.nodes[name] = Usage({"node": format_usage(nodes.get(name, {"cpu": 0.0, "memory": 0.0}))})
 
-    def prune_pods_metric(self, namespace: str, metric: str, names: set[str]) -> None:
-        """Drop a Pods metric for every pod in the namespace that is not in `names`."""
-        described = self._cluster.metrics.custom.get(metric, {})
-        for key in [key for key in described if (key.resource, key.namespace) == ("pods", namespace)]:
-            if key.name not in names:
+    def clear_pods_metrics(self) -> None:
+        """Drop the custom metrics of all pods, before the loads publish their new values."""
+        for described in self._cluster.metrics.custom.values():
+            for key in [key for key in described if key.resource == "pods"]:
                 del described[key]
 
 
-def set_pods_metric(cluster: Cluster, namespace: str, pod: str, metric: str, value: float, window_s: float) -> None:
-    """Set a custom metric of a pod."""
-    sample = Sample(format_milli(value), window_s=round(window_s), timestamp=cluster.clock.timestamp())
-    cluster.metrics.set_custom(metric, ObjectKey("pods", namespace, pod), sample)
+def set_pods_metric(
+    cluster: Cluster, namespace: str, pod: str, metric: str, value: float, window_s: float, labels: Mapping[str, str]
+) -> None:
+    """Set one series of a pod's custom metric."""
+    sample = Sample(format_milli(value), labels, round(window_s), cluster.clock.timestamp())
+    cluster.metrics.update_custom(metric, ObjectKey("pods", namespace, pod), sample)
 
 
 def format_milli(value: float) -> str:

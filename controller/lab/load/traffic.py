@@ -129,6 +129,7 @@ class Traffic:
         alive = {pod["metadata"]["uid"] for pod in running}
         self._counters = {uid: counters for uid, counters in self._counters.items() if uid in alive}
         self._meter.read(running, self._counters)
+        self._meter.clear_pods_metrics()
         served: dict[str, tuple[str, float]] = {}
         for load in self._loads:
             pods = self.select_pods(load.namespace, load.spec.target, running)
@@ -161,12 +162,11 @@ class Traffic:
             key = self._object_key(namespace, described.kind, described.name, described.api_version)
             feed.update_custom(service.object_metric.metric, key, Sample(format_milli(stats.rate), timestamp=timestamp))
         if service is not None and service.pods_metric:
-            self._meter.prune_pods_metric(namespace, service.pods_metric, {pod["metadata"]["name"] for pod in pods})
             for pod in pods:
                 rate = self._meter.rates.get(pod["metadata"]["uid"])
                 if rate is not None and is_ready(pod):
                     set_pods_metric(
-                        self._cluster, namespace, pod["metadata"]["name"], service.pods_metric, rate, self._scrape_s
+                        self._cluster, namespace, pod["metadata"]["name"], service.pods_metric, rate, self._scrape_s, {}
                     )
 
     def _publish_equivalent(self, load: Load, pods: Sequence[Object]) -> None:
@@ -201,9 +201,9 @@ class Traffic:
             value = equivalent.per_pod(source, amount, ready)
             names = {pod["metadata"]["name"] for pod in pods if is_ready(pod)}
             feed.custom.setdefault(source["metric"]["name"], {})
-            self._meter.prune_pods_metric(namespace, source["metric"]["name"], names)
+            labels = equivalent.label_values(source["metric"].get("selector"))
             for name in names:
-                set_pods_metric(self._cluster, namespace, name, source["metric"]["name"], value, self._scrape_s)
+                set_pods_metric(self._cluster, namespace, name, source["metric"]["name"], value, self._scrape_s, labels)
             return
         source = metric.get("object") or metric.get("external")
         if source is None:

@@ -225,8 +225,8 @@ async def test_pods_do_not_overlap_without_leader_election(helm: Helm) -> None:
     ("setting", "omitted"),
     [
         ("shadow=true", {"HPAControllerNoLeader", "HPAForeignWriter"}),
-        ("shadow=false", {"HPAShadowDifference"}),
-        ("modesConfigMap=modes", set()),
+        ("modesConfigMap=", {"HPAShadowDifference"}),
+        ("shadow=false", set()),
         (
             "prometheus.prometheusRules.disabled={HPAFlapping,HPAShadowDifference}",
             {"HPAFlapping", "HPAShadowDifference"},

@@ -1,41 +1,72 @@
-"""`modes`, `promote`, `demote` and `freeze`."""
+"""`modes`, `promote`, `demote`, `freeze` and `unfreeze`."""
+
+import json
 
 import pytest
 
-from controller.reconciler.modes import MODES_ANNOTATION
+from controller.reconciler.modes import MODES_ANNOTATION, parse_modes
 from tests.integration.cli.fakes import FakeCluster
 from tests.support.cli import run_cli
 
+STAGED = {"mode": "shadow", "mode.bank": "write"}
+
+
+@pytest.fixture(autouse=True)
+def _stage_migration(cluster: FakeCluster) -> None:
+    cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: "hpa-controller-modes"}
+    cluster.responses["/namespaces/bank"] = {}
+    cluster.modes = dict(STAGED)
+
 
 @pytest.mark.parametrize(
-    ("command", "expected"),
+    ("commands", "shop", "bank"),
     [
-        (["freeze"], {"mode": "freeze", "mode.bank": "shadow"}),
-        (["freeze", "shop"], {"mode": "write", "mode.bank": "shadow", "mode.shop": "freeze"}),
-        (["promote", "--all"], {"mode": "write"}),
-        (["demote", "--all"], {"mode": "shadow"}),
-        (["modes"], {"mode": "write", "mode.bank": "shadow"}),
+        ("freeze --all", "freeze", "freeze"),
+        ("-n shop freeze", "freeze", "write"),
+        ("freeze --all --dry-run", "shadow", "write"),
+        ("freeze --all; freeze --all; unfreeze --all", "shadow", "write"),
+        ("freeze shop bank; freeze bank; unfreeze shop bank", "shadow", "write"),
+        ("freeze shop; freeze --all; unfreeze --all", "freeze", "write"),
+        ("freeze bank; demote bank; unfreeze bank", "shadow", "shadow"),
+        ("freeze shop; promote --all", "write", "write"),
+        ("demote --all", "shadow", "shadow"),
     ],
 )
-def test_command_patches_configmap(cluster: FakeCluster, command: list[str], expected: dict[str, str]) -> None:
-    cluster.modes = {"mode": "write", "mode.bank": "shadow"}
-    result = run_cli(*command, cluster.flag())
-    assert (cluster.modes, result.code, result.errors) == (expected, 0, "")
+def test_commands_set_modes(cluster: FakeCluster, commands: str, shop: str, bank: str) -> None:
+    for command in commands.split(";"):
+        assert run_cli(*command.split(), cluster.flag()).code == 0
+    modes = parse_modes(cluster.modes)
+    assert (modes.mode_for("shop"), modes.mode_for("bank")) == (shop, bank)
+    shown = json.loads(run_cli("modes", "shop", "bank", "-ojson", cluster.flag()).output)
+    assert [row["mode"] for row in shown["namespaces"]] == [shop, bank]
 
 
-@pytest.mark.parametrize(("name", "error"), [("other", "--modes-configmap=other"), ("", "without --modes-configmap")])
-def test_freeze_fails_if_leader_ignores_configmap(cluster: FakeCluster, name: str, error: str) -> None:
-    cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: name}
-    run_cli("freeze", cluster.flag()).assert_error(1, error)
+@pytest.mark.parametrize(
+    ("command", "code", "error"),
+    [
+        ("freeze", 2, "--all"),
+        ("freeze shop web", 1, "namespace web not found"),
+        ("promote web", 1, "namespace web not found"),
+        ("freeze --all --modes-configmap=other", 1, "use --modes-configmap=hpa-controller-modes"),
+    ],
+)
+def test_mistake_changes_nothing(cluster: FakeCluster, command: str, code: int, error: str) -> None:
+    run_cli(*command.split(), cluster.flag()).assert_error(code, error)
+    assert cluster.modes == STAGED
 
 
-def test_missing_configmap(cluster: FakeCluster) -> None:
-    run_cli("freeze", "--modes-configmap=other", cluster.flag()).assert_error(1, "create configmap other")
+def test_freeze_fails_if_modes_are_disabled(cluster: FakeCluster) -> None:
+    cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: ""}
+    run_cli("freeze", "--all", cluster.flag()).assert_error(1, "without --modes-configmap")
 
 
-def test_ineffective_change_prints_notes(cluster: FakeCluster) -> None:
-    cluster.modes = {"mode": "freeze"}
-    result = run_cli("promote", "typo", cluster.flag())
-    assert result.code == 0
-    assert "namespace typo not found" in result.errors
-    assert "global freeze" in result.errors
+@pytest.mark.parametrize(("command", "code"), [("freeze", 1), ("modes", 0)])
+def test_missing_controller_is_reported(cluster: FakeCluster, command: str, code: int) -> None:
+    cluster.leases, cluster.pods = [], []
+    run_cli(command, "--all", "--lease-namespace=kube-system", cluster.flag()).assert_error(code, "may have no effect")
+
+
+@pytest.mark.parametrize(("frozen", "unfrozen"), [("--all", "shop"), ("shop", "--all")])
+def test_ineffective_unfreeze_fails(cluster: FakeCluster, frozen: str, unfrozen: str) -> None:
+    run_cli("freeze", frozen, cluster.flag())
+    run_cli("unfreeze", unfrozen, cluster.flag()).assert_error(1, "still frozen")

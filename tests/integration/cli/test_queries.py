@@ -71,7 +71,7 @@ def test_top_filters_and_sorts(cluster: FakeCluster, arguments: list[str], names
 
 
 def test_top_reports_empty_namespace(cluster: FakeCluster) -> None:
-    assert run_cli("top", "-n=empty", cluster.flag()).lines == ["no HPAs found in namespace empty"]
+    run_cli("top", "-n=empty", cluster.flag()).assert_error(0, "no HPAs found in namespace empty")
 
 
 def test_shadow_filters_comparisons(cluster: FakeCluster, controller: FakeController) -> None:

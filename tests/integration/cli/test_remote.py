@@ -69,7 +69,7 @@ def test_port_forward_reassembles_small_messages(cluster: FakeCluster) -> None:
     assert "shop/web" in run_cli("top", "-A", cluster.flag()).output
 
 
-@pytest.mark.parametrize("command", ["top", "freeze", "doctor"])
+@pytest.mark.parametrize("command", ["top", "modes", "doctor"])
 @pytest.mark.parametrize("response", [500, 403, b"<html>"])
 def test_api_error_names_server(cluster: FakeCluster, command: str, response: object) -> None:
     cluster.responses[""] = response

@@ -1,12 +1,20 @@
 """The flags and exit codes of `lint`."""
 
 import json
+import re
 from pathlib import Path
+from typing import Any
 
 import pytest
+import yaml
 
+from controller.analysis.lint.findings import RULES
 from tests.support.cli import run_cli
 from tests.unit.analysis.lint.manifests import metric, v2
+
+ROOT = Path(__file__).parents[3]
+CASES = ROOT / "tests" / "data" / "cases"
+OVERLAP = CASES / "lint-misses-overlapping-selectors.yaml"
 
 
 def test_subdirectories_need_recursive(tmp_path: Path) -> None:
@@ -38,3 +46,88 @@ def test_version_and_gates_decide_if_zero_is_valid(flags: list[str], code: int, 
     queue = metric("external", {"type": "Value", "value": 1}, metric={"name": "queue"})
     (tmp_path / "a.json").write_text(json.dumps(v2({"spec.minReplicas": 0, "spec.metrics": [queue]})))
     assert run_cli("lint", "-f", tmp_path, *flags).code == code
+
+
+@pytest.mark.parametrize(("command", "code"), [("lint", 1), ("simulate", 2)])
+def test_unknown_field_fails(command: str, code: int, tmp_path: Path) -> None:
+    (tmp_path / "a.json").write_text(json.dumps(v2({"spec.minReplica": 3})))
+    result = run_cli(command, "-f", tmp_path)
+    assert result.code == code
+    assert "did you mean minReplicas?" in result.output + result.errors
+
+
+@pytest.mark.parametrize(
+    ("flags", "code"), [("", 0), ("--strict", 1), ("--strict --ignore=same-name,foreign-pods", 0), ("--ignore=typo", 2)]
+)
+def test_strict_and_ignore(flags: str, code: int) -> None:
+    assert run_cli("lint", OVERLAP, *flags.split()).code == code
+
+
+def test_every_warning_can_be_ignored() -> None:
+    source = "".join(path.read_text() for path in (ROOT / "controller/analysis/lint").rglob("*.py"))
+    assert set(re.findall(r'LintWarning\(\s*"([a-z0-9-]+)"', source)) - RULES == {"unknown-field"}
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        ("autoscaling: {apiVersion: autoscaling/v2}\n", 0),
+        ("- op: replace\n", 0),
+        ("kind: Service\n{{- if .Values.x }}\n", 0),
+        ("kind: HorizontalPodAutoscaler\nspec: [\n", 1),
+        ("apiVersion: autoscaling/v2\n", 1),
+    ],
+)
+def test_only_files_with_hpas_have_errors(text: str, code: int, tmp_path: Path) -> None:
+    (tmp_path / "other.yaml").write_text(text)
+    assert run_cli("lint", tmp_path, "--strict").code == code
+
+
+def test_overlapping_selector_is_reported_once() -> None:
+    warning, _ = run_cli("lint", OVERLAP).lines
+    assert re.search("Deployment api also matches the pods of Deployment api-worker.*AmbiguousSelector", warning)
+
+
+def test_fix_keeps_average_value() -> None:
+    assert "; rename value to averageValue" in run_cli("lint", CASES / "lint-advises-runaway-target-type.yaml").output
+
+
+POD = {"metadata": {"labels": {"app": "api"}}, "spec": {"containers": []}}
+TARGET = {"kind": "Deployment", "name": "api"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "namespace", "spec", "expected"),
+    [
+        ("StatefulSet", "shop", {"replicas": 8, "template": POD}, "the 8 pods of StatefulSet other"),
+        ("StatefulSet", "bank", {"template": POD}, "0 warnings"),
+        ("CronJob", "shop", {"jobTemplate": {"spec": {"template": POD}}}, "owned-pods safeguard"),
+        ("ScaledObject", "shop", {"scaleTargetRef": {"name": "api"}}, "[same-target]"),
+        ("VerticalPodAutoscaler", "shop", {"targetRef": TARGET}, "[vpa-conflict]"),
+        ("VerticalPodAutoscaler", "shop", {"targetRef": TARGET, "updatePolicy": {"updateMode": "Off"}}, "0 warnings"),
+    ],
+)
+def test_neighbor(kind: str, namespace: str, spec: dict[str, Any], expected: str, tmp_path: Path) -> None:
+    workload, _, hpa, _ = yaml.safe_load_all(OVERLAP.read_text())
+    workload["metadata"]["namespace"] = "shop"
+    other = {"kind": kind, "metadata": {"name": "other", "namespace": namespace}, "spec": spec}
+    (tmp_path / "app.yaml").write_text(yaml.safe_dump_all([workload, hpa, other]))
+    assert expected in run_cli("lint", tmp_path).output
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({"spec.scaleTargetRef.name": "apii"}, "use name: api"),
+        ({"spec.scaleTargetRef.name": "api", "spec.scaleTargetRef.kind": "StatefulSet"}, "use kind: Deployment"),
+        ({}, "0 warnings"),
+        (
+            {"spec.metrics": [metric("resource", {"type": "Utilization", "averageValue": 80}, name="cpu")]},
+            "rename averageValue to averageUtilization",
+        ),
+    ],
+)
+def test_fix_follows_intent(changes: dict[str, Any], expected: str, tmp_path: Path) -> None:
+    workload, *_ = yaml.safe_load_all(OVERLAP.read_text())
+    (tmp_path / "app.yaml").write_text(yaml.safe_dump_all([workload, v2(changes)]))
+    assert expected in run_cli("lint", tmp_path).output

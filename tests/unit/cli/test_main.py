@@ -33,7 +33,7 @@ def test_every_command_has_help(command: str) -> None:
         (["promote"], "--all"),
         (["demote"], "--all"),
         (["freeze", "shop", "--all"], "not both"),
-        *((["freeze", name], "invalid namespace") for name in ("", "Shop", "a/b")),
+        *((["freeze", name], "not a valid namespace") for name in ("", "Shop", "a/b")),
     ],
 )
 def test_usage_error(arguments: list[str], error: str) -> None:

@@ -58,7 +58,7 @@ async def test_mode_blocks_writes_until_promoted(mode: str, reason: str) -> None
     blocked = fixture.records[-1].blocked
     assert blocked is not None
     assert blocked.reason == reason
-    assert "promote" in blocked.message
+    assert ("unfreeze" if mode == "freeze" else "promote") in blocked.message
     set_modes(fixture, mode="write")
     await fixture.sync_periods(1)
     assert fixture.take_writes() == ["scale 4", "event SuccessfulRescale", "status 2→4"]
@@ -120,7 +120,7 @@ def test_invalid_mode_affects_only_its_namespace() -> None:
     store = ModeStore(parse_modes({"mode.shop": "freeze", "mode.bank": "frozn"}))
     shop, bank = store.block_reason("shop"), store.block_reason("bank")
     assert shop is not None
-    assert "promote NAMESPACE" in shop.message
+    assert "unfreeze NAMESPACE" in shop.message
     assert bank is not None
     assert "invalid" in bank.message
 

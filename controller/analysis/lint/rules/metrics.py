@@ -85,7 +85,8 @@ def _check_target(kind: str, target: dict[str, Any], path: Path) -> Iterator[Lin
         yield LintWarning(
             "object-target",
             (*path, "type"),
-            f"type {target['type']} does not match {set_field}, so the metric fails; {_suggest_fix(kind, target, set_field)}",
+            f"type {target['type']} does not match {set_field}, so the metric fails; "
+            f"{_suggest_fix(kind, target, set_field)}",
         )
         return
     if target["type"] != _TYPES[field]:

@@ -62,17 +62,18 @@ class Neighbors:
             if not selector.matches(labels) or (other.kind, other.name) in own or not _share_namespace(target, other):
                 continue
             effect = f"HPA {admission.document.name} counts them as its own"
-            fix = f"add a label that only {target.name} has to its selector and pod template (this requires recreating it)"
+            fix = f"add a label that only {target.name} has to its selector and pod template (and recreate it)"
             if other in self._targets:
                 effect = "the HPAs of both fail with AmbiguousSelector"
             else:
                 fix += ", or enable the owned-pods safeguard"
             count = _convert(other, ("spec", "replicas"), int)
+            pods = f"{count} pods" if count and count > 1 else "pods"
             yield LintWarning(
                 "foreign-pods",
                 _SELECTOR,
-                f"the selector of {target.kind} {target.name} also matches the {f'{count} ' if count and count > 1 else ''}"
-                f"pods of {other.kind} {other.name} ({other.location}), so {effect}; {fix}",
+                f"the selector of {target.kind} {target.name} also matches the "
+                f"{pods} of {other.kind} {other.name} ({other.location}), so {effect}; {fix}",
                 target.file,
                 nearest_line(target.root, _SELECTOR),
             )

@@ -178,7 +178,8 @@ def find_target(admission: Admission, available: Workloads) -> Document | None:
         if names.matches_kind(reference["kind"], document.kind)
     ]
     # The last definition wins, as with `kubectl apply`. Overlays repeat names, so prefer the HPA's own file.
-    candidates = sorted(reversed(candidates), key=lambda document: document.file != admission.document.file)
+    candidates.reverse()
+    candidates.sort(key=lambda document: document.file != admission.document.file)
     namespaces = [document.namespace for document in candidates]
     if namespace in namespaces:
         return candidates[namespaces.index(namespace)]

@@ -1,1 +1,1 @@
-"""The `modes`, `promote`, `demote` and `freeze` commands."""
+"""The `modes`, `promote`, `demote`, `freeze` and `unfreeze` commands."""

@@ -1,77 +1,125 @@
-"""`hpa-controller modes`, `promote`, `demote` and `freeze`: show or change where the controller may write."""
+"""`hpa-controller modes`, `promote`, `demote`, `freeze` and `unfreeze`: control where the controller may write."""
 
 import argparse
 import asyncio
-from collections.abc import Sequence
 from typing import Final
 
-from controller.cli.commands.modes import configmap
-from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error, print_lines
+from controller.api.codec.errors import printable
+from controller.cli.commands.modes.configmap import ModesResult, run_command
+from controller.cli.flags import add_no_headers_flag, add_output_flag
+from controller.cli.output import (
+    EXIT_FAILED,
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    print_error,
+    print_lines,
+    print_object,
+)
 from controller.cli.remote.flags import add_connection_flags, build_location
 from controller.cli.remote.location import UnreachableError
+from controller.cli.remote.request import ResponseError
 from controller.kube.errors import ConfigurationError
-from controller.reconciler.modes import Mode, Modes
-from controller.util.flags import is_namespace
+from controller.util.flags import namespace
 
-USAGE: Final = "[NAMESPACE …] [FLAGS]"
-_COMMANDS: Final[dict[str, Mode]] = {"promote": "write", "demote": "shadow", "freeze": "freeze"}
-_DEFAULT_NAME: Final = "hpa-controller-modes"
+USAGE: Final = "[NAMESPACE... | --all] [FLAGS]"
+_ALL_HELP: Final = {
+    "modes": "show all configured modes (the default)",
+    "freeze": "freeze every namespace",
+    "unfreeze": "undo `freeze --all`; namespaces that were frozen by name stay frozen",
+}
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags shared by the four commands."""
+    """Add the flags shared by the five commands."""
     command = parser.get_default("command")
-    help_text = f"namespaces to {'show' if command == 'modes' else command}"
-    if command in ("freeze", "modes"):
-        help_text += " (default: all)"
-    parser.add_argument("namespaces", nargs="*", metavar="NAMESPACE", help=help_text)
-    if command != "modes":
-        parser.add_argument("--all", action="store_true", help="apply to all namespaces, overriding their own modes")
     parser.add_argument(
-        "--modes-configmap",
-        default=_DEFAULT_NAME,
-        metavar="NAME",
-        help=f"name of the controller's modes ConfigMap (default {_DEFAULT_NAME})",
+        "namespaces",
+        nargs="*",
+        type=namespace,
+        metavar="NAMESPACE",
+        help=f"namespaces to {'show' if command == 'modes' else command}",
     )
+    parser.add_argument(
+        "-n", "--namespace", type=namespace, action="append", default=[], metavar="NAME", help="same as NAMESPACE"
+    )
+    parser.add_argument(
+        "--all",
+        action="store_true",
+        help=_ALL_HELP.get(command, "apply to all namespaces, erasing their own modes and ending any freeze"),
+    )
+    parser.set_defaults(dry_run=False)
+    if command != "modes":
+        parser.add_argument("--dry-run", action="store_true", help="print the resulting modes without changing them")
+    parser.add_argument(
+        "--modes-configmap", default="", metavar="NAME", help="name of the ConfigMap (default: the controller's)"
+    )
+    add_output_flag(parser)
+    add_no_headers_flag(parser)
     add_connection_flags(parser, allow_address=False)
 
 
 def run(args: argparse.Namespace) -> int:
     """Show or change the modes."""
-    mode = _COMMANDS.get(args.command)
-    all_namespaces = getattr(args, "all", False)
-    if args.namespaces and all_namespaces:
+    namespaces = [*args.namespaces, *args.namespace]
+    if namespaces and args.all:
         return print_error(f"{args.command}: specify namespaces or --all, not both", EXIT_USAGE)
-    if mode in ("write", "shadow") and not args.namespaces and not all_namespaces:
+    if args.command != "modes" and not namespaces and not args.all:
         return print_error(f"{args.command}: specify namespaces or --all", EXIT_USAGE)
-    for namespace in args.namespaces:
-        if not is_namespace(namespace):
-            return print_error(f"{args.command}: invalid namespace name {namespace!r}", EXIT_USAGE)
-    location, name = build_location(args), args.modes_configmap
     try:
-        if mode is None:
-            result = asyncio.run(configmap.get_modes(location, name))
-        else:
-            result = asyncio.run(configmap.set_mode(location, name, mode, tuple(args.namespaces)))
+        result = asyncio.run(
+            run_command(build_location(args), args.modes_configmap, args.command, namespaces, dry_run=args.dry_run)
+        )
     except ConfigurationError as error:
         return print_error(str(error), EXIT_USAGE)
     except UnreachableError as error:
         return print_error(str(error), EXIT_UNREACHABLE)
-    except configmap.ConfigMapNotFoundError as error:
+    except ResponseError as error:
         return print_error(str(error), EXIT_FAILED)
-    print_lines(*_format_modes(result.modes, args.namespaces if mode is None else ()))
-    for note in result.notes:
-        print_error(f"note: {note}", EXIT_OK)
-    return print_error(result.error, EXIT_FAILED) if result.error else EXIT_OK
+    _print_modes(args, result, namespaces if args.command == "modes" else [])
+    if args.dry_run:
+        print_error("dry run: nothing was changed", EXIT_OK)
+    return _report_problems(args.command, result, namespaces)
 
 
-def _format_modes(modes: Modes, namespaces: Sequence[str]) -> list[str]:
-    """Format the effective mode of the given namespaces, or all configured modes if none are given."""
-    if namespaces:
-        return [f"{namespace:<24} {modes.mode_for(namespace)}" for namespace in namespaces]
-    suffix = "  (overridden by the global freeze)" if modes.default == "freeze" else ""
-    return [
-        f"{'all namespaces':<24} {modes.default}",
-        *(f"{namespace:<24} {mode}{suffix}" for namespace, mode in sorted(modes.by_namespace.items())),
-        *(f"invalid entry, treated as freeze: {problem}" for problem in modes.problems.values()),
+def _print_modes(args: argparse.Namespace, result: ModesResult, namespaces: list[str]) -> None:
+    """Print the effective mode of the given namespaces, or of all configured ones."""
+    modes = result.modes
+    rows = [
+        {"namespace": name, "mode": modes.mode_for(name), "configured": modes.by_namespace.get(name)}
+        for name in namespaces or sorted(modes.by_namespace)
     ]
+    if args.output != "text":
+        body = {"configMap": result.source, "watched": result.is_watched, "default": modes.default, "namespaces": rows}
+        print_object(body, args.output)
+        return
+    if not args.no_headers:
+        print_lines(f"{'NAMESPACE':<24} MODE")
+    if not namespaces:
+        print_lines(f"{'*':<24} {modes.default}")
+    for row in rows:
+        suffix = "" if row["configured"] in (None, row["mode"]) else f" ({row['configured']} after `unfreeze --all`)"
+        print_lines(f"{row['namespace']:<24} {row['mode']}{suffix}")
+
+
+def _report_problems(command: str, result: ModesResult, namespaces: list[str]) -> int:
+    """Print the reasons why the command may not have its intended effect, and return the exit code."""
+    modes, code = result.modes, EXIT_OK
+    for problem in modes.problems.values():
+        print_error(f"warning: invalid entry, treated as freeze: {printable(problem)}", EXIT_OK)
+    for name in result.unverified:
+        print_error(f"warning: you lack permission to check that namespace {name} exists", EXIT_OK)
+    if command not in ("modes", "freeze") and namespaces and modes.default == "freeze":
+        message = "all namespaces are still frozen; run `unfreeze --all` to end the global freeze"
+        code = print_error(message, EXIT_FAILED if command == "unfreeze" else EXIT_OK)
+    elif command == "unfreeze" and not namespaces and modes.frozen:
+        message = f"still frozen: {', '.join(modes.frozen)}; run `unfreeze NAMESPACE` for each"
+        code = print_error(message, EXIT_OK if result.has_changed else EXIT_FAILED)
+    if not result.is_watched:
+        # Modes may be prepared before an installation, but a freeze must never falsely appear to work.
+        code = print_error(
+            f"found no running controller that uses ConfigMap {result.source.namespace}/{result.source.name}, "
+            "so these modes may have no effect; check --lease-namespace and --lease-name",
+            EXIT_FAILED if command == "freeze" else code,
+        )
+    return code

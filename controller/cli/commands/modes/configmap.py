@@ -1,137 +1,144 @@
-"""Read and patch the controller's modes ConfigMap."""
+"""Find, read and update the controller's modes ConfigMap."""
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import Final
 
 import msgspec
+import tenacity
 
 from controller.api.codec.objects import ConfigMap
-from controller.cli.remote.client import connect_cluster
+from controller.cli.commands.modes.changes import apply_command
+from controller.cli.remote.client import connect_cluster, connect_controller
 from controller.cli.remote.location import RESPONSE, ControllerLocation, LeaseInfo, UnreachableError, find_lease
-from controller.kube.errors import ApiError, NotFound
+from controller.cli.remote.request import ResponseError, get_json
+from controller.kube.errors import AuthError, Conflict, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
 from controller.kube.rest.client import RestClient
+from controller.kube.rest.connection import Connection
 from controller.kube.rest.error_mapping import decode_response
-from controller.reconciler.modes import MODE_KEY, MODES_ANNOTATION, Mode, Modes, parse_modes
+from controller.reconciler.modes import DEFAULT_CONFIG_MAP, MODE_KEY, MODES_ANNOTATION, Modes, parse_modes
+from controller.server.routes.modes import PATH, ModesSource
 
-
-class ConfigMapNotFoundError(Exception):
-    """The modes ConfigMap does not exist."""
+_ATTEMPTS_MAX: Final = 5
 
 
 class ModesResult(msgspec.Struct, frozen=True):
-    """The modes in the ConfigMap.
+    """The modes after a command.
 
     Attributes:
-        notes: Possible mistakes, such as a namespace that does not exist.
-        error: Set if the leader is known to ignore this ConfigMap.
+        is_watched: Whether a running controller is known to use the ConfigMap.
+        unverified: The namespaces whose existence the user has no permission to check.
     """
 
+    source: ModesSource
     modes: Modes
-    notes: tuple[str, ...] = ()
-    error: str = ""
+    has_changed: bool
+    is_watched: bool
+    unverified: tuple[str, ...]
 
 
-async def get_modes(location: ControllerLocation, name: str) -> ModesResult:
-    """Read the ConfigMap `name`. Raises the same errors as `set_mode`."""
-    async with connect_cluster(location) as (_, client):
-        namespace = await _find_namespace(client, location)
-        modes = _decode_modes(await _get(client, namespace, name))
-        lease = await _try_find_lease(client, location, namespace)
-        return ModesResult(modes, error="" if lease is None else _check_leader(lease, name))
-
-
-async def set_mode(location: ControllerLocation, name: str, mode: Mode, namespaces: tuple[str, ...]) -> ModesResult:
-    """Set the mode of some namespaces, or the global mode if `namespaces` is empty.
-
-    Setting the global mode removes the per-namespace modes, except that a freeze keeps them.
+async def run_command(
+    location: ControllerLocation, name: str, command: str, namespaces: Sequence[str], *, dry_run: bool
+) -> ModesResult:
+    """Apply a command to the ConfigMap, creating it if needed. An empty `name` selects the controller's ConfigMap.
 
     Raises:
         ConfigurationError: There is no usable kubeconfig.
         UnreachableError: A request failed, or the controller's namespace cannot be found.
-        ConfigMapNotFoundError: The ConfigMap does not exist.
+        ResponseError: A namespace does not exist, or the controller ignores the ConfigMap. Nothing was changed.
     """
-    async with connect_cluster(location, AlwaysLeading()) as (_, client):
-        namespace = await _find_namespace(client, location)
-        before = _decode_data(await _get(client, namespace, name))
-        data: dict[str, str | None] = {f"{MODE_KEY}.{target}": mode for target in namespaces}
-        if not namespaces:
-            override_keys = [key for key in before if key.startswith(f"{MODE_KEY}.")]
-            data = {MODE_KEY: mode} | ({} if mode == "freeze" else dict.fromkeys(override_keys))
-        body = msgspec.json.encode({"data": data})
-        response = await client.call(
-            lambda api: api.core_v1.patch_namespaced_config_map(
-                name, namespace, body, _content_type="application/merge-patch+json"
-            ),
-            RequestClass.STATUS,
+    async with connect_cluster(location, AlwaysLeading()) as (connection, client):
+        source, is_watched = await _find_source(connection, client, location, name)
+        retrying = tenacity.AsyncRetrying(
+            retry=tenacity.retry_if_exception_type(Conflict),
+            stop=tenacity.stop_after_attempt(_ATTEMPTS_MAX),
+            reraise=True,
         )
-        modes, lease = _decode_modes(response), await _try_find_lease(client, location, namespace)
-        notes = [note async for note in _check_namespaces(client, namespaces)]
-        if lease is not None and not lease.namespace:
-            notes.append(
-                f"Lease {namespace}/{location.lease_name} not found: this change has no effect unless the "
-                "controller runs with --leader-elect=false"
+        async for attempt in retrying:
+            with attempt:
+                before, version = await _read(client, source)
+                # The entry of a deleted namespace must remain editable.
+                unverified = await _check_namespaces(
+                    client, [item for item in namespaces if f"{MODE_KEY}.{item}" not in before]
+                )
+                after = apply_command(command, before, namespaces)
+                if after != before and not dry_run:
+                    await _write(client, source, dict.fromkeys(before) | after, version)
+        return ModesResult(source, parse_modes(after), after != before, is_watched, unverified)
+
+
+async def _find_source(
+    connection: Connection, client: RestClient, location: ControllerLocation, name: str
+) -> tuple[ModesSource, bool]:
+    """Return the ConfigMap, and whether the Lease or the controller confirms that it is in use."""
+    try:
+        lease = await find_lease(client, location)
+    except AuthError:
+        if not location.lease_namespace:
+            raise
+        lease = LeaseInfo()
+    watched = None
+    if lease.identity and MODES_ANNOTATION in lease.annotations:
+        watched = ModesSource(lease.namespace, lease.annotations[MODES_ANNOTATION])
+    else:
+        with suppress(UnreachableError, ResponseError):
+            async with connect_controller(location, (connection, client)) as controller:
+                _, watched = await get_json(controller, PATH, ModesSource)
+    if watched is None:
+        if not (namespace := location.lease_namespace or lease.namespace):
+            raise UnreachableError(
+                f"Lease {location.lease_name} not found; specify the controller's namespace with --lease-namespace"
             )
-        if mode != "freeze" and namespaces and modes.default == "freeze":
-            notes.append(f"{', '.join(namespaces)}: still under the global freeze; `promote --all` lifts it")
-        return ModesResult(modes, tuple(notes), "" if lease is None else _check_leader(lease, name))
+        return ModesSource(namespace, name or lease.annotations.get(MODES_ANNOTATION) or DEFAULT_CONFIG_MAP), False
+    if not watched.name:
+        raise ResponseError(
+            "modes are disabled: the controller runs without --modes-configmap (chart value modesConfigMap)"
+        )
+    if name not in ("", watched.name):
+        raise ResponseError(f"the controller ignores ConfigMap {name}; use --modes-configmap={watched.name}")
+    return watched, True
 
 
-async def _try_find_lease(client: RestClient, location: ControllerLocation, namespace: str) -> LeaseInfo | None:
-    """Return the Lease in the ConfigMap's namespace, or None if it cannot be read."""
-    with suppress(ApiError, UnreachableError):
-        return await find_lease(client, msgspec.structs.replace(location, lease_namespace=namespace))
-    return None
-
-
-def _check_leader(lease: LeaseInfo, name: str) -> str:
-    """Return an error if the leader's Lease annotation shows that it ignores this ConfigMap, otherwise ""."""
-    configured = lease.annotations.get(MODES_ANNOTATION)
-    if not lease.identity or configured is None or configured == name:
-        return ""
-    started = f"with --modes-configmap={configured}" if configured else "without --modes-configmap"
-    return f"these modes have no effect: the leader {lease.identity} was started {started}"
-
-
-async def _check_namespaces(client: RestClient, namespaces: tuple[str, ...]) -> AsyncIterator[str]:
-    """Yield a note for each missing namespace. This is not an error, because it may be created later."""
+async def _check_namespaces(client: RestClient, namespaces: Sequence[str]) -> tuple[str, ...]:
+    """Raise `ResponseError` for a missing namespace. Return the namespaces that the user may not read."""
+    unverified = []
     for namespace in namespaces:
         try:
             await client.call(lambda api: api.core_v1.read_namespace(namespace), RequestClass.DISCOVERY)  # noqa: B023
-        except NotFound:
-            yield f"namespace {namespace} not found"
-        except ApiError:
-            return  # The user may lack permission to get namespaces.
+        except NotFound as error:
+            raise ResponseError(
+                f"namespace {namespace} not found, so nothing was changed; to stop one HPA, use `kubectl hpa pause`"
+            ) from error
+        except AuthError:
+            unverified.append(namespace)
+    return tuple(unverified)
 
 
-def _decode_modes(body: bytes) -> Modes:
-    return parse_modes(_decode_data(body))
-
-
-def _decode_data(body: bytes) -> Mapping[str, str]:
-    return decode_response(body, ConfigMap, RESPONSE).data or {}
-
-
-async def _get(client: RestClient, namespace: str, name: str) -> bytes:
+async def _read(client: RestClient, source: ModesSource) -> tuple[Mapping[str, str], str | None]:
+    """Return the data and the resourceVersion, which is None if the ConfigMap does not exist."""
     try:
-        return await client.call(
-            lambda api: api.core_v1.read_namespaced_config_map(name, namespace), RequestClass.DISCOVERY
+        body = await client.call(
+            lambda api: api.core_v1.read_namespaced_config_map(source.name, source.namespace), RequestClass.DISCOVERY
         )
-    except NotFound as error:
-        raise ConfigMapNotFoundError(
-            f"ConfigMap {namespace}/{name} not found; run `kubectl -n {namespace} create configmap {name}` "
-            "and start the controller with --modes-configmap (chart value modesConfigMap)"
-        ) from error
+    except NotFound:
+        return {}, None
+    config_map = decode_response(body, ConfigMap, RESPONSE)
+    return config_map.data or {}, config_map.metadata.resource_version
 
 
-async def _find_namespace(client: RestClient, location: ControllerLocation) -> str:
-    """Return the namespace of the ConfigMap, which is the namespace of the Lease."""
-    if location.lease_namespace:
-        return location.lease_namespace
-    namespace = (await find_lease(client, location)).namespace
-    if not namespace:
-        raise UnreachableError(
-            f"Lease {location.lease_name} not found; specify the controller's namespace with --lease-namespace"
+async def _write(client: RestClient, source: ModesSource, data: Mapping[str, str | None], version: str | None) -> None:
+    """Create or patch the ConfigMap. Raise `Conflict` if it changed since it was read."""
+    body = msgspec.json.encode({"metadata": {"name": source.name, "resourceVersion": version}, "data": data})
+    if version is None:
+        await client.call(
+            lambda api: api.core_v1.create_namespaced_config_map(source.namespace, body), RequestClass.STATUS
         )
-    return namespace
+    else:
+        await client.call(
+            lambda api: api.core_v1.patch_namespaced_config_map(
+                source.name, source.namespace, body, _content_type="application/merge-patch+json"
+            ),
+            RequestClass.STATUS,
+        )

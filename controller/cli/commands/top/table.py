@@ -103,7 +103,7 @@ def _format_cells(row: Row, *, namespaced: bool) -> tuple[str, ...]:
         f"{row.current}/{row.target}" if row.metric else "<unknown>",
         *("" if bound is None else str(bound) for bound in (row.min_replicas, row.max_replicas)),
         replicas,
-        row.limited_by + ("*" if row.not_written else ""),
+        (row.limited_by or ("pending" if row.synced_s is None else "")) + ("*" if row.not_written else ""),
         format_age(row.last_scale_s),
         format_age(row.data_age_s),
         format_age(row.lag_s),
@@ -124,7 +124,7 @@ def format_age(seconds: float | None) -> str:
 
 
 def _format_note(row: Row) -> str:
-    notes = [row.error] if row.error else ["not synced yet"] * (row.synced_s is None)
+    notes = [row.error] if row.error else []
     if row.twin:
         notes.insert(0, "also scaled by another hpa-controller")
     if row.not_written:

@@ -386,7 +386,7 @@ def test_freeze_is_reported_once() -> None:
     [finding] = check(replace(cluster(*hpas), rows=rows))
     assert (finding.severity, finding.code, finding.about) == ("problem", "frozen", "hpa-controller")
     assert "7 HPAs in 7 namespaces (api, chat, feed, mail, queue and 2 more)" in finding.text
-    assert "hpa-controller promote" in finding.remedy
+    assert "unfreeze" in finding.remedy
 
 
 def test_shadow_mode_is_a_warning() -> None:

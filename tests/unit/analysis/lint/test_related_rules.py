@@ -82,7 +82,7 @@ def test_lowercase_kind_matches() -> None:
     assert _codes(v2(), other, lower) == [[], ["target-not-scalable"], ["same-target"]]
     workload = _deployment(_container("app", {"cpu": 1}), replicas=3)
     assert _codes(workload, lower) == [["replicas-set"]]
-    assert _codes(workload, other) == [["target-not-scalable"]]
+    assert _codes(workload, other) == [["target-not-scalable", "target-missing"]]
 
 
 def test_unnamed_targets_do_not_conflict() -> None:
@@ -124,7 +124,9 @@ def test_omitted_namespace_matches_any(
 ) -> None:
     workload = _deployment(_container("app"))
     workload["metadata"]["namespace"] = workload_namespace
-    assert _codes(workload, v2({"metadata.namespace": hpa_namespace})) == [["request-missing"] * found]
+    assert _codes(workload, v2({"metadata.namespace": hpa_namespace})) == [
+        ["request-missing" if found else "target-missing"]
+    ]
 
 
 def test_workload_in_same_namespace_is_preferred() -> None:
