@@ -1,12 +1,12 @@
 """Dispatch the command line to a command.
 
-A command is a module with `USAGE`, `add_flags(parser)` and `run(args) -> exit code`. It is imported on demand, so
-offline commands such as `lint` do not load the HTTP libraries.
+A command is a module with `USAGE`, `add_flags(parser)` and `run(args) -> exit code`. It is imported on demand. A
+command with slow imports has `USAGE` and `add_flags` in a sibling `flags` module, to keep help and completion fast.
 """
 
 import argparse
 import difflib
-import importlib
+import importlib.util
 import os
 import sys
 from collections.abc import Sequence
@@ -34,15 +34,15 @@ COMMANDS: Final = {
     "run": ("run", "Run the controller against a cluster"),
     "lab": ("lab.command", "Run the controller against a local simulated cluster"),
     "lint": ("lint", "Validate HPA manifests and warn about common mistakes"),
-    "record": ("record", "Record an HPA's syncs from a running controller"),
+    "record": ("record.command", "Record an HPA's syncs from a running controller"),
     "replay": ("replay.command", "Replay recorded scaling decisions"),
     "simulate": ("simulate.command", "Simulate an HPA manifest under a load curve"),
     "explain": ("explain.command", "Explain an HPA's last scaling decision"),
     "top": ("top.command", "List HPAs with their metrics, replicas and limits"),
     "doctor": ("doctor.command", "Check a cluster's HPAs for problems and suggest fixes"),
-    "pause": ("pause", "Pause the scaling of one HPA"),
-    "resume": ("pause", "Resume the scaling of a paused HPA"),
-    "shadow": ("shadow", "Compare decisions with another HPA controller"),
+    "pause": ("pause.command", "Pause the scaling of one HPA"),
+    "resume": ("pause.command", "Resume the scaling of a paused HPA"),
+    "shadow": ("shadow.command", "Compare decisions with another HPA controller"),
     "modes": ("modes.command", "Show the mode of each namespace: write, shadow or freeze"),
     "promote": ("modes.command", "Switch namespaces to write mode, which enables scaling"),
     "demote": ("modes.command", "Switch namespaces to read-only shadow mode"),
@@ -104,8 +104,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def build_parser(name: str) -> Parser:
-    """Import a command and build its parser."""
-    command = _import_command(name)
+    """Import a command's flags and build its parser."""
+    flags = f"controller.cli.commands.{COMMANDS[name][0].replace('.command', '.flags')}"
+    command = importlib.import_module(flags) if importlib.util.find_spec(flags) else _import_command(name)
     parser = Parser(prog=f"{program_name()} {name}", description=f"{COMMANDS[name][1]}.", allow_abbrev=False)
     parser.usage = f"%(prog)s {command.USAGE}"
     parser.set_defaults(command=name)

@@ -15,7 +15,8 @@ from yarl import URL
 from controller.analysis.explain import shadow, top
 from controller.api.codec.errors import UNDECODABLE
 from controller.api.sharding import find_shard
-from controller.cli.remote.location import DIRECT_HINT, ControllerLocation, UnreachableError, find_leader_ports
+from controller.cli.remote.flags import ControllerLocation
+from controller.cli.remote.location import DIRECT_HINT, UnreachableError, find_leader_ports
 from controller.cli.remote.merge import merge_shadow, merge_top
 from controller.kube import port_forward
 from controller.kube.config import RestConfig, load

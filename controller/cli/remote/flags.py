@@ -6,13 +6,26 @@ import re
 from collections.abc import Callable
 from typing import Any, Final
 
+import msgspec
+
 from controller.cli.flags import strip_resource_type
-from controller.cli.remote.location import ControllerLocation
 from controller.util.flags import duration, namespace, parse_int_in_range
 from controller.util.timestamps import NANOSECONDS
 
 _NAME: Final = re.compile("[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _NAMES_MAX: Final = 2
+
+
+class ControllerLocation(msgspec.Struct, frozen=True):
+    """The connection flags. If `address` is set, the others are unused. An empty `lease_namespace` searches all."""
+
+    address: str = ""
+    kubeconfig: str = ""
+    context: str = ""
+    lease_namespace: str = ""
+    lease_name: str = "hpa-controller"
+    impersonation: tuple[tuple[str, str], ...] = ()
+    request_timeout_s: float | None = None
 
 
 def add_connection_flags(parser: argparse.ArgumentParser, *, allow_address: bool = True) -> None:

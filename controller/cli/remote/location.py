@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.api.sharding import Shard
+from controller.cli.remote.flags import ControllerLocation
 from controller.kube.errors import ApiError, AuthError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.shards import parse_total_shards
@@ -30,18 +31,6 @@ DIRECT_HINT: Final = "use --introspection-address HOST:PORT to connect directly"
 
 class UnreachableError(Exception):
     """The controller or the API server cannot be found or reached."""
-
-
-class ControllerLocation(msgspec.Struct, frozen=True):
-    """The connection flags. If `address` is set, the others are unused. An empty `lease_namespace` searches all."""
-
-    address: str = ""
-    kubeconfig: str = ""
-    context: str = ""
-    lease_namespace: str = ""
-    lease_name: str = "hpa-controller"
-    impersonation: tuple[tuple[str, str], ...] = ()
-    request_timeout_s: float | None = None
 
 
 class _Metadata(msgspec.Struct, rename="camel", frozen=True):

@@ -12,7 +12,8 @@ from controller.analysis.explain.response import ErrorResponse
 from controller.api.codec.errors import UNDECODABLE
 from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error
 from controller.cli.remote.client import ControllerClient, connect_cluster, connect_controller, describe_fallback
-from controller.cli.remote.location import ControllerLocation, UnreachableError
+from controller.cli.remote.flags import ControllerLocation
+from controller.cli.remote.location import UnreachableError
 from controller.kube.errors import ConfigurationError
 
 

@@ -2,6 +2,7 @@
 
 import json
 from collections import Counter
+from unittest.mock import ANY
 
 import pytest
 import yaml
@@ -24,7 +25,15 @@ def test_explain_shows_latest_sync_in_full(cluster: FakeCluster, controller: Fak
     assert "\x1b" not in result.output
 
 
-@pytest.mark.parametrize(("arguments", "context"), [(["shop/web"], "a"), (["web", "-n=shop"], "a"), (["web"], "shop")])
+@pytest.mark.parametrize(
+    ("arguments", "context"),
+    [
+        (["shop/web"], "a"),
+        (["hpa/web", "-n=shop"], "a"),
+        (["web"], "shop"),
+        (["horizontalpodautoscaler.autoscaling/web"], "shop"),
+    ],
+)
 def test_explain_resolves_namespace(cluster: FakeCluster, arguments: list[str], context: str) -> None:
     assert run_cli("explain", *arguments, cluster.flag(context)).output.startswith("shop/web")
 
@@ -48,10 +57,12 @@ def hpas(controller: FakeController) -> None:
 @pytest.mark.usefixtures("hpas")
 def test_top_shows_state_of_each_hpa(cluster: FakeCluster) -> None:
     _, queue, api, broken, web = run_cli("top", "-A", cluster.flag()).lines
-    assert "not synced yet" in queue
+    assert "pending" in queue
     assert "shadow" in api
     assert "maxReplicas is missing" in broken
-    assert web.split()[:5] == ["shop/web", "3", "→", "5", "90%/60%"]
+    assert web.split() == ["shop/web", "Deployment/web", "CPU", "90%/60%", "1", "10", "3→5", "-", ANY, "-"]
+    assert "LAG" in run_cli("top", "-A", "-owide", cluster.flag()).lines[0]
+    run_cli("top", "shop/typo", cluster.flag()).assert_error(1, "HPA typo not found")
     rows = json.loads(run_cli("top", "-n=shop", "-o=json", cluster.flag()).output)["rows"]
     assert [(row["name"], row["twin"]) for row in rows] == [("api", True), ("broken", False), ("web", False)]
 
@@ -61,13 +72,14 @@ def test_top_shows_state_of_each_hpa(cluster: FakeCluster) -> None:
     ("arguments", "names"),
     [
         ([], ["queue"]),
+        (["-n=shop", "hpa/web"], ["web"]),
         (["-n=shop", "-l", "team=back"], ["api"]),
         (["-A", "-l", "team in (back)"], ["mail/queue", "shop/api"]),
         (["-n=shop", "--sort-by=ratio"], ["web", "api", "broken"]),
     ],
 )
 def test_top_filters_and_sorts(cluster: FakeCluster, arguments: list[str], names: list[str]) -> None:
-    assert [line.split()[0] for line in run_cli("top", *arguments, cluster.flag("mail")).lines[1:]] == names
+    assert [line.split()[0] for line in run_cli("top", *arguments, "--no-headers", cluster.flag("mail")).lines] == names
 
 
 def test_top_reports_empty_namespace(cluster: FakeCluster) -> None:
@@ -88,6 +100,28 @@ def test_shadow_filters_comparisons(cluster: FakeCluster, controller: FakeContro
     ):
         body = json.loads(run_cli("shadow", *arguments, "-o=json", cluster.flag()).output)
         assert ([item["hpa"] for item in body["hpas"]], len(body["latest"])) == (keys, differences)
+
+
+@pytest.mark.parametrize("command", ["top", "shadow", "modes"])
+def test_yaml_equals_json_with_flags_before_command(cluster: FakeCluster, command: str) -> None:
+    as_json, as_yaml = (run_cli(cluster.flag(), "-n", "shop", "-o", name, command).output for name in ("json", "yaml"))
+    assert not as_yaml.startswith("{")
+    assert yaml.safe_load(as_yaml) == json.loads(as_json)
+
+
+def test_impersonation_is_sent(cluster: FakeCluster) -> None:
+    assert run_cli("top", "--as=ann", "--as-group=ops", cluster.flag()).code == 0
+    headers = cluster.forwarded[0].headers
+    assert (headers["Impersonate-User"], headers["Impersonate-Group"]) == ("ann", "ops")
+
+
+def test_request_timeout_applies(cluster: FakeCluster) -> None:
+    run_cli("top", "--request-timeout=1ns", cluster.flag()).assert_error(3, "timed out")
+
+
+def test_address_may_be_url_in_environment(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HPA_CONTROLLER_INTROSPECTION_ADDRESS", f"http://127.0.0.1:{cluster.ports[8082]}/")
+    assert (run_cli("explain", "web", cluster.flag("shop")).code, cluster.forwarded) == (0, [])
 
 
 def test_explain_handles_broken_pipe(cluster: FakeCluster) -> None:

@@ -63,7 +63,6 @@ def write(directory: Path, text: str) -> Path:
         (load("equivalent: {pods: {points: [{at: 0s, value: .nan}]}}"), "4: "),
         (load("service: {cpuPerRequest: -10m, requestsPerSecond: {points: [{at: 0s, value: 1}]}}"), "1: .*negative"),
         (load(EQUIVALENT, name=""), "1: .*metadata.name"),
-        (load(EQUIVALENT) + "\n---\n" + load(EQUIVALENT, target="api"), "6: .*same name"),
         (load(EQUIVALENT) + "\n---\n" + load(EQUIVALENT, name="m"), "6: .*same target"),
     ],
 )

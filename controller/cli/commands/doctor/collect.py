@@ -12,9 +12,10 @@ from controller.analysis.explain.response import DETAIL_CAUSES, ExplainResponse
 from controller.analysis.explain.top import PATH, Row, TopResponse
 from controller.cli.commands.doctor.reader import SnapshotReader
 from controller.cli.remote.client import ControllerClient, connect_cluster, connect_controller, describe_fallback
+from controller.cli.remote.flags import ControllerLocation
 from controller.cli.remote.local import LocalClient
 from controller.cli.remote.local_sync import is_permission_error
-from controller.cli.remote.location import ControllerLocation, UnreachableError
+from controller.cli.remote.location import UnreachableError
 from controller.cli.remote.request import ResponseError, get_json
 from controller.kube.errors import ApiError, AuthError, NotFound
 from controller.kube.flowcontrol import RequestClass

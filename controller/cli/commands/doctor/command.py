@@ -14,14 +14,12 @@ from controller.analysis.doctor.findings import Finding
 from controller.analysis.explain.formatting import plural
 from controller.api.codec.errors import printable
 from controller.cli.commands.doctor.collect import NamespaceNotFoundError, collect_snapshot
-from controller.cli.flags import add_output_flag
 from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error, print_lines
-from controller.cli.remote.flags import add_connection_flags, build_location
+from controller.cli.remote.flags import build_location
 from controller.cli.remote.location import UnreachableError
 from controller.kube.errors import ConfigurationError
 from controller.util.clock import SystemClock
 
-USAGE: Final = "[-n NAMESPACE | -A] [--output text|json] [FLAGS]"
 _TEXT_MAX: Final = 1000
 
 
@@ -31,17 +29,6 @@ class Report(msgspec.Struct, frozen=True):
     hpas: int
     findings: tuple[Finding, ...]
     missing: tuple[str, ...]
-
-
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of `doctor`."""
-    scope = parser.add_mutually_exclusive_group()
-    scope.add_argument(
-        "-n", "--namespace", default="", metavar="NAME", help="namespace to check (default: from the kubeconfig)"
-    )
-    scope.add_argument("-A", "--all-namespaces", action="store_true", help="check all namespaces")
-    add_output_flag(parser)
-    add_connection_flags(parser)
 
 
 def run(args: argparse.Namespace) -> int:

@@ -3,40 +3,18 @@
 import argparse
 import shutil
 import sys
-from typing import Final
 from urllib.parse import quote
 
-from controller.analysis.explain.response import DETAIL_SUMMARY, LAST_DEFAULT, LAST_MAX, ExplainResponse
+from controller.analysis.explain.response import DETAIL_SUMMARY, ExplainResponse
 from controller.cli.commands.explain.render import render_explanation
-from controller.cli.flags import add_output_flag
 from controller.cli.output import EXIT_USAGE, Console, print_error, print_object
 from controller.cli.remote.client import ControllerClient
 from controller.cli.remote.flags import (
-    add_connection_flags,
-    add_hpa_arguments,
     build_location,
-    int_between,
     resolve_hpa,
     validate_hpa_arguments,
 )
 from controller.cli.remote.request import ResponseError, WatchErrorReporter, get_json, poll, run_request
-
-USAGE: Final = "[NAMESPACE/]NAME [-n NAMESPACE] [--last N] [--watch] [-o FORMAT] [FLAGS]"
-
-
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of `explain`."""
-    add_hpa_arguments(parser)
-    parser.add_argument(
-        "--last",
-        type=int_between(1, LAST_MAX),
-        default=LAST_DEFAULT,
-        metavar="N",
-        help=f"number of syncs to show; earlier syncs are summarized (default 1, at most {LAST_MAX})",
-    )
-    parser.add_argument("-w", "--watch", action="store_true", help="keep showing new syncs, following leader changes")
-    add_output_flag(parser)
-    add_connection_flags(parser)
 
 
 def run(args: argparse.Namespace) -> int:

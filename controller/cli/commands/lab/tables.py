@@ -70,7 +70,8 @@ def _format_targets(targets: str) -> str:
 
 def format_history(views: list[HpaView], activity: Activity, width: int, height: int) -> list[Text]:
     """Graph each HPA's replicas from 0 to `maxReplicas`, with one column per sync, in at most `height` lines."""
-    views = views[: max(height - 1, 0)]
+    if len(views) >= height:  # Drop the flat graphs first.
+        views = sorted(views, key=lambda view: len(set(activity.replicas.get(view.key, ()))) <= 1)[: max(height - 1, 0)]
     if not views:
         return []
     rows = min((height - 1) // len(views), _GRAPH_ROWS_MAX)

@@ -10,7 +10,8 @@ import tenacity
 from controller.api.codec.objects import ConfigMap
 from controller.cli.commands.modes.changes import apply_command
 from controller.cli.remote.client import connect_cluster, connect_controller
-from controller.cli.remote.location import RESPONSE, ControllerLocation, LeaseInfo, UnreachableError, find_lease
+from controller.cli.remote.flags import ControllerLocation
+from controller.cli.remote.location import RESPONSE, LeaseInfo, UnreachableError, find_lease
 from controller.cli.remote.request import ResponseError, get_json
 from controller.kube.errors import AuthError, Conflict, NotFound
 from controller.kube.flowcontrol import RequestClass

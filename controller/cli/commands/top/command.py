@@ -11,52 +11,18 @@ from msgspec.structs import replace
 from rich.text import Text
 
 from controller.analysis.explain.top import PATH, TopResponse
-from controller.api import selectors
-from controller.cli.commands.top.table import SORT_PATHS, SORTS, render_table, sort_rows
-from controller.cli.flags import add_no_headers_flag, add_output_flag
+from controller.cli.commands.top.table import render_table, sort_rows
 from controller.cli.output import EXIT_OK, EXIT_USAGE, Console, print_error, print_object
 from controller.cli.remote.client import ControllerClient
 from controller.cli.remote.flags import (
-    add_connection_flags,
-    add_hpa_arguments,
     build_location,
     resolve_hpa,
     validate_hpa_arguments,
 )
 from controller.cli.remote.request import ResponseError, WatchErrorReporter, get_json, poll, run_request
 
-USAGE: Final = "[[NAMESPACE/]NAME] [-n NAMESPACE | -A] [-l SELECTOR] [--sort-by KEY] [--watch] [FLAGS]"
 _PIPED_COLUMNS: Final = 1000
 _CLEAR_SCREEN: Final = "\x1b[H\x1b[2J"
-
-
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of `top`."""
-    add_hpa_arguments(parser, nargs="?", help="show only this HPA")
-    parser.add_argument("-A", "--all-namespaces", action="store_true", help="list HPAs in all namespaces")
-    parser.add_argument(
-        "-l", "--selector", type=_parse_selector, default="", metavar="SELECTOR", help="label selector, such as app=web"
-    )
-    parser.add_argument(
-        "--sort-by",
-        type=lambda key: SORT_PATHS.get(key.strip("{}."), key.lower()),
-        choices=SORTS,
-        default="name",
-        help="sort key (default name): ratio is value/target, change is the size of the rescale, "
-        "scaled is the last scale time, and data is the sample age",
-    )
-    parser.add_argument("-w", "--watch", action="store_true", help="refresh the list continuously")
-    add_output_flag(parser)
-    add_no_headers_flag(parser)
-    add_connection_flags(parser)
-
-
-def _parse_selector(text: str) -> str:
-    try:
-        selectors.parse(text)
-    except selectors.SelectorError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
-    return text
 
 
 def run(args: argparse.Namespace) -> int:

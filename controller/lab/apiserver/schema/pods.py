@@ -129,7 +129,7 @@ POD_SPEC = Message(
         **_unchecked(
             "affinity", "hostAliases", "dnsConfig", "runtimeClassName", "topologySpreadConstraints",
             "setHostnameAsFQDN", "os", "hostUsers", "schedulingGates", "resourceClaims", "hostnameOverride",
-            "schedulingGroup",
+            "schedulingGroup", "evictionResponders",
         ),
     },
 )  # fmt: skip

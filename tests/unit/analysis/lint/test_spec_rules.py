@@ -142,7 +142,7 @@ def _average(value: object) -> dict[str, Any]:
         (_object(VALUE | UTILIZATION), "object-target", "object.target.type", "type: Value"),
         (_object(AVERAGE | VALUE), "target-field-ignored", "object.target.averageValue", "remove it"),
         (_pods(AVERAGE | {"type": "Value"}), "target-type", "pods.target.type", "type: AverageValue"),
-        (_resource(AVERAGE | {"type": "Utilization"}), "target-type", "resource.target.type", "type: AverageValue"),
+        (_resource(AVERAGE | {"type": "Utilization"}), "target-type", "resource.target.type", "averageUtilization"),
         (_resource(VALUE | UTILIZATION), "target-field-ignored", "resource.target.value", "remove it"),
         (metric("external", AVERAGE | {"type": "Value"}, metric=NAMED), "target-type", "external.target.type", "use"),
         (_resource(UTILIZATION, "Memory"), "resource-unmeasured", "resource.name", "use memory"),

@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import time
-from typing import Final
 
 import msgspec
 
@@ -11,11 +10,17 @@ from controller.algorithm.extensions.pause import describe_pause
 from controller.api.codec.autoscalers import decode_autoscaler
 from controller.api.codec.errors import DecodeError
 from controller.api.extensions import PREFIX, Pause
-from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error, print_lines
+from controller.cli.output import (
+    EXIT_FAILED,
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    print_error,
+    print_lines,
+    print_object,
+)
 from controller.cli.remote.client import connect_cluster
 from controller.cli.remote.flags import (
-    add_connection_flags,
-    add_hpa_arguments,
     build_location,
     resolve_hpa,
     validate_hpa_arguments,
@@ -24,28 +29,8 @@ from controller.cli.remote.location import UnreachableError
 from controller.kube.errors import ConfigurationError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.leaderelection.elector import AlwaysLeading
-from controller.util.flags import positive_duration
 from controller.util.timestamps import format_rfc3339
 from controller.util.version import PROGRAM
-
-USAGE: Final = "[NAMESPACE/]NAME [FLAGS]"
-
-
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of `pause` or `resume`."""
-    add_hpa_arguments(parser)
-    if parser.get_default("command") == "pause":
-        parser.add_argument(
-            "--direction", choices=("up", "down", "both"), default="both", help="direction to pause (default both)"
-        )
-        parser.add_argument(
-            "--for",
-            dest="duration_ns",
-            type=positive_duration,
-            metavar="DURATION",
-            help="resume automatically after this time, such as 2h (default: never)",
-        )
-    add_connection_flags(parser, allow_address=False)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -81,7 +66,10 @@ async def _annotate(args: argparse.Namespace, pause: Pause | None) -> int:
             return print_error(f"HPA {namespace}/{name} not found; check the name and --namespace", EXIT_FAILED)
     writes = decode_autoscaler(response).status_writes
     manager, _ = max(writes, key=lambda write: (write[1], write[0] == PROGRAM), default=(PROGRAM, ""))
-    print_lines(f"{namespace}/{name}: {'scaling is resumed' if pause is None else describe_pause(pause)}")
+    if args.output != "text":
+        print_object(response, args.output)
+    else:
+        print_lines(f"{namespace}/{name}: {'scaling is resumed' if pause is None else describe_pause(pause)}")
     if pause is not None and manager != PROGRAM:
         print_error(f"warning: {manager} last updated this HPA, and only {PROGRAM} honors a pause", EXIT_OK)
     return EXIT_OK

@@ -22,7 +22,6 @@ from controller.analysis.recording.format_v2 import Header, Tick
 from controller.analysis.recording.live import replay_tick
 from controller.api.codec.errors import UNDECODABLE, escape_controls, printable
 from controller.api.spec import Settings
-from controller.cli.flags import add_output_flag
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
     EXIT_FAILED,
@@ -34,11 +33,8 @@ from controller.cli.output import (
     print_error,
     print_lines,
 )
-from controller.cli.overwrite import output_file_or_stdout
 from controller.cli.remote.client import connect_controller
 from controller.cli.remote.flags import (
-    add_connection_flags,
-    add_hpa_arguments,
     build_location,
     resolve_hpa,
     validate_hpa_arguments,
@@ -47,10 +43,8 @@ from controller.cli.remote.location import UnreachableError
 from controller.kube.errors import ConfigurationError
 from controller.util.clock import SystemClock
 from controller.util.files import describe_error
-from controller.util.flags import seconds
 from controller.util.timestamps import format_rfc3339
 
-USAGE = "[NAMESPACE/]NAME [-n NAMESPACE] [--for DURATION] [--output-file FILE] [FLAGS]"
 IDLE_TIMEOUT_S: Final = 30.0
 """The read timeout. The controller sends a blank line as a heartbeat every ten seconds."""
 
@@ -67,27 +61,6 @@ class StreamError(Exception):
     def __init__(self, message: str, code: int = EXIT_UNREACHABLE) -> None:
         super().__init__(message)
         self.code = code
-
-
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of `record`."""
-    add_hpa_arguments(parser)
-    parser.add_argument(
-        "--for",
-        type=seconds,
-        default=None,
-        dest="duration_s",
-        metavar="DURATION",
-        help="stop after this duration, such as 10m (default: until Ctrl-C)",
-    )
-    parser.add_argument(
-        "--output-file",
-        type=output_file_or_stdout,
-        metavar="FILE",
-        help="output file, compressed if it ends in .gz; - for standard output (default NAMESPACE-NAME-TIME.jsonl.gz)",
-    )
-    add_output_flag(parser)
-    add_connection_flags(parser)
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,0 +1,122 @@
+"""The kubectl conventions that every command follows."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from controller.cli.examples import EXAMPLES
+from controller.cli.flags import OUTPUT_FORMATS
+from controller.cli.main import COMMANDS, build_parser
+from controller.cli.overwrite import output_file_or_stdout
+from controller.util.flags import output_file
+from tests.support.cli import run_cli
+from tests.unit.analysis.lint.manifests import v2
+
+WITHOUT_OUTPUT = {"run", "completion", "dashboard"}
+
+
+@pytest.fixture(autouse=True)
+def _enter_directory_with_manifest(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("web.yaml").write_text(json.dumps(v2()))
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_help_has_valid_examples(command: str) -> None:
+    page = run_cli(command, "--help").output
+    assert "Examples:\n  # " in page
+    assert "docs/" not in page
+    for example in EXAMPLES[command].values():
+        build_parser(command).parse_args(shlex.split(example))
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_shared_flags_are_uniform(command: str) -> None:
+    actions = build_parser(command)._actions
+    flags = {name: action for action in actions for name in action.option_strings or [action.dest]}
+    assert "-o" not in flags if command in WITHOUT_OUTPUT else flags["-o"].choices == OUTPUT_FORMATS
+    if "--kubeconfig" in flags and command != "run":
+        assert {"-n", "--context", "--as", "--request-timeout"} <= flags.keys()
+    if "-f" in flags:
+        assert "-R" in flags
+    for name, action in flags.items():
+        if name in ("hpa", "--name"):
+            assert callable(action.type)
+            assert action.type("hpa/web") == "web"
+        if "FILE" in str(action.metavar) and re.match("write|save|output", action.help or ""):
+            assert action.type in (output_file, output_file_or_stdout), name
+
+
+def test_help_needs_no_slow_imports() -> None:
+    code = """
+import sys
+from controller.cli.main import COMMANDS, build_parser
+for name in COMMANDS:
+    build_parser(name)
+    assert not {"aiohttp", "kubernetes_asyncio", "numpy", "plotly"} & sys.modules.keys(), name
+"""
+    subprocess.run([sys.executable, "-c", code], timeout=300, check=True, cwd=Path(__file__).parents[3])  # noqa: S603
+
+
+@pytest.mark.parametrize("command", ["version", "lint web.yaml", "simulate -f web.yaml --duration 30s"])
+def test_yaml_equals_camel_case_json(command: str) -> None:
+    as_json, as_yaml = (run_cli(*command.split(), "-o", name).output for name in ("json", "yaml"))
+    assert list(yaml.safe_load_all(as_yaml)) == json.loads("[" + as_json.replace("}\n{", "},{") + "]") != []
+    assert not as_yaml.startswith("{")
+    assert not re.findall(r'"\w+_\w+":', as_json)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "simulate -f web.yaml --report ./web.yaml",
+        "simulate -f web.yaml --report link.html",
+        "simulate -f . --report web.yaml",
+        "simulate -f other.yaml --variant tolerance=0.2,hpa=web.yaml --report web.yaml",
+        "simulate -f other.yaml --load cpu=@web.yaml --report web.yaml",
+        "replay web.yaml --report web.yaml",
+        "record web --kubeconfig web.yaml --output-file web.yaml",
+        "lab -f web.yaml --log-file web.yaml --duration 1s",
+    ],
+)
+def test_input_is_never_overwritten(command: str) -> None:
+    Path("link.html").symlink_to("web.yaml")
+    run_cli(*command.split()).assert_error(2, "would overwrite")
+    assert json.loads(Path("web.yaml").read_text()) == v2()
+
+
+def test_redirected_input_is_never_overwritten(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Path("web.yaml").open() as manifest:
+        monkeypatch.setattr(sys, "stdin", manifest)
+        run_cli("simulate", "-f-", "--report=web.yaml").assert_error(2, "would overwrite")
+
+
+@pytest.mark.parametrize(("flag", "value"), [("-v=2", "info"), ("--v=4", "debug"), ("--log-level=warn", "warning")])
+def test_log_flags_accept_kubernetes_spellings(flag: str, value: str) -> None:
+    args = build_parser("run").parse_args([flag, "--log-format=text"])
+    assert (args.log_level, args.log_format) == (value, "console")
+
+
+@pytest.mark.parametrize(("line", "word"), [("unf", "unfreeze"), ("top --so", "--sort-by"), ("-n a top -o y", "yaml")])
+def test_kubectl_completion(line: str, word: str) -> None:
+    assert run_cli("__complete", *line.split()).lines == [word, ":4"]
+
+
+def test_bash_completion() -> None:
+    script = (
+        run_cli("completion", "bash").output
+        + f"""
+hpa-controller() {{ {shlex.quote(sys.executable)} -m controller; }}
+COMP_LINE="hpa-controller top --so" COMP_POINT=23 _python_argcomplete hpa-controller
+echo $COMPREPLY
+"""
+    )
+    environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[3])}
+    assert subprocess.check_output(["bash", "-c", script], env=environment, timeout=300) == b"--sort-by\n"  # noqa: S603, S607
