@@ -69,7 +69,10 @@ def format_level(level: MetricLevel, metric: MetricSpec, value: int) -> str:
 def format_level_name(level: MetricLevel, metric: MetricSpec) -> str:
     """Name the value, such as `average CPU` or `external backlog`."""
     name = metric_name(metric)
-    return name if level.unit == "total" else f"average {name}"
+    if level.unit != "total":
+        return f"average {name}"
+    target = _get_target(metric)
+    return f"the total of {name}" if target and target.average_value_milli is not None else name
 
 
 def _get_target(metric: MetricSpec) -> Target | None:
