@@ -58,7 +58,7 @@ class Cluster:
             manifest["spec"]["strategy"] = {"rollingUpdate": {"maxSurge": "50%", "maxUnavailable": 0}}
         if owner is not None:
             manifest["metadata"]["ownerReferences"] = [{**owner, "controller": True}]
-        return await self.plane.admin.create(kind.path(self.namespace), manifest)
+        return dict(await self.plane.admin.create(kind.path(self.namespace), manifest))
 
     async def autoscale(self, kind: WorkloadKind, name: str) -> None:
         metric = autoscalers.resource("memory", averageUtilization=80)

@@ -54,8 +54,8 @@ def _describe_unready(decision: Decision, pods: tuple[Pod, ...]) -> str | None:
     if pods and not get_ready_pods_count(pod for pod in pods if not pod.deleted):
         return "no pod is ready"
     for result in decision.evaluation.results if decision.evaluation else ():
-        match result:
-            case Proposal(replicas=replicas, details=SingleValueDetails(ratio=ratio, pods_ready=int())):
-                if ratio > 1 and replicas < (decision.replicas or 0):
-                    return "a metric is above its target and too few pods are ready"
+        if isinstance(result, Proposal) and isinstance(details := result.details, SingleValueDetails):
+            is_above_target = details.pods_ready is not None and details.ratio > 1
+            if is_above_target and result.replicas < (decision.replicas or 0):
+                return "a metric is above its target and too few pods are ready"
     return None

@@ -8,13 +8,14 @@ from statistics import fmean
 from controller.algorithm.decision import decide
 from controller.algorithm.history import History
 from controller.api.observed import Pod, Reading
+from controller.api.spec import MetricSpec
 from tests.support import builders as b
 
 REPLICAS, SYNC_S, ROLLOUT_S = 8, 15, 60
 _WINDOW_S, _TERMINATION_S, _TARGET_MILLI = 30, 30, 1000
 _REQUESTS = b.requests(b.container("app", {"cpu": 2000, "memory": 2000}))
 
-METRICS = {
+METRICS: dict[str, MetricSpec] = {
     "cpu": b.cpu(50),
     "container": b.container_metric("app", average_milli=_TARGET_MILLI),
     "memory": b.resource_metric("memory", 50),

@@ -159,8 +159,8 @@ def test_pods_share_request_templates() -> None:
     assert [pod.template for pod in tick.pods] == [0, 0, 1]
 
 
-def test_labels_and_uid_are_not_recorded() -> None:
-    target = Scale(2, 2, "app=web", uid="uid-planted", version="version-planted")
+def test_labels_and_resource_version_are_not_recorded() -> None:
+    target = Scale(2, 2, "app=web", version="version-planted")
     planted: tuple[Pod, ...] = pods(2, labels={"app": "web", "note": "label-planted"})
     line, _ = encode_sync(DrawnInputs(CPU, observation(target, usage(500, 500), pods=planted), history()), Written())
     assert b"planted" not in line

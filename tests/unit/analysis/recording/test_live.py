@@ -161,7 +161,7 @@ def test_warnings_about_malformed_lines_are_limited(tmp_path: Path) -> None:
     ("damaged", "problem"),
     [
         (b"}{\n", "JSON is malformed: invalid character (byte 0)"),
-        (LINES[1][:-200] + b"\n", "Input data was truncated"),
+        (LINES[1][:-2] + b"\n", "Input data was truncated"),
         (LINES[1].replace(b'"t":15.25', b'"t":1e999'), "Number out of range - at `$.t`"),
     ],
     ids=["invalid JSON", "incomplete JSON", "infinite time"],
