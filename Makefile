@@ -11,7 +11,7 @@ PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
 
 .PHONY: help
 help: ## Show this help
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # --- environments --------------------------------------------------------------------------------
 
@@ -57,7 +57,7 @@ E2E_WORKERS ?= 3
 E2E_PARALLEL = --numprocesses=$(E2E_WORKERS) --dist=loadfile --no-loadscope-reorder
 
 .PHONY: e2e
-e2e: $(VENV)/.development e2e-tools ## Run the tests against the real control plane (builds it first; needs Go)
+e2e: $(VENV)/.development e2e-tools chromium ## Run the tests against the real control plane (builds it first; needs Go)
 	$(BIN)/python -m pytest $(or $(TESTS),$(E2E_PARALLEL) tests/e2e tests/conformance --ignore=tests/e2e/image --ignore=tests/e2e/keda)
 
 .PHONY: image-check
@@ -88,6 +88,18 @@ e2e-tools: ## Build and cache the binaries for the end-to-end tests (needs Go)
 .PHONY: bench-cluster
 bench-cluster: $(VENV)/.development e2e-tools ## Benchmark against the built-in controller on a real control plane (needs Go)
 	$(BIN)/python -m tests.benchmarks.cluster $(BENCH_CLUSTER)
+
+.PHONY: bench-dashboard
+bench-dashboard: $(VENV)/.development ## Measure the dashboard's CPU time with 10,000 HPAs
+	$(BIN)/python -m tests.benchmarks.micro.dashboard
+
+.PHONY: chromium
+chromium: $(VENV)/.development
+	$(BIN)/python -m tests.support.browser
+
+.PHONY: screenshots
+screenshots: chromium ## Update the dashboard's screenshots in docs/images
+	$(BIN)/python -m tests.e2e.dashboard.screenshots
 
 .PHONY: fuzz
 fuzz: $(VENV)/.development ## Fuzz the decoders and a running controller (options in FUZZ)

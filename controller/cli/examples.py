@@ -25,6 +25,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "Triple the load after five minutes": "-f web.yaml --load 4@0s,4@5m,12@5m",
         "Compare two configurations": "-f web.yaml --variant maxReplicas=10 --report web.html",
     },
+    "dashboard": {"Open the dashboard for the current cluster": "", "Browse a recording": "web.jsonl.gz"},
     "explain": {
         "Explain the replica count of an HPA": "hpa/web -n shop",
         "Follow its decisions": "shop/web --watch",

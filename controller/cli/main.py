@@ -39,6 +39,7 @@ COMMANDS: Final = {
     "simulate": ("simulate.command", "Simulate an HPA manifest under a load curve"),
     "explain": ("explain.command", "Explain an HPA's last scaling decision"),
     "top": ("top.command", "List HPAs with their metrics, replicas and limits"),
+    "dashboard": ("dashboard.command", "Open the web dashboard for a cluster or for recordings"),
     "doctor": ("doctor.command", "Check a cluster's HPAs for problems and suggest fixes"),
     "pause": ("pause.command", "Pause the scaling of one HPA"),
     "resume": ("pause.command", "Resume the scaling of a paused HPA"),

@@ -78,7 +78,7 @@ async def stream(
             raise error_from_response(error.status, error.headers or {}, b"") from error
         async with socket:
             # HTTP/1.0 rules out chunked encoding and keep-alive.
-            request = f"GET {path} HTTP/1.0\r\nHost: {target.pod}\r\nAccept: application/json\r\n\r\n"
+            request = f"GET {path} HTTP/1.0\r\nHost: localhost\r\nAccept: application/json\r\n\r\n"
             with suppress(ConnectionResetError):  # The kubelet's reason for closing is still readable.
                 await socket.send_bytes(_DATA_CHANNEL + request.encode("ascii"))
             yield await _parse_response(_read_data_channel(socket, target, idle_timeout_s), target)

@@ -261,7 +261,7 @@ def _add_monitoring_flags(parser: argparse.ArgumentParser) -> None:
         "--introspection-bind-address",
         bind_address,
         "127.0.0.1:8082",
-        "listen address for /explain, /top, /shadow and /record, which have no authentication; 0 disables it",
+        "listen address for the dashboard and the CLI's endpoints, which have no authentication; 0 disables it",
     )
     monitoring.add_argument(
         "--log-level",

@@ -9,14 +9,18 @@ from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.analysis.explain.shadow import PATH as SHADOW_PATH
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Settings
+from controller.informer.factory import InformerFactory
 from controller.informer.store import Store
 from controller.kube.rest.client import RestClient
 from controller.manager.options import Options
 from controller.reconciler.foreign_writers import ForeignWriterDetector
+from controller.server.dashboard.model import ControllerStatus
+from controller.server.dashboard.source import LocalSource
 from controller.server.observers.alert_metrics import AlertMetrics
 from controller.server.observers.recorder import Recorder, RecordingEncoder
 from controller.server.observers.shadow import ShadowComparator
 from controller.server.observers.sync_log import SyncLog
+from controller.server.observers.trends import TrendStore
 from controller.server.routes import explain, record, shadow, top
 from controller.server.routes.common import Availability, Election
 from controller.telemetry.families import gauge
@@ -45,9 +49,10 @@ class SyncObservers:
         self._clock = clock
         self._get_settings = get_settings
         self._sync_log, self._summaries, self._alert_metrics = SyncLog(), top.SummaryStore(), AlertMetrics()
+        self._trends = TrendStore()
         self._comparator = ShadowComparator(period_s=options.sync_period_s)
         foreign_writers.add_listener(self._comparator.on_foreign_write)
-        for observer in (self._summaries, self._alert_metrics, self._comparator):
+        for observer in (self._summaries, self._trends, self._alert_metrics, self._comparator):
             autoscalers.add_event_handler(observer)
         encoder = RecordingEncoder(options.sync_period_s, clock.now())
         self.recorder = Recorder(options.record, encoder) if options.record is not None else None
@@ -79,6 +84,36 @@ class SyncObservers:
             record.PATH: self._broadcaster.route(availability.check_hpa),
         }
 
+    def build_dashboard(
+        self, lease: LeaderElector | None, client: RestClient, informers: InformerFactory
+    ) -> LocalSource:
+        """Build the dashboard's data source."""
+        options, counts = self._options, self._comparator.counts
+        availability = Availability(self._autoscalers.get, lease, options.identity)
+
+        def get_status() -> ControllerStatus:
+            standby = availability.check_leader()
+            role = "Shadow" if options.shadow else "Standby" if standby else "Leader"
+            notes = tuple(
+                filter(
+                    None,
+                    (standby, informers.not_ready_reason(), *(line.partition("]")[2] for line in informers.lines())),
+                )
+            )
+            return ControllerStatus(role, options.identity.rpartition("_")[0], notes, counts.total(), counts["agree"])
+
+        return LocalSource(
+            self._autoscalers,
+            self._summaries,
+            self._trends,
+            self._sync_log,
+            self._clock.now,
+            options.sync_period_s,
+            get_status,
+            lambda: self._foreign_writers.duplicates,
+            client,
+        )
+
     def families(self, *, syncing: bool) -> Iterable[Metric]:
         """Yield the observers' Prometheus metrics. `syncing` is False on a standby replica."""
         yield gauge(
@@ -92,4 +127,4 @@ class SyncObservers:
     def _notify_stateful(self, sync: SyncRecord) -> None:
         """Notify the observers that store state per HPA. Skip an HPA that was just deleted, or its state would leak."""
         if sync.autoscaler.same_uid(self._autoscalers.get(sync.autoscaler.key)):
-            notify((self._summaries, self._comparator, self._alert_metrics), sync.autoscaler.key, sync)
+            notify((self._summaries, self._trends, self._comparator, self._alert_metrics), sync.autoscaler.key, sync)

@@ -45,6 +45,7 @@ from controller.reconciler.status_throttle import StatusThrottle
 from controller.reconciler.sync_period import SyncPeriods
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
+from controller.server.dashboard.routes import dashboard_routes
 from controller.server.preflight import PreflightChecks
 from controller.server.routes import modes
 from controller.server.server import Server, ServerOptions
@@ -101,6 +102,7 @@ class Components:
         self.preflight = PreflightChecks(
             self.server_info, self.autoscalers, self.versions.get_settings, options.sources.from_apis
         )
+        self.dashboard = self.observers.build_dashboard(self.elector, self.client, self.informers)
         self.server = self._build_server()
         self.monitor.publish(self._collect_metrics)
 
@@ -265,6 +267,7 @@ class Components:
             reporters=reporters if self.elector is None else (self.elector, *reporters),
             introspection={
                 **self.observers.routes(self.elector, self.client),
+                **dashboard_routes(self.dashboard),
                 modes.PATH: modes.modes_route(modes.ModesSource(self._lease_namespace, options.modes_configmap)),
             },
         )

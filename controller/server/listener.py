@@ -79,8 +79,7 @@ class Listener:
         if not self._address or self._address == "0":
             return
         app = web.Application(middlewares=[self._finish_response])
-        app.router.add_get("/", self._index)
-        for path, handler in self._routes.items():
+        for path, handler in {"/": self._index, **self._routes}.items():
             app.router.add_get(path, handler)
         self._runner = web.AppRunner(
             app, access_log=None, shutdown_timeout=SHUTDOWN_S, keepalive_timeout=self._idle_timeout_s

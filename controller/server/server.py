@@ -11,6 +11,7 @@ from prometheus_client import CollectorRegistry
 from controller.kube.rest.client import RestClient
 from controller.kube.reviews import DelegatingAuthorizer
 from controller.server.auth import ServingCertificate, require_authorization
+from controller.server.browser_security import protect_routes
 from controller.server.listener import Check, Listener, health_route
 from controller.server.routes.metrics import metrics_route
 
@@ -63,7 +64,9 @@ class Server:
         probes = {"/healthz": livez, "/livez": livez, "/readyz": readyz}
         self.metrics = Listener(options.metrics_address, {"/metrics": metrics}, tls, flag="--metrics-bind-address")
         self.health = Listener(options.health_address, probes, flag="--health-probe-bind-address")
-        self.introspection = Listener(options.introspection_address, introspection, flag="--introspection-bind-address")
+        self.introspection = Listener(
+            options.introspection_address, protect_routes(introspection), flag="--introspection-bind-address"
+        )
 
     def get_introspection_address(self) -> str:
         """Return the `host:port` of the introspection listener, or an empty string if it is not listening."""

@@ -111,7 +111,7 @@ class ShardedClient(ControllerClient):
 
     def __init__(self, connection: Connection, shards: list[ControllerClient]) -> None:
         super().__init__(f"the controller ({len(shards)} shards)", None, connection, None)
-        self._shards = shards
+        self.shards = shards
 
     async def get(self, path: str) -> tuple[int, bytes]:
         """Query the shard that owns the path's namespace, or merge `/top` or `/shadow` from all shards."""
@@ -119,7 +119,7 @@ class ShardedClient(ControllerClient):
         if url.path not in (top.PATH, shadow.PATH) or url.query.get("namespace"):
             return await self._route(url).get(path)
         bodies, errors = [], []
-        for result in await asyncio.gather(*(shard.get(path) for shard in self._shards), return_exceptions=True):
+        for result in await asyncio.gather(*(shard.get(path) for shard in self.shards), return_exceptions=True):
             if isinstance(result, UnreachableError):
                 errors.append(str(result))
             elif isinstance(result, BaseException):
@@ -146,7 +146,7 @@ class ShardedClient(ControllerClient):
 
     def _route(self, url: URL) -> ControllerClient:
         """Select the shard for `?namespace=` or for a path that ends in `NAMESPACE/NAME`."""
-        return self._shards[find_shard(url.query.get("namespace") or url.parent.name, len(self._shards))]
+        return self.shards[find_shard(url.query.get("namespace") or url.parent.name, len(self.shards))]
 
 
 @asynccontextmanager
@@ -168,6 +168,7 @@ async def connect_controller(
     if address:
         async with aiohttp.ClientSession(
             f"http://{address}",
+            headers={"Host": "localhost"},  # The controller rejects DNS names.
             trust_env=False,
             timeout=aiohttp.ClientTimeout(total=location.request_timeout_s or TIMEOUT_S),
         ) as http:

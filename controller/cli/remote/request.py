@@ -34,6 +34,10 @@ WATCH_PERIOD_S: Final = 2.0
 class ResponseError(Exception):
     """The controller returned an error or an undecodable response."""
 
+    def __init__(self, message: str, status: int = HTTPStatus.OK) -> None:
+        super().__init__(message)
+        self.status = status
+
 
 def run_request(command: Coroutine[Any, Any, None]) -> int:
     """Run a command's coroutine, print any connection or response error, and return the exit code."""
@@ -63,7 +67,7 @@ async def get_json(controller: ControllerClient, path: str, response_type: type[
             message = f"HTTP status {status}"
             if status == HTTPStatus.NOT_FOUND:
                 message += "; check that this is the controller's --introspection-bind-address"
-        raise ResponseError(f"{controller.name}: {message}")
+        raise ResponseError(f"{controller.name}: {message}", status)
     try:
         return body, msgspec.json.decode(body, type=response_type)
     except UNDECODABLE as error:

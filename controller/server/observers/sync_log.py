@@ -1,4 +1,4 @@
-"""A size-limited log of recent syncs, for `/explain`.
+"""A size-limited log of recent syncs, for `/explain` and the dashboard.
 
 Only the inputs are stored. The algorithm is pure, so running it again reproduces the decision and its reasons.
 """
@@ -116,6 +116,17 @@ class SyncLog:
             if block.keys[index] == key
         )
         return list(islice(newest_first, count))[::-1]
+
+    def get_latest(self, keys: set[str]) -> list[CompressedSync]:
+        """Return the latest sync of each of these HPAs that has one."""
+        found, missing = [], set(keys)
+        for block in chain([self._compress_pending()], reversed(self._blocks)):
+            for key in missing.intersection(block.keys):
+                found.append(CompressedSync(block.data, len(block.keys) - 1 - block.keys[::-1].index(key)))
+                missing.remove(key)
+            if not missing:
+                break
+        return found
 
     def _compress_pending(self) -> _Block:
         payload = msgspec.msgpack.encode([data for _, data in self._pending])

@@ -6,7 +6,8 @@ import pytest
 from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.explain.report import explain_sync
 from controller.analysis.explain.response import ExplainResponse, SyncReport
-from controller.cli.commands.explain.render import PODS_SHOWN, render_explanation
+from controller.analysis.explain.sections import PODS_SHOWN
+from controller.cli.commands.explain.render import render_explanation
 from tests.support.builders import (
     behavior,
     by_pods,

@@ -9,15 +9,13 @@ from rich.text import Text
 from controller.analysis.explain.formatting import plural
 from controller.analysis.explain.response import (
     ExplainResponse,
-    Explanation,
     MetricExplanation,
-    PodExplanation,
     RequestCounts,
     SyncReport,
 )
+from controller.analysis.explain.sections import format_alternatives, list_steps
 from controller.api.codec.errors import printable
 
-PODS_SHOWN: Final = 12
 WIDTH_MIN: Final = 60
 WIDTH_MAX: Final = 200
 _TEXT_MAX: Final = 4000
@@ -47,13 +45,9 @@ def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Ite
         line for cause in explained.causes for line in (f"{cause.code}: {cause.text}", f"  fix: {cause.remedy}")
     )
     yield from _render_section("Diagnosis", diagnosis, width)
-    yield from _render_section("What would change the result", _format_alternatives(explained), width)
-    for number, metric in enumerate(explained.metrics, 1):
-        mark = ", highest recommendation" if metric.binds and len(explained.metrics) > 1 else ""
-        title = f"Metric {number} of {len(explained.metrics)}: {metric.name} ({metric.type}){mark}"
-        yield from _render_section(title, _format_metric(metric), width)
-    yield from _render_section("Stabilization and limits", explained.windows, width)
-    yield from _render_section("Extensions", explained.extensions, width)
+    yield from _render_section("What would change the result", format_alternatives(explained), width)
+    for title, lines in list_steps(explained):
+        yield from _render_section(title, lines, width)
     yield from _render_section(
         "API requests and data age", (*_format_requests(explained.requests), *_format_ages(explained.metrics)), width
     )
@@ -61,40 +55,6 @@ def _render_sync(response: ExplainResponse, sync: SyncReport, width: int) -> Ite
         yield Text("")
     for note in notes:
         yield from _wrap(f"note: {note}", width, style="yellow")
-
-
-def _format_alternatives(explained: Explanation) -> tuple[str, ...]:
-    if explained.alternatives:
-        return tuple(alternative.description for alternative in explained.alternatives)
-    if explained.causes:
-        return ()
-    if not explained.alternatives_complete:
-        return ("nothing found (the search was incomplete)",)
-    if any(metric.error for metric in explained.metrics):
-        return ("fix the failing metrics below",)
-    if explained.extensions:
-        return ("nothing found; see the extensions below",)
-    return ("no single change to a metric or bound, and no amount of waiting",) if explained.metrics else ()
-
-
-def _format_metric(metric: MetricExplanation) -> Iterator[str]:
-    if metric.error:
-        yield f"failed: {metric.error}"
-    if metric.remedy:
-        yield f"fix: {metric.remedy}"
-    yield from metric.arithmetic
-    if metric.pods_used is None or (metric.error and not metric.pods):
-        return
-    groups: dict[str, list[PodExplanation]] = {}
-    for pod in metric.pods:
-        groups.setdefault(pod.group, []).append(pod)
-    counts = ", ".join(f"{len(pods)} {group}" for group, pods in groups.items())
-    yield f"pods: {metric.pods_used} used" + (f", {counts}" if counts else "")
-    for group, pods in groups.items():
-        for pod in pods[:PODS_SHOWN]:
-            yield f"  {pod.name} is {group}: {pod.why}" + (f"; {pod.assumed}" if pod.assumed else "")
-        if len(pods) > PODS_SHOWN:
-            yield f"  … and {len(pods) - PODS_SHOWN} more {group}"
 
 
 def _format_requests(requests: RequestCounts) -> Iterator[str]:

@@ -122,10 +122,11 @@ class LineView:
         self._activity.subscribe(self._on_update)
 
     def refresh(self) -> None:
-        """Print the `explain` hint once the controller is listening."""
+        """Print the `explain` hint and the dashboard's URL once the controller is listening."""
         hint = "" if self._hint_printed else explain_command(self._lab.snapshot(), self._activity)
         if hint:
             self._write(f"{hint} --kubeconfig {self._lab.kubeconfig}")
+            self._write(f"Dashboard: http://{self._activity.introspection_address()}/")
             self._hint_printed = True
 
     def stop(self) -> None:
@@ -195,6 +196,8 @@ class LiveView:
         text.append(f" {_format_elapsed(self._lab.elapsed_s)} ", style="reverse")
         text.append(f" ×{self._speed:g}  sync every {format_duration_s(self._activity.period_s)}  Ctrl-C to quit\n")
         text.append(f" export KUBECONFIG={self._lab.kubeconfig}; kubectl get hpa\n", style="cyan")
+        if address := self._activity.introspection_address():
+            text.append(f" Dashboard: http://{address}/\n", style="bold cyan")
         if explain:
             text.append(f" {explain}\n", style="cyan")
         if self._activity.sources:

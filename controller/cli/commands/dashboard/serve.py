@@ -1,0 +1,80 @@
+"""Choose the dashboard's data source and serve its pages on loopback."""
+
+import argparse
+import asyncio
+import signal
+import sys
+import threading
+import webbrowser
+from contextlib import AsyncExitStack
+from functools import partial
+
+from controller.cli.commands.dashboard.remote import RemoteSource
+from controller.cli.output import EXIT_OK, print_error, print_lines
+from controller.cli.remote.client import connect_cluster, connect_controller, describe_fallback
+from controller.cli.remote.flags import build_location
+from controller.cli.remote.location import UnreachableError
+from controller.kube.config import RestConfig
+from controller.kube.errors import ClusterUnreachable
+from controller.manager.flags import add_flags
+from controller.manager.manager import Manager
+from controller.manager.options import from_arguments
+from controller.manager.wiring import Components
+from controller.server.browser_security import protect_routes
+from controller.server.dashboard.model import DataSource
+from controller.server.dashboard.routes import dashboard_routes
+from controller.server.listener import Listener
+
+
+async def serve(args: argparse.Namespace, source: DataSource | None) -> None:
+    """Serve `source`, or else the cluster, until a signal arrives.
+
+    Raises:
+        BindError: The port is in use.
+        ConfigurationError, UnreachableError, ResponseError: The cluster or the controller cannot be used.
+    """
+    stop, shadow = asyncio.Event(), None
+    async with AsyncExitStack() as stack:
+        if source is None:
+            source, shadow = await _connect(args, stack)
+        listener = Listener(f"127.0.0.1:{args.port}", protect_routes(dashboard_routes(source)), flag="--port")
+        await listener.start()
+        stack.push_async_callback(listener.stop)
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        url = f"http://{listener.address}/" + (f"?namespace={args.namespace}" if args.namespace else "")
+        print_lines(f"Dashboard: {url} (Ctrl-C to quit)")
+        sys.stdout.flush()
+        if not args.no_browser and sys.stdout.isatty():
+            # The call blocks until some browsers exit.
+            threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
+        try:
+            await (stop.wait() if shadow is None else shadow.run(stop))
+        except ClusterUnreachable as error:
+            raise UnreachableError(str(error)) from error
+
+
+async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> tuple[DataSource, Manager | None]:
+    """Return a source for the installed controller, or for a local shadow controller that the caller must run."""
+    location = build_location(args)
+    cluster = None if location.address else await stack.enter_async_context(connect_cluster(location))
+    remote = RemoteSource(partial(connect_controller, location, cluster))
+    try:
+        await remote.check()
+    except UnreachableError as error:
+        if cluster is None:
+            raise
+        reason = describe_fallback(error, location)
+        print_error(f"running a read-only shadow controller locally; hpa-controller was not queried: {reason}", EXIT_OK)
+        components = _build_shadow(cluster[0].config, args.namespace)
+        return components.dashboard, Manager(components)
+    return remote, None
+
+
+def _build_shadow(config: RestConfig, namespace: str | None) -> Components:
+    parser = argparse.ArgumentParser()
+    add_flags(parser)
+    flags = ["--shadow", *(f"--{name}-bind-address=0" for name in ("metrics", "health-probe", "introspection"))]
+    if namespace:
+        flags.append(f"--namespaces={namespace}")
+    return Components(from_arguments(parser.parse_args(flags)), config)
