@@ -16,6 +16,8 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "Check the output of `helm template` or `kustomize build`": "-f -",
         "Fail on warnings too, except for one rule": "-R manifests/ --strict --ignore foreign-pods",
     },
+    "pause": {"Stop all scaling": "web", "Block scale-downs for two hours": "web --direction down --for 2h"},
+    "resume": {"End a pause": "web -n shop"},
     "record": {"Record ten minutes of syncs": "hpa/web -n shop --for 10m --output-file web.jsonl.gz"},
     "replay": {
         "Show the recorded decisions": "web.jsonl.gz",
