@@ -66,10 +66,13 @@ def render_table(rows: Sequence[Row], width: int, *, namespaced: bool, wide: boo
         for title in header
         if wide or title not in _WIDE_ONLY
     }
+    metric_width = widths["METRIC"]
     for title, minimum in _SHRINK_STEPS:
-        excess = sum(size + 2 for size in widths.values() if size) - 2 - width
+        excess = _measure(widths) - width
         if excess > 0 and widths.get(title, 0) > minimum:
             widths[title] = minimum and max(minimum, widths[title] - excess)
+    # Hiding a column can free more room than was needed.
+    widths["METRIC"] = min(metric_width, widths["METRIC"] + max(width - _measure(widths), 0))
 
     def join(values: dict[str, str]) -> str:
         return "  ".join(_fit(values[title] or "-", size) for title, size in widths.items() if size)
@@ -84,6 +87,10 @@ def render_table(rows: Sequence[Row], width: int, *, namespaced: bool, wide: boo
             wrapped = textwrap.wrap(note, max(width - 2, 10), max_lines=_NOTE_LINES_MAX, placeholder=" …")
             lines = [join(values).rstrip(), *wrapped]
         yield Text("\n  ".join(lines), style=_choose_style(row))
+
+
+def _measure(widths: dict[str, int]) -> int:
+    return sum(size + 2 for size in widths.values() if size) - 2
 
 
 def sort_rows(rows: Sequence[Row], by: str) -> list[Row]:
