@@ -84,9 +84,7 @@ class SyncObservers:
             record.PATH: self._broadcaster.route(availability.check_hpa),
         }
 
-    def build_dashboard(
-        self, lease: LeaderElector | None, client: RestClient, informers: InformerFactory
-    ) -> LocalSource:
+    def build_dashboard(self, lease: Election | None, client: RestClient, informers: InformerFactory) -> LocalSource:
         """Build the dashboard's data source."""
         options, counts = self._options, self._comparator.counts
         availability = Availability(self._autoscalers.get, lease, options.identity)

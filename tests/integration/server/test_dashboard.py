@@ -1,0 +1,168 @@
+"""The dashboard's routes and data sources. The browser tests are in tests/e2e/dashboard."""
+
+import asyncio
+import html
+import re
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
+from functools import partial
+from pathlib import Path
+
+import aiohttp
+import pytest
+from msgspec.structs import replace
+
+from controller.analysis.charts.points import Point, find_events
+from controller.api.observed import ReadFailure
+from controller.cli.commands.dashboard.recordings import load_recordings
+from controller.cli.commands.dashboard.remote import RemoteSource
+from controller.cli.remote.client import ShardedClient, connect_cluster, connect_controller
+from controller.cli.remote.location import ControllerLocation
+from controller.server.browser_security import protect_routes
+from controller.server.dashboard.model import DataSource, DetailQuery, HpaNotFoundError, OverviewQuery, UnavailableError
+from controller.server.dashboard.routes import dashboard_routes
+from tests.integration.cli.fakes import FakeCluster
+from tests.support.builders import observation, scale, usage
+from tests.support.cli import run_cli
+from tests.support.control_loop.stub_cluster import StubCluster
+from tests.support.introspection import listen
+from tests.support.recordings.markup import MARKUP, write_markup_recording
+from tests.support.recordings.v2 import CPU, header, rising_and_falling, ticks
+
+FLEET = {"bank/api": 3, "bank/web": 5, "shop/api": 4, "shop/broken": 2, "shop/web": 1}
+"""Replicas by HPA."""
+
+
+def load_fleet(directory: Path, prefix: str = "") -> DataSource:
+    lines = [header(CPU)]
+    for key, replicas in FLEET.items():
+        if key.startswith(prefix):
+            namespace, name = key.split("/")
+            reading = ReadFailure("it is down") if name == "broken" else usage(*[500] * replicas)
+            lines += ticks(replace(CPU, namespace=namespace, name=name), [observation(scale(replicas), reading)])
+    (directory / "fleet.jsonl").write_bytes(b"".join(lines))
+    return load_recordings([directory / "fleet.jsonl"])
+
+
+@asynccontextmanager
+async def serve(source: DataSource) -> AsyncIterator[aiohttp.ClientSession]:
+    async with listen(dashboard_routes(source)) as port, aiohttp.ClientSession(f"http://127.0.0.1:{port}") as http:
+        yield http
+
+
+@pytest.mark.parametrize(
+    ("query", "keys"),
+    [
+        ("limit=2", ["shop/broken", "bank/api"]),
+        ("q=WEB", ["bank/web", "shop/web"]),
+        ("namespace=bank&sort=name&order=reverse", ["bank/web", "bank/api"]),
+        ("health=problem", ["shop/broken"]),
+        ("sort=replicas&offset=1&limit=2", ["shop/api", "bank/api"]),
+        ("namespace=ban", []),
+    ],
+)
+async def test_overview_filters_sorts_and_pages(tmp_path: Path, query: str, keys: list[str]) -> None:
+    async with serve(load_fleet(tmp_path)) as http, http.get(f"/?{query}", raise_for_status=True) as response:
+        page = await response.text()
+    assert re.findall('id="hpa-(.*?)"', page) == keys
+    assert ("it is down" in page) == ("shop/broken" in keys or "offset" in query)
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "text"),
+    [
+        ("/?sort=size", 400, "size"),
+        ("/api/hpas?offset=-1", 400, "offset"),
+        ("/hpa/shop/nope", 404, "shop/nope not found"),
+        ("/hpa/shop/web?at=1", 200, "no longer in the history"),
+        ("/static/..%2Froutes.py", 404, "not found"),
+    ],
+)
+async def test_bad_url_is_explained(tmp_path: Path, path: str, status: int, text: str) -> None:
+    async with serve(load_fleet(tmp_path)) as http, http.get(path) as response:
+        assert response.status == status
+        assert text in await response.text()
+
+
+@pytest.mark.parametrize("path", ["/", "/hpa/default/web", f"/?q={MARKUP}&namespace={MARKUP}"])
+async def test_markup_is_escaped(tmp_path: Path, path: str) -> None:
+    source = load_recordings([write_markup_recording(tmp_path / "web.jsonl")])
+    async with serve(source) as http, http.get(path) as response:
+        page = await response.text()
+    assert MARKUP in html.unescape(page)
+    assert "<img src=/injected" not in page
+
+
+async def test_each_point_is_explained_by_its_own_sync(tmp_path: Path) -> None:
+    (tmp_path / "web.jsonl").write_bytes(b"".join((header(CPU), *rising_and_falling())))
+    source = load_recordings([tmp_path])
+    points = (await source.get_detail(CPU.key, DetailQuery())).points
+    assert [point.desired for point in points] == [2, 3, 4, 4, 4, 4, 4, 2]
+    detail = await source.get_detail(CPU.key, DetailQuery(points[1].at_ms, minutes=1))
+    assert detail.explanation is not None
+    assert detail.explanation.summary.startswith("Scaled from 2 to 3")
+    assert (detail.previous_ms, detail.next_ms, detail.points) == (points[0].at_ms, points[2].at_ms, points[:4])
+
+
+def test_events_mark_only_changes() -> None:
+    steady = Point(0, 2, 2, 2, None, None, (), None, ("a",), "")
+    points = [
+        steady,
+        replace(steady, at_ms=1, revisions=("a", "b"), error="down"),
+        replace(steady, at_ms=2, revisions=("b",), error="down", desired=3),
+        replace(steady, at_ms=3, revisions=("b",), current=3, scaled_to=1),
+    ]
+    assert [(event.at_ms, event.text) for event in find_events(points)] == [
+        (1, "Rollout started"),
+        (1, "Failed: down"),
+        (2, "Scaled externally from 2 to 3"),
+        (3, "Scaled from 3 to 1"),
+    ]
+
+
+async def test_controller_is_read_only_and_validates_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with StubCluster(monkeypatch).run_controller("--introspection-bind-address=127.0.0.1:0") as components:
+        async with asyncio.timeout(60):
+            await components.informers.wait_for_cache_sync()
+        async with aiohttp.ClientSession(f"http://{components.server.introspection.address}") as http:
+            async with http.get("/") as response:
+                assert "No HPAs yet" in await response.text()
+                assert "script-src 'self';" in response.headers["Content-Security-Policy"]
+            async with http.post("/") as response:
+                assert response.status == 405
+            for host, status in {"localhost:1": 200, "[::1]:1": 200, "localhost.evil.test": 403, "a:b": 403}.items():
+                for path in ("/", "/api/hpas", "/top"):
+                    async with http.get(path, headers={"Host": host}) as response:
+                        assert response.status == status, (host, path)
+
+
+async def test_remote_source_uses_port_forward(tmp_path: Path) -> None:
+    local, cluster = load_fleet(tmp_path), FakeCluster(tmp_path)
+    async with cluster.serve(), listen(protect_routes(dashboard_routes(local))) as port:
+        remote = RemoteSource(partial(connect_controller, ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
+        with pytest.raises(UnavailableError):
+            await remote.get_overview(OverviewQuery())
+        cluster.ports[8082] = port
+        assert await remote.get_overview(OverviewQuery()) == await local.get_overview(OverviewQuery())
+        assert await remote.get_detail("shop/web", DetailQuery()) == await local.get_detail("shop/web", DetailQuery())
+        with pytest.raises(HpaNotFoundError):
+            await remote.get_detail("shop/nope", DetailQuery())
+
+
+async def test_shards_are_merged_and_missing_shard_is_reported(tmp_path: Path) -> None:
+    cluster = FakeCluster(tmp_path)
+    async with cluster.serve(), AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        connection, _ = await enter(connect_cluster(ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
+        ports = [await enter(listen(dashboard_routes(load_fleet(tmp_path, name)))) for name in ("bank", "shop")]
+        shards = [await enter(connect_controller(ControllerLocation(f"127.0.0.1:{port}"))) for port in (*ports, 1)]
+        remote = RemoteSource(lambda: nullcontext(ShardedClient(connection, shards)))
+        for query in (OverviewQuery(sort="replicas", offset=1, limit=2), OverviewQuery(order="reverse", limit=3)):
+            merged, whole = await remote.get_overview(query), await load_fleet(tmp_path).get_overview(query)
+            assert replace(merged, controllers=whole.controllers) == whole
+            assert "some HPAs are missing" in merged.controllers[-1].notes[0]
+
+
+def test_unreadable_recording_is_a_usage_error(tmp_path: Path) -> None:
+    (tmp_path / "bad.jsonl").write_text("not json\n")
+    run_cli("dashboard", tmp_path).assert_error(2, "bad.jsonl")
