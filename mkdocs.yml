@@ -41,6 +41,7 @@ nav:
       - guides/prometheus.md
       - guides/safeguards.md
       - guides/modes.md
+      - guides/large-clusters.md
       - guides/explain.md
       - guides/lint.md
       - guides/simulate.md

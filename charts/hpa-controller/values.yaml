@@ -66,9 +66,19 @@ foreignWriterSilencePeriods: null
 # Defaults to the Lease's name followed by `-modes`, unless `shadow` is true or `rbac.create` is false. `""` disables modes.
 modesConfigMap: null
 
+## Large clusters
+
+# -- Minimum time between status writes that only move a metric by less than 10% of its target, such as `2m`.
+# By default, every change is written.
+statusUpdateInterval: null
+# -- Lower bound for the `hpa-controller.io/sync-period` annotation. Defaults to `3s`.
+minSyncPeriod: null
+# -- Number of shards that divide the namespaces. Each has its own Deployment and Lease.
+shards: 1
+
 ## High availability
 
-# -- Number of pods. One is the leader and the others are standbys.
+# -- Number of pods per shard. One is the leader and the others are standbys.
 replicaCount: 2
 # -- Enable leader election. Required for more than one replica, except in shadow mode.
 # Scale the Deployment to zero before changing this from false to true.

@@ -87,7 +87,7 @@ class SyncObservers:
     def build_dashboard(self, lease: Election | None, client: RestClient, informers: InformerFactory) -> LocalSource:
         """Build the dashboard's data source."""
         options, counts = self._options, self._comparator.counts
-        availability = Availability(self._autoscalers.get, lease, options.identity)
+        availability = Availability(self._autoscalers.get, lease, options.identity, options.shard)
 
         def get_status() -> ControllerStatus:
             standby = availability.check_leader()
@@ -98,7 +98,10 @@ class SyncObservers:
                     (standby, informers.not_ready_reason(), *(line.partition("]")[2] for line in informers.lines())),
                 )
             )
-            return ControllerStatus(role, options.identity.rpartition("_")[0], notes, counts.total(), counts["agree"])
+            name = options.identity.rpartition("_")[0]
+            if options.shard is not None:
+                name += f" (shard {options.shard.index} of {options.shard.total})"
+            return ControllerStatus(role, name, notes, counts.total(), counts["agree"])
 
         return LocalSource(
             self._autoscalers,

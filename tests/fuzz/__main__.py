@@ -5,14 +5,16 @@ Exits with 1 after a crash, an unusable error message, a slow input, a leak or a
 
 import argparse
 import asyncio
+import json
 import resource
 import sys
 import tempfile
+import time
+import timeit
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from tests.benchmarks.micro.calibration import json_loads_us
 from tests.fuzz.controller_run import ROUND_S, Run, RunResults
 from tests.fuzz.decoders import TargetStats, run
 
@@ -31,7 +33,7 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=4.0, help="duration of the controller run (default 4)")
     parser.add_argument("--per-round", type=int, default=20, help="mutated HPAs per 250 ms round (default 20)")
     args = parser.parse_args()
-    baseline_us = json_loads_us()
+    baseline_us = measure_json_loads_us()
     per_process = -(-args.inputs // PROCESSES)
     with ProcessPoolExecutor(PROCESSES) as pool:
         parts = list(
@@ -57,6 +59,12 @@ def main() -> int:
     sys.stdout.write("".join(f"\n{problem}" for problem in problems) or "\nno problems found")
     sys.stdout.write("\n")
     return 1 if problems else 0
+
+
+def measure_json_loads_us() -> float:
+    """Return the CPU time that `json.loads` takes for 1 kB on this machine."""
+    text = json.dumps([{"name": f"web-{number}", "value": number, "unit": "milli", "on": True} for number in range(17)])
+    return min(timeit.repeat(lambda: json.loads(text), timer=time.process_time, number=5_000)) / 5_000 * 1e6
 
 
 def format_table(all_stats: list[TargetStats], baseline_us: float) -> str:

@@ -115,6 +115,16 @@ groups:
           summary: hpa-controller has no leader
           description: >-
             No instance has held the Lease for 2 minutes. Autoscaling has stopped.
+      - alert: HPAControllerShardNoLeader
+        # Counting leaders also detects a shard that has no pods to scrape.
+        expr: max by (job) (hpa_controller_total_shards) - sum by (job) (hpa_controller_leading) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: A shard of hpa-controller has no leader
+          description: >-
+            {{ $value | printf "%.0f" }} shards have had no leader for 2 minutes. Autoscaling has stopped in their
+            namespaces.
       - alert: HPAControllerDown
         expr: absent(hpa_controller_build_info)
         for: 5m

@@ -3,7 +3,7 @@
 {{- $file := .Files.Get "files/alerts.yaml" | fromYaml -}}
 {{- $excluded := list -}}
 {{- if .Values.shadow -}}
-{{- $excluded = list "HPAControllerNoLeader" "HPAForeignWriter" -}}
+{{- $excluded = list "HPAControllerNoLeader" "HPAControllerShardNoLeader" "HPAForeignWriter" -}}
 {{- else if not (include "hpa-controller.modesConfigMap" .) -}}
 {{- $excluded = list "HPAShadowDifference" -}}
 {{- end -}}

@@ -16,6 +16,9 @@
 {{- end -}}
 
 {{- define "hpa-controller.checks.election" -}}
+{{- if and (gt (int .Values.shards) 1) (not .Values.leaderElect) (not .Values.shadow) -}}
+{{- fail "shards need Leases to keep them from overlapping. Set leaderElect=true or shards=1." -}}
+{{- end -}}
 {{- if and (gt (int .Values.replicaCount) 1) (not .Values.leaderElect) (not .Values.shadow) -}}
 {{- fail (printf "replicaCount is %d but leaderElect is false, so all replicas would scale the same HPAs. Set leaderElect=true or replicaCount=1." (int .Values.replicaCount)) -}}
 {{- end -}}
@@ -120,7 +123,7 @@
 {{- end -}}
 
 {{- define "hpa-controller.checks.arguments" -}}
-{{- $reserved := dict "feature-gates" "featureGates" "shadow" "shadow" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "keep-history" "keepHistory" "keep-history-interval" "keepHistoryInterval" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "prometheus-rules" "prometheus.rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "log-level" "logLevel" "log-format" "logFormat" -}}
+{{- $reserved := dict "feature-gates" "featureGates" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "keep-history" "keepHistory" "keep-history-interval" "keepHistoryInterval" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "prometheus-rules" "prometheus.rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "log-level" "logLevel" "log-format" "logFormat" -}}
 {{- range $value, $flag := include "hpa-controller.plainFlags" . | fromYaml -}}{{- $_ := set $reserved $flag $value -}}{{- end -}}
 {{- if .Values.prometheus.auth.existingSecret -}}
 {{- range list "token-file" "username" "password-file" -}}{{- $_ := set $reserved (print "prometheus-" .) "prometheus.auth" -}}{{- end -}}

@@ -29,6 +29,7 @@ Afterwards there are no nulls, and all values in "hpa-controller.fallbacks" exis
 image: {repository: hpa-controller, pullPolicy: IfNotPresent}
 commonLabels: {}
 replicaCount: 2
+shards: 1
 leaderElect: true
 concurrentHorizontalPodAutoscalerSyncs: 64
 scaleReads: cache

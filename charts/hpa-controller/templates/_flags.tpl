@@ -8,6 +8,8 @@ horizontalPodAutoscalerCpuInitializationPeriod: horizontal-pod-autoscaler-cpu-in
 horizontalPodAutoscalerInitialReadinessDelay: horizontal-pod-autoscaler-initial-readiness-delay
 concurrentHorizontalPodAutoscalerSyncs: concurrent-horizontal-pod-autoscaler-syncs
 safeguards: safeguards
+statusUpdateInterval: status-update-interval
+minSyncPeriod: min-sync-period
 kubeApiQps: kube-api-qps
 kubeApiBurst: kube-api-burst
 foreignWriterSilencePeriods: foreign-writer-silence-periods

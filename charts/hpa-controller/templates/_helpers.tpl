@@ -54,6 +54,25 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: controller
 {{- end -}}
 
+{{/* The Deployment name, Lease name, selector labels and extra flags of each shard, as a YAML list. */}}
+{{- define "hpa-controller.shards" -}}
+{{- $total := int .Values.shards -}}
+{{- $lease := include "hpa-controller.leaseName" . -}}
+{{- range $index := until $total }}
+- selector:
+    {{- include "hpa-controller.selectorLabels" $ | nindent 4 }}
+{{- if eq $total 1 }}
+  name: {{ include "hpa-controller.fullname" $ | quote }}
+  lease: {{ quote $lease }}
+{{- else }}
+    hpa-controller.io/shard: "{{ $index }}"
+  name: {{ include "hpa-controller.suffixedName" (list $ (printf "shard-%d" $index)) | quote }}
+  lease: "{{ $lease }}-shard-{{ $index }}"
+  flags: ["--shard={{ $index }}", "--total-shards={{ $total }}"]
+{{- end }}
+{{- end }}
+{{- end -}}
+
 {{- define "hpa-controller.labels" -}}
 {{- include "hpa-controller.labelsWith" (list . dict) -}}
 {{- end -}}

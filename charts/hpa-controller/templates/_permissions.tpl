@@ -13,14 +13,19 @@ modes: {{ not (empty (include "hpa-controller.modesConfigMap" .)) }}
 keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- end -}}
 
-{{/* The resourceNames of a rule, as JSON. There are at most 32 checkpoint ConfigMaps. */}}
+{{/* The resourceNames of a rule, as JSON. There are at most 32 checkpoint ConfigMaps per shard. */}}
 {{- define "hpa-controller.resourceNames" -}}
 {{- $root := index . 0 -}}
 {{- $lease := include "hpa-controller.leaseName" $root -}}
 {{- $names := list -}}
+{{- $shards := include "hpa-controller.shards" $root | fromYamlArray -}}
 {{- if eq (index . 1) "lease" -}}{{- $names = list $lease -}}
+{{- range $shards -}}{{- $names = append $names .lease | uniq -}}{{- end -}}
 {{- else if eq (index . 1) "modes" -}}{{- $names = list (include "hpa-controller.modesConfigMap" $root) -}}
-{{- else -}}{{- range until 32 -}}{{- $names = append $names (printf "%s-history-%d" $lease .) -}}{{- end -}}
+{{- else -}}
+{{- range $shard := $shards -}}
+{{- range until 32 -}}{{- $names = append $names (printf "%s-history-%d" $shard.lease .) -}}{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- toJson $names -}}
 {{- end -}}

@@ -1,10 +1,13 @@
 {{- include "hpa-controller.setDefaults" . -}}
 {{- include "hpa-controller.checks" . -}}
 {{- $volumes := include "hpa-controller.volumes" . | fromYaml -}}
+{{- range $shard := include "hpa-controller.shards" . | fromYamlArray }}
+{{- with $ }}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ include "hpa-controller.fullname" . | quote }}
+  name: {{ $shard.name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "hpa-controller.labels" . | nindent 4 }}
@@ -13,7 +16,7 @@ spec:
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   selector:
     matchLabels:
-      {{- include "hpa-controller.selectorLabels" . | nindent 6 }}
+      {{- toYaml $shard.selector | nindent 6 }}
   strategy:
     {{- if or .Values.leaderElect .Values.shadow }}
     type: RollingUpdate
@@ -34,7 +37,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "hpa-controller.labelsWith" (list . .Values.podLabels) | nindent 8 }}
+        {{- include "hpa-controller.labelsWith" (list . (merge (dict) $shard.selector (.Values.podLabels | default dict))) | nindent 8 }}
       {{- if or .Values.prometheus.rules .Values.podAnnotations }}
       annotations:
         {{- if .Values.prometheus.rules }}
@@ -78,6 +81,9 @@ spec:
           args:
             - run
             {{- include "hpa-controller.flags" . | trim | nindent 12 }}
+            {{- range $shard.flags }}
+            - {{ quote . }}
+            {{- end }}
           {{- with .Values.extraEnv }}
           env:
             {{- toYaml . | nindent 12 }}
@@ -143,6 +149,8 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              {{- include "hpa-controller.selectorLabels" $ | nindent 14 }}
+              {{- toYaml $shard.selector | nindent 14 }}
         {{- end }}
         {{- end }}
+{{- end }}
+{{- end }}

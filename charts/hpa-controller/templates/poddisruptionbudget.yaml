@@ -2,10 +2,13 @@
 {{- $budget := .Values.podDisruptionBudget }}
 {{- /* A budget cannot protect a single replica without blocking node drains. */}}
 {{- if and $budget.enabled (gt (int .Values.replicaCount) 1) }}
+{{- range $shard := include "hpa-controller.shards" . | fromYamlArray }}
+{{- with $ }}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "hpa-controller.fullname" . | quote }}
+  name: {{ $shard.name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "hpa-controller.labels" . | nindent 4 }}
@@ -21,5 +24,7 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
-      {{- include "hpa-controller.selectorLabels" . | nindent 6 }}
+      {{- toYaml $shard.selector | nindent 6 }}
+{{- end }}
+{{- end }}
 {{- end }}

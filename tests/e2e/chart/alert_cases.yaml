@@ -327,6 +327,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
 
+  - name: shard without pods fires
+    interval: 1m
+    input_series:
+      - series: hpa_controller_total_shards{job="hpa",instance="a"}
+        values: 2x15
+      - series: hpa_controller_leading{job="hpa",instance="a"}
+        values: 1x15
+      - series: hpa_controller_leading{job="hpa",instance="b"}
+        values: 1x5 stale
+    alert_rule_test:
+      - alertname: HPAControllerShardNoLeader
+        eval_time: 7m
+        exp_alerts: []
+      - alertname: HPAControllerShardNoLeader
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: hpa}
+
   - name: controller outage stops the heartbeat alert
     interval: 1m
     input_series:

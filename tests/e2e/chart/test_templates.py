@@ -10,6 +10,7 @@ import pytest
 import pytest_asyncio
 import yaml
 
+from controller.api.sharding import Shard
 from controller.manager.flags import add_flags
 from controller.manager.options import Options, from_arguments
 from tests.e2e.chart.doc_examples import Example, find_examples, parse_examples
@@ -224,7 +225,7 @@ async def test_pods_do_not_overlap_without_leader_election(helm: Helm) -> None:
 @pytest.mark.parametrize(
     ("setting", "omitted"),
     [
-        ("shadow=true", {"HPAControllerNoLeader", "HPAForeignWriter"}),
+        ("shadow=true", {"HPAControllerNoLeader", "HPAControllerShardNoLeader", "HPAForeignWriter"}),
         ("modesConfigMap=", {"HPAShadowDifference"}),
         ("shadow=false", set()),
         (
@@ -312,3 +313,26 @@ INVALID_SETTINGS = {
 async def test_invalid_values_are_rejected(helm: Helm, setting: str) -> None:
     with pytest.raises(HelmError, match=INVALID_SETTINGS[setting]):
         await helm.template({}, "--set", setting)
+
+
+async def test_each_shard_gets_a_deployment_a_budget_and_permissions(helm: Helm) -> None:
+    manifests = await helm.template(
+        {"shards": 3, "keepHistory": True, "statusUpdateInterval": "2m", "minSyncPeriod": "1s"}
+    )
+    deployments, budgets = (
+        [item for item in manifests if item["kind"] == kind] for kind in ("Deployment", "PodDisruptionBudget")
+    )
+    allowed = {name for rule in find(manifests, "Role")["rules"] for name in rule.get("resourceNames", ())}
+    assert len({deployment["metadata"]["name"] for deployment in deployments}) == 3
+    for index, (deployment, budget) in enumerate(zip(deployments, budgets, strict=True)):
+        options, selector = parse_options([deployment]), deployment["spec"]["selector"]
+        assert (options.shard, options.status_update_interval_s, options.min_sync_period_s) == (Shard(index, 3), 120, 1)
+        lease = Shard(index, 3).get_lease_name(options.lease_name)
+        assert {options.lease_name, lease, f"{lease}-history-31"} <= allowed
+        assert budget["spec"]["selector"] == selector
+        selected = [
+            item
+            for item in deployments
+            if selector["matchLabels"].items() <= item["spec"]["template"]["metadata"]["labels"].items()
+        ]
+        assert selected == [deployment]

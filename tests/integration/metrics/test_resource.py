@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from controller.api.observed import ReadFailure
-from controller.metrics.cache import TTL_MAX_S
+from controller.metrics.cache import MAX_AGE_S, TTL_MAX_S
 from controller.metrics.resource.demand import DemandTracker
 from tests.support.pod_metrics import PERIOD_S, cpu_by_pod, open_harness
 from tests.support.raw_server import http_response
@@ -37,6 +37,19 @@ async def test_cluster_list_expires_after_ttl() -> None:
             source.cluster.now_s += TTL_MAX_S + 0.001
             readings = await asyncio.gather(*(source.read(one, "web-0") for one in source.cluster.namespaces))
             assert {value for reading in readings for _, value in cpu_by_pod(reading)} == {milli}
+
+
+async def test_short_period_reads_only_its_own_pods_and_keeps_shared_lists() -> None:
+    async with open_harness(namespaces=1) as source:
+        (namespace,) = source.cluster.namespaces
+        shared = await source.read(namespace, "web-0")
+        source.cluster.milli = 200
+        token = MAX_AGE_S.set(0.6)
+        fresh = await source.read(namespace, "web-0")
+        MAX_AGE_S.reset(token)
+        assert {milli for _, milli in cpu_by_pod(fresh)} == {200}
+        assert await source.read(namespace, "web-0") == shared
+        assert source.cluster.pop_requests() == {"namespace": 1, "selected": 1}
 
 
 async def test_spread_syncs_need_five_lists_per_period() -> None:

@@ -14,6 +14,7 @@ _SLOW_FILES = (
     "side_by_side/test_side_by_side.py",
     "faults/test_broken_builds.py",
     "test_kubelet_metrics.py",
+    "test_sharding.py",
     "faults/test_faults.py",
     "side_by_side/test_shadow.py",
     "chart/test_releases.py",

@@ -3,13 +3,17 @@
 import asyncio
 import json
 import random
+from collections import defaultdict
 from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
 
+from controller.api.sharding import Shard
 from controller.kube.errors import ApiError, ClientError, Conflict, NotFound, NotLeading
 from controller.kube.leaderelection.elector import LeaderElector, LeaseSettings
+from controller.kube.leaderelection.shards import ShardElector
+from controller.kube.rest.client import RestClient
 from controller.kube.retry import Random
 from tests.support.control_loop.tasks import running
 from tests.support.kube_clients import LoopClock, StubRequest, StubResponse, half, stub_client
@@ -33,7 +37,7 @@ class LeaseServer:
         self.latency_s = 0.0
         self.reads_lost = 0
         self.rng: random.Random | None = None
-        self.client = stub_client(monkeypatch, self._handle)
+        self.client = stub_client(monkeypatch, self.handle)
 
     def set_holder(self, holder: str) -> None:
         """Change the holder, as another client would."""
@@ -42,7 +46,7 @@ class LeaseServer:
         self.stored["metadata"]["resourceVersion"] = str(self.version)
         self.stored["spec"]["holderIdentity"] = holder
 
-    async def _handle(self, request: StubRequest) -> StubResponse:
+    async def handle(self, request: StubRequest) -> StubResponse:
         self.methods.append(request.method)
         if request.method != "GET":
             await asyncio.sleep(self.writes_wait_s)
@@ -91,7 +95,7 @@ class LeaseServer:
         return json.dumps(lease).encode()
 
 
-def can_write(lease: LeaderElector) -> bool:
+def can_write(lease: LeaderElector | ShardElector) -> bool:
     try:
         lease.check()
     except NotLeading:
@@ -458,3 +462,75 @@ async def test_lease_without_spec_is_acquired(monkeypatch: pytest.MonkeyPatch) -
     server.version, server.stored = 1, {"metadata": {"resourceVersion": "1"}}
     async with running(lease.run(server.client)):
         await wait_until_leading(lease)
+
+
+def serve_leases(monkeypatch: pytest.MonkeyPatch, latency_s: float = 0.0) -> tuple[RestClient, dict[str, LeaseServer]]:
+    """Return a client for the main Lease and the Leases of eight shards, and the server of each."""
+    servers = {name: LeaseServer(monkeypatch) for name in ("lock", *(f"lock-shard-{index}" for index in range(8)))}
+    for server in servers.values():
+        server.latency_s = latency_s
+
+    async def handle(request: StubRequest) -> StubResponse:
+        name = json.loads(request.body)["metadata"]["name"] if request.method == "POST" else request.url.name
+        return await servers[name].handle(request)
+
+    return stub_client(monkeypatch, handle), servers
+
+
+def build_shard_elector(name: str, shard: Shard) -> LeaderElector | ShardElector:
+    if shard.total == 1:
+        return build_elector(name)
+    return ShardElector(LeaseSettings("default", "lock", name), shard, LoopClock(), half)
+
+
+@pytest.mark.parametrize("seed", range(2))
+async def test_overlapping_shards_never_write_together(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    client, servers = serve_leases(monkeypatch)
+    rng = random.Random(seed)  # noqa: S311 - the faults must be reproducible
+    totals = set()
+    tasks: dict[int, list[asyncio.Task[None]]] = defaultdict(list)
+    electors: dict[LeaderElector | ShardElector, Shard] = {}
+    for step, total in enumerate((1, 3, 2, 4, 1)):
+        for index in (*range(total), 0):
+            elector = build_shard_elector(f"pod-{len(electors)}", Shard(index, total))
+            electors[elector] = Shard(index, total)
+            tasks[step].append(asyncio.create_task(elector.run(client)))
+        for tick in range(160):
+            for server in servers.values():
+                server.rng = rng if tick < 60 else None
+            if tick % 10 == 9 and (old := tasks[step - 1]):
+                old.pop(rng.randrange(len(old))).cancel()  # Like a paused process, it keeps its write deadline.
+            await asyncio.sleep(0.5)
+            writers = [shard for elector, shard in electors.items() if can_write(elector)]
+            totals = {shard.total for shard in writers}
+            assert len(totals) <= 1
+            assert len(writers) == len(set(writers))
+        assert (totals, len(writers)) == ({total}, total)
+    for task in tasks[step]:
+        task.cancel()
+    await asyncio.wait(tasks[step])
+
+
+async def test_conflicting_renewals_do_not_interrupt_shards(monkeypatch: pytest.MonkeyPatch) -> None:
+    client, _ = serve_leases(monkeypatch, latency_s=0.3)
+    electors = [build_shard_elector(f"pod-{index}", Shard(index, 8)) for index in range(8)]
+    async with running(*(elector.run(client) for elector in electors)):
+        await asyncio.sleep(10)
+        for _ in range(30):
+            await asyncio.sleep(1)
+            assert all(map(can_write, electors))
+
+
+async def test_stopping_one_shard_does_not_admit_an_unsharded_controller(monkeypatch: pytest.MonkeyPatch) -> None:
+    client, _ = serve_leases(monkeypatch)
+    first, second = (build_shard_elector(f"pod-{index}", Shard(index, 2)) for index in range(2))
+    unsharded = build_elector("unsharded")
+    async with running(first.run(client), second.run(client)):
+        await asyncio.sleep(5)
+        await first.release(client)
+        async with running(unsharded.run(client)):
+            await asyncio.sleep(30)
+            assert list(map(can_write, (first, second, unsharded))) == [False, True, False]
+            await second.release(client)
+            await asyncio.sleep(25)
+            assert can_write(unsharded)

@@ -1,0 +1,140 @@
+"""Benchmark results and their Markdown tables."""
+
+import math
+from collections.abc import Iterable, Iterator
+from statistics import linear_regression
+
+import msgspec
+
+from tests.benchmarks.cluster.cases import BUILT_IN, DEFAULTS, DEFERRED, FAST, SHARDED
+
+_HPAS_PER_SHARD = 10_000
+
+
+class ProcessUsage(msgspec.Struct):
+    """The average CPU and peak memory of one process. `hpas` is 0 for the built-in controller."""
+
+    hpas: int
+    cores: float
+    memory_mib: float
+
+
+class Result(msgspec.Struct):
+    """The measurements of one case, as defined in docs/concepts/performance.md. NaN means not applicable."""
+
+    hpas: int
+    period_s: float
+    processes: list[ProcessUsage]
+    server_cores: float
+    syncs_per_s: float
+    requests_per_sync: float
+    reads_per_sync: float
+    audited_interval_s: float
+    reported_interval_s: float
+    reaction_median_s: float
+    reaction_p99_s: float
+
+    @property
+    def cpu_per_sync_ms(self) -> float:
+        """The CPU time of all shards per successful sync."""
+        return 1000 * sum(process.cores for process in self.processes) / self.syncs_per_s
+
+    @property
+    def memory_mib(self) -> float:
+        """The sum of the shards' peak memory."""
+        return sum(process.memory_mib for process in self.processes)
+
+
+_ROWS = {
+    "syncs_per_s": ("Syncs per second", ".0f"),
+    "cpu_per_sync_ms": ("CPU per sync (ms)", ".2f"),
+    "memory_mib": ("Peak memory (MiB)", ".0f"),
+    "server_cores": ("API server CPU (cores)", ".2f"),
+    "requests_per_sync": ("Requests per sync", ".3f"),
+    "reads_per_sync": ("Reads per sync", ".3f"),
+    "audited_interval_s": ("p99 sync interval, audit log (s)", ".1f"),
+    "reported_interval_s": ("p99 sync interval, reported bound (s)", ".1f"),
+    "reaction_median_s": ("Median reaction time (s)", ".1f"),
+    "reaction_p99_s": ("p99 reaction time (s)", ".1f"),
+}
+# Each target limits a measurement to a multiple of a field of the built-in controller's result.
+_TARGETS = {
+    "medium": (
+        (DEFAULTS, "cpu_per_sync_ms", 1.1, "cpu_per_sync_ms"),
+        (DEFAULTS, "memory_mib", 1, "memory_mib"),
+        (DEFAULTS, "audited_interval_s", 1, "audited_interval_s"),
+        (FAST, "reaction_median_s", 1 / 3, "reaction_median_s"),
+        (FAST, "audited_interval_s", 1.1, "period_s"),
+    ),
+    "large": (
+        (DEFERRED, "requests_per_sync", 1 / 15, "requests_per_sync"),
+        (DEFERRED, "cpu_per_sync_ms", 0.5, "cpu_per_sync_ms"),
+        (DEFERRED, "reported_interval_s", 1.1, "period_s"),
+        (DEFERRED, "reaction_p99_s", 1.1, "period_s"),
+    ),
+}
+
+
+def render_suite(suite: str, results: dict[str, Result]) -> str:
+    """Render the tables for one or more results, keyed by case name."""
+    hpas = next(iter(results.values())).hpas
+    rows = [
+        (label, *(_format(getattr(result, field), spec) for result in results.values()))
+        for field, (label, spec) in _ROWS.items()
+    ]
+    parts = [
+        f"### {hpas:,} HPAs",
+        _render_table(("Measurement", *results), rows),
+        _render_table(("Case", "Target", "Limit", "Measured", "Met"), _check_targets(suite, results)),
+    ]
+    sharded = [results[case.name].processes for case in (DEFERRED, *SHARDED) if case.name in results]
+    if len(sharded) > 1:
+        parts += _render_shards(sharded, hpas)
+    return "\n\n".join(parts) + "\n"
+
+
+def _check_targets(suite: str, results: dict[str, Result]) -> Iterator[tuple[str, ...]]:
+    for case, field, factor, baseline in _TARGETS[suite]:
+        label, spec = _ROWS[field]
+        if not {case.name, BUILT_IN.name} <= results.keys():
+            yield case.name, label, "–", "–", "not measured"
+            continue
+        value, limit = getattr(results[case.name], field), factor * getattr(results[BUILT_IN.name], baseline)
+        basis = f"{factor:.2g} × {'period' if baseline == 'period_s' else 'built-in'}"
+        is_met = math.isfinite(value) and value <= limit
+        yield case.name, label, f"{_format(limit, spec)} ({basis})", _format(value, spec), "yes" if is_met else "**no**"
+
+
+def _render_shards(runs: list[list[ProcessUsage]], measured_hpas: int) -> Iterator[str]:
+    yield "### Usage per shard"
+    yield _render_table(
+        ("Shards", "Shard", "HPAs", "CPU (cores)", "Peak memory (MiB)"),
+        (
+            (len(run), index, f"{usage.hpas:,}", f"{usage.cores:.2f}", f"{usage.memory_mib:.0f}")
+            for run in runs
+            for index, usage in enumerate(run)
+        ),
+    )
+    usages = [usage for run in runs for usage in run]
+    cpu = linear_regression([usage.hpas for usage in usages], [usage.cores for usage in usages])
+    memory = linear_regression([usage.hpas for usage in usages], [usage.memory_mib for usage in usages])
+    rows = []
+    for hpas in (10_000, 20_000, 50_000, 100_000):
+        cores = cpu.slope * _HPAS_PER_SHARD + max(0, cpu.intercept) * hpas / measured_hpas
+        memory_mib = memory.slope * _HPAS_PER_SHARD + memory.intercept
+        rows.append((f"{hpas:,}", hpas // _HPAS_PER_SHARD, f"{cores:.2f}", f"{memory_mib:.0f}"))
+    yield "### Sizing (extrapolation)"
+    yield (
+        "These figures are **extrapolated, not measured**, from a linear fit of the usage per shard. They assume the\n"
+        "status interval, balanced shards and an API server that keeps up. A shard's fixed CPU cost is assumed to\n"
+        "grow with the cluster, because it includes dropping the watch events of other shards."
+    )
+    yield _render_table(("HPAs", "Shards", "CPU per shard (cores)", "Memory per shard (MiB)"), rows)
+
+
+def _format(value: float, spec: str) -> str:
+    return "–" if math.isnan(value) else "beyond the window" if math.isinf(value) else format(value, spec)
+
+
+def _render_table(headers: tuple[str, ...], rows: Iterable[Iterable[object]]) -> str:
+    return "\n".join(f"| {' | '.join(map(str, row))} |" for row in (headers, ["---"] * len(headers), *rows))

@@ -1,0 +1,30 @@
+"""The benchmark must not report a stalled controller as a fast one."""
+
+import math
+
+from msgspec.structs import replace
+
+from tests.benchmarks.cluster.audit import Request, find_intervals_s, find_reactions_s
+from tests.benchmarks.cluster.cases import BUILT_IN, DEFERRED, SHARDED
+from tests.benchmarks.cluster.population import build_apps
+from tests.benchmarks.cluster.report import ProcessUsage, Result, render_suite
+
+FIRST, SECOND = build_apps(2, 1)
+
+
+def test_intervals_skip_warm_up_and_include_stalled_hpas() -> None:
+    requests = [Request(time_s, FIRST, "status") for time_s in (0, 90, 105)]
+    assert find_intervals_s(requests, (FIRST, SECOND), 100, 145) == [15, 40, math.inf]
+
+
+def test_reaction_is_the_first_scale_update_after_the_spike() -> None:
+    requests = [Request(time_s, FIRST, "scale") for time_s in (5, 12, 20)] + [Request(21, SECOND, "status")]
+    assert find_reactions_s(requests, {FIRST: 10, SECOND: 10}) == [2, math.inf]
+
+
+def test_report_marks_missed_targets_and_extrapolates() -> None:
+    single = Result(10_000, 15, [ProcessUsage(10_000, 0.31, 300)], 1, 667, 3, 2, 15, 15, 7, 15)
+    halves = replace(single, processes=[ProcessUsage(5_000, 0.16, 200)] * 2)
+    report = render_suite("large", {BUILT_IN.name: single, DEFERRED.name: single, SHARDED[0].name: halves})
+    assert report.count("**no**") == report.count("| yes |") == 2
+    assert "| 100,000 | 10 | 0.40 | 300 |" in report
