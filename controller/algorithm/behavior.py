@@ -64,7 +64,7 @@ def stabilize_recommendation_with_behaviors(
 
     An entry exactly at the edge of a window does not count, but its slot is not reused yet.
     """
-    up_window_ns, down_window_ns = windows_ns(behavior, settings)
+    up_window_ns, down_window_ns = get_windows_ns(behavior, settings)
     up_cutoff_ns, down_cutoff_ns = monotonic_ns - up_window_ns, monotonic_ns - down_window_ns
     slot: int | None = None
     highest: Recommendation | None = None
@@ -86,7 +86,7 @@ def stabilize_recommendation_with_behaviors(
     return result, history.with_recommendation(Recommendation(desired, monotonic_ns), slot)
 
 
-def windows_ns(behavior: Behavior, settings: Settings) -> tuple[int, int]:
+def get_windows_ns(behavior: Behavior, settings: Settings) -> tuple[int, int]:
     """Return the effective scale-up and scale-down stabilization windows."""
     up_s, down_s = behavior.scale_up.window_s, behavior.scale_down.window_s
     if down_s is None:
@@ -116,7 +116,7 @@ def convert_desired_replicas_with_behavior_rate(
 ) -> Limit:
     """Apply the scaling policies, plus maxReplicas on a scale-up or minReplicas on a scale-down."""
     if stabilized > replicas:
-        policies = _calculate_policy_limits(behavior.scale_up, replicas, history, monotonic_ns, _bound_up)
+        policies = _calculate_policy_limits(behavior.scale_up, replicas, history, monotonic_ns, _limit_scale_up)
         rate_limit = max(_select_policy(behavior.scale_up, policies, replicas, upwards=True), replicas)
         maximum = autoscaler.spec.replicas_max
         allowed, reason = (rate_limit, "ScaleUpLimit") if maximum > rate_limit else (maximum, "TooManyReplicas")
@@ -124,7 +124,7 @@ def convert_desired_replicas_with_behavior_rate(
             return Limit(stabilized, allowed, reason, rate_limit, policies)
         return Limit(stabilized, stabilized, "DesiredWithinRange", rate_limit, policies)
     if stabilized < replicas:
-        policies = _calculate_policy_limits(behavior.scale_down, replicas, history, monotonic_ns, _bound_down)
+        policies = _calculate_policy_limits(behavior.scale_down, replicas, history, monotonic_ns, _limit_scale_down)
         rate_limit = min(_select_policy(behavior.scale_down, policies, replicas, upwards=False), replicas)
         minimum = autoscaler.replicas_min
         allowed, reason = (rate_limit, "ScaleDownLimit") if minimum < rate_limit else (minimum, "TooFewReplicas")
@@ -162,14 +162,14 @@ def _select_policy(rules: Rules, limits: tuple[PolicyLimit, ...], replicas: int,
     return max(bounds) if (rules.select == "Min") != upwards else min(bounds)
 
 
-def _bound_up(start: int, policy: Policy) -> int:
+def _limit_scale_up(start: int, policy: Policy) -> int:
     if policy.type == "Pods":
         return min(start + policy.value, REPLICAS_MAX)
     # Upstream's float64 rounding matters: 100 replicas plus 10% gives 111.
     return ceil_to_int32(start * (1 + policy.value / 100))
 
 
-def _bound_down(start: int, policy: Policy) -> int:
+def _limit_scale_down(start: int, policy: Policy) -> int:
     if policy.type == "Pods":
         return max(start - policy.value, -REPLICAS_MAX)
     return max(min(math.trunc(start * (1 - policy.value / 100)), REPLICAS_MAX), -REPLICAS_MAX)

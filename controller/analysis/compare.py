@@ -10,7 +10,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.behavior import get_longest_policy_period, windows_ns
+from controller.algorithm.behavior import get_longest_policy_period, get_windows_ns
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.result import Written
@@ -119,13 +119,13 @@ def compare_status(
     return StatusComparison("logic", reason, fields)
 
 
-def lookback_ns(autoscaler: Autoscaler) -> int:
+def get_lookback_ns(autoscaler: Autoscaler) -> int:
     """Return the HPA's longest stabilization window or policy period."""
     behavior, settings = autoscaler.spec.behavior, autoscaler.settings
     if behavior is None:
         return settings.downscale_stabilization_ns
     periods_s = (get_longest_policy_period(rules) for rules in (behavior.scale_up, behavior.scale_down))
-    return max(*windows_ns(behavior, settings), *(period_s * NANOSECONDS for period_s in periods_s))
+    return max(*get_windows_ns(behavior, settings), *(period_s * NANOSECONDS for period_s in periods_s))
 
 
 def _shift(candidate: Candidate, shift_ns: int) -> Candidate:
@@ -145,7 +145,9 @@ def _compute_status(before: Status, after: Status, candidate: Candidate) -> Stat
 
 def _metrics_agree(before: Status, after: Status, candidate: Candidate) -> bool:
     ours = _compute_status(before, after, candidate)
-    return _have_same_metrics(after, ours) and not _undefined_averages(after) and not _undefined_averages(ours)
+    return (
+        _have_same_metrics(after, ours) and not _find_undefined_averages(after) and not _find_undefined_averages(ours)
+    )
 
 
 def diff_statuses(theirs: Status, ours: Status) -> tuple[Field, ...]:
@@ -162,16 +164,18 @@ def diff_statuses(theirs: Status, ours: Status) -> tuple[Field, ...]:
 
 
 def _have_same_metrics(theirs: Status, ours: Status) -> bool:
-    return theirs.replicas_current == ours.replicas_current and _comparable_metrics(theirs) == _comparable_metrics(ours)
+    return theirs.replicas_current == ours.replicas_current and _get_comparable_metrics(
+        theirs
+    ) == _get_comparable_metrics(ours)
 
 
-def _comparable_metrics(status: Status) -> tuple[MetricStatus, ...]:
+def _get_comparable_metrics(status: Status) -> tuple[MetricStatus, ...]:
     """Return the metric statuses without averages over zero replicas, which are undefined."""
-    undefined = _undefined_averages(status)
+    undefined = _find_undefined_averages(status)
     return tuple(replace(item, average_value=None) if item in undefined else item for item in status.metrics)
 
 
-def _undefined_averages(status: Status) -> tuple[MetricStatus, ...]:
+def _find_undefined_averages(status: Status) -> tuple[MetricStatus, ...]:
     if status.replicas_current:
         return ()
     return tuple(item for item in status.metrics if item.type in _SINGLE_VALUE_TYPES and item.average_value is not None)
@@ -192,27 +196,27 @@ def have_same_objects(item: Candidate, other: Candidate) -> bool:
     left, right = item.observation, other.observation
     return (
         item.autoscaler == other.autoscaler
-        and _scale_key(left.scale) == _scale_key(right.scale)
+        and _get_scale_key(left.scale) == _get_scale_key(right.scale)
         and left.pods == right.pods
         and left.overlapping == right.overlapping
-        and [_shape(reading) for reading in left.readings] == [_shape(reading) for reading in right.readings]
+        and [_get_shape(reading) for reading in left.readings] == [_get_shape(reading) for reading in right.readings]
     )
 
 
 def have_same_inputs(item: Candidate, other: Candidate) -> bool:
     """Return whether two syncs had the same objects and metric values, ignoring sample timestamps."""
     readings = zip(item.observation.readings, other.observation.readings, strict=False)
-    return have_same_objects(item, other) and all(_values(left) == _values(right) for left, right in readings)
+    return have_same_objects(item, other) and all(_get_values(left) == _get_values(right) for left, right in readings)
 
 
-def _scale_key(scale: Scale | ScaleFailure) -> tuple[str, ...]:
+def _get_scale_key(scale: Scale | ScaleFailure) -> tuple[str, ...]:
     """Identify a scale without `spec.replicas`, which the other controller changes."""
     if isinstance(scale, Scale):
         return (scale.uid, scale.selector, str(scale.status_replicas))
     return (scale.cause,)
 
 
-def _shape(reading: Reading) -> tuple[str, ...]:
+def _get_shape(reading: Reading) -> tuple[str, ...]:
     """Return a reading's type and its pod names or series count."""
     match reading:
         case ResourceReading(items):
@@ -225,7 +229,7 @@ def _shape(reading: Reading) -> tuple[str, ...]:
             return (type(reading).__name__,)
 
 
-def _values(reading: Reading) -> object:
+def _get_values(reading: Reading) -> object:
     match reading:
         case ResourceReading(items):
             return {item.pod: item.containers for item in items}

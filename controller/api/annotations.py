@@ -77,7 +77,7 @@ def _parse_mapping(text: str) -> dict[str, str]:
             case yaml.ScalarEvent(value=value) if depth and name is None:
                 if not value or value in queries:
                     problem = f"duplicate metric {value}" if value else "empty metric name"
-                    raise ValueError(f"line {_line(event)}: {problem}")
+                    raise ValueError(f"line {_get_line(event)}: {problem}")
                 name = value
             case yaml.ScalarEvent(value=value) if depth:
                 assert name is not None  # noqa: S101  # The previous case handles None.
@@ -88,12 +88,12 @@ def _parse_mapping(text: str) -> dict[str, str]:
                 pass
             case _:
                 raise ValueError(
-                    f"line {_line(event)}: expected a flat mapping of metric names to queries{_QUOTING_HINT}"
+                    f"line {_get_line(event)}: expected a flat mapping of metric names to queries{_QUOTING_HINT}"
                 )
     if not queries:
         raise ValueError("no metrics defined; expected NAME: QUERY")
     return queries
 
 
-def _line(event: yaml.Event) -> int:
+def _get_line(event: yaml.Event) -> int:
     return event.start_mark.line + 1 if event.start_mark is not None else 1

@@ -63,15 +63,15 @@ def parse_emulated_version(text: str) -> str:
     return version
 
 
-def closest_version(git_version: str) -> str:
+def find_closest_version(git_version: str) -> str:
     """Return the version to emulate for a server version such as `v1.35.2-eks-1`; the latest if it is unparsable."""
-    server = _major_minor(git_version)
-    return next((version for version in RELEASES if server and _major_minor(version) >= server), LATEST_VERSION)
+    server = _parse_major_minor(git_version)
+    return next((version for version in RELEASES if server and _parse_major_minor(version) >= server), LATEST_VERSION)
 
 
 def is_newer_than_supported(git_version: str) -> bool:
     """Return whether a server version is newer than `LATEST_VERSION`."""
-    return _major_minor(git_version) > _major_minor(LATEST_VERSION)
+    return _parse_major_minor(git_version) > _parse_major_minor(LATEST_VERSION)
 
 
 def parse_gates(text: str, version: str = LATEST_VERSION) -> Gates:
@@ -121,9 +121,9 @@ def resolve_gates(version: str = LATEST_VERSION, overrides: Mapping[str, bool] |
 
 def is_at_least(gates: Gates, version: str) -> bool:
     """Return whether the emulated version is `version` or newer, for behaviour that has no gate."""
-    return _major_minor(gates.version) >= _major_minor(version)
+    return _parse_major_minor(gates.version) >= _parse_major_minor(version)
 
 
-def _major_minor(version: str) -> tuple[int, ...]:
+def _parse_major_minor(version: str) -> tuple[int, ...]:
     match = re.match(r"v?(\d{1,9})\.(\d{1,9})", version)
     return tuple(map(int, match.groups())) if match else ()

@@ -64,7 +64,7 @@ class ScaleReading(msgspec.Struct, frozen=True, gc=False):
     live: bool
 
 
-class Scales(Protocol):
+class ScaleInterface(Protocol):
     """A client for scale subresources, like client-go's `ScalesGetter`."""
 
     async def read(self, namespace: str, target: Reference, *, live: bool) -> ScaleReading:
@@ -90,7 +90,7 @@ class StatusWriter(Protocol):
     """A client for the HPA status subresource."""
 
     async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
-        """Update the status and return the new resourceVersion. See `Scales.write` for `may_send` and errors."""
+        """Update the status and return the new resourceVersion. See `ScaleInterface.write` for `may_send` and errors."""
         ...
 
 

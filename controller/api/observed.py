@@ -163,16 +163,16 @@ def sample_times(reading: Reading) -> Iterator[tuple[str, int | None]]:
         case ResourceReading(items=items, undated=undated):
             unknown = frozenset(undated)
             for item in items:
-                yield item.pod, _known(item.timestamp_ns) if item.pod not in unknown else None
+                yield item.pod, _normalize_timestamp(item.timestamp_ns) if item.pod not in unknown else None
         case PodsReading(samples=samples, undated=undated):
             unknown = frozenset(undated)
             for pod, sample in samples.items():
-                yield pod, _known(sample.timestamp_ns) if pod not in unknown else None
+                yield pod, _normalize_timestamp(sample.timestamp_ns) if pod not in unknown else None
         case ObjectReading(timestamp_ns=at_ns):
-            yield "", _known(at_ns)
+            yield "", _normalize_timestamp(at_ns)
         case ExternalReading(values_milli=values, timestamp_ns=at_ns):
             if values:
-                yield "", _known(at_ns)
+                yield "", _normalize_timestamp(at_ns)
         case ReadFailure():
             return
         case _:
@@ -186,7 +186,7 @@ def known_sample_times(reading: Reading) -> tuple[list[int], int]:
     return known, len(times) - len(known)
 
 
-def _known(at_ns: int | None) -> int | None:
+def _normalize_timestamp(at_ns: int | None) -> int | None:
     return None if at_ns == ZERO_TIME_NS else at_ns
 
 

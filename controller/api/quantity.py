@@ -161,7 +161,7 @@ def parse(text: str) -> Quantity:
     fraction = fraction[1:] if fraction else ""
     number = int(whole + fraction or "0") * (-1 if sign == "-" else 1)
     if not digits and letters in _BINARY_SHIFTS:
-        if not whole and not fraction and _fast_binary_digits(letters) < 0:
+        if not whole and not fraction and _count_fast_binary_digits(letters) < 0:
             raise QuantityError(f"{text!r} is not a quantity: it has no digits before its suffix")
         return _build_binary(number, len(fraction), _BINARY_SHIFTS[letters])
     exponent, quantity_format = _parse_suffix(text, letters, digits)
@@ -173,7 +173,7 @@ def parse(text: str) -> Quantity:
     return Quantity(number, exponent, quantity_format)
 
 
-def stored_form(text: str) -> str:
+def to_stored_form(text: str) -> str:
     """Return a quantity as the API server stores it. Raises `QuantityError` if it is invalid.
 
     This is usually the canonical form, but Go's fast path preserves some strings, such as `+5`, `007` and `1.500`.
@@ -185,7 +185,9 @@ def stored_form(text: str) -> str:
     decimals = (fraction or ".")[1:]
     significand = (whole.lstrip("0") or "0") + decimals
     if quantity.format is Format.BINARY_SI:
-        is_preserved = not decimals and len(significand) <= _fast_binary_digits(letters) and int(significand) & 7 != 0
+        is_preserved = (
+            not decimals and len(significand) <= _count_fast_binary_digits(letters) and int(significand) & 7 != 0
+        )
     else:
         exponent = _parse_suffix(text, letters, digits)[0] - len(decimals)
         is_preserved = (
@@ -248,7 +250,7 @@ def _build_binary(number: int, fraction_digits: int, shift: int) -> Quantity:
     return Quantity(mantissa, exponent, Format.BINARY_SI)
 
 
-def _fast_binary_digits(letters: str) -> int:
+def _count_fast_binary_digits(letters: str) -> int:
     """Return the maximum number of digits that Go's fast path handles for a binary suffix."""
     return 14 - int(_BINARY_SHIFTS[letters] * 3 / 10)
 

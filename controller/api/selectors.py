@@ -109,7 +109,7 @@ class LabelSelector(msgspec.Struct, frozen=True, weakref=True):
         expressions = [f"{entry.key} {entry.operator} ({','.join(entry.values)})" for entry in self.match_expressions]
         return ",".join(labels + expressions)
 
-    def debug_text(self) -> str:
+    def to_go_string(self) -> str:
         """Format like Go's generated `String` method, which upstream uses in metric names."""
         labels = "".join(f"{key}: {value}," for key, value in self.match_labels)
         expressions = "".join(
@@ -122,9 +122,9 @@ class LabelSelector(msgspec.Struct, frozen=True, weakref=True):
         )
 
 
-def debug_text(selector: LabelSelector | None) -> str:
+def to_go_string(selector: LabelSelector | None) -> str:
     """Format an optional selector as upstream does in metric names."""
-    return "nil" if selector is None else selector.debug_text()
+    return "nil" if selector is None else selector.to_go_string()
 
 
 # Every sync needs the same selectors. Weak references keep them cached only while they are in use.
@@ -136,7 +136,7 @@ def parse(text: str) -> Selector:
     """Parse a selector string, like Go's `labels.Parse`. Raises `SelectorError` if it is invalid."""
     cached = _parsed.get(text)
     if cached is None:
-        cached = _parsed[text] = _build_selector(_Parser(text).requirements())
+        cached = _parsed[text] = _build_selector(_Parser(text).parse_requirements())
     return cached
 
 
@@ -213,14 +213,14 @@ class _Parser:
             position = matched.end()
         self._tokens.reverse()
 
-    def requirements(self) -> list[Requirement]:
+    def parse_requirements(self) -> list[Requirement]:
         found: list[Requirement] = []
         if not self._tokens:
             return found
         expected = "a label key or '!'"
         while True:
             if self._next[:1] in _SPECIAL and self._next != "!":
-                raise self._unexpected(expected)
+                raise self._build_syntax_error(expected)
             found.append(self._parse_requirement())
             if not self._tokens:
                 return found
@@ -246,7 +246,7 @@ class _Parser:
                 self._tokens.pop()
                 return _build_requirement(key, operator, tuple(sorted(self._parse_values())))
             case _:
-                raise self._unexpected("one of = == != in notin > <")
+                raise self._build_syntax_error("one of = == != in notin > <")
 
     def _parse_values(self) -> set[str]:
         """Parse a value list. Go removes duplicates here, but not in `matchExpressions`."""
@@ -267,7 +267,7 @@ class _Parser:
 
     def _parse_word(self, expected: str) -> str:
         if self._next[:1] in _SPECIAL:
-            raise self._unexpected(expected)
+            raise self._build_syntax_error(expected)
         return self._tokens.pop()
 
     def _accept(self, token: str) -> bool:
@@ -278,8 +278,8 @@ class _Parser:
 
     def _expect(self, token: str, expected: str) -> None:
         if not self._accept(token):
-            raise self._unexpected(expected)
+            raise self._build_syntax_error(expected)
 
-    def _unexpected(self, expected: str) -> SelectorError:
+    def _build_syntax_error(self, expected: str) -> SelectorError:
         found = repr(self._next) if self._next else "the end"
         return SelectorError(f"found {found}, expected {expected}")

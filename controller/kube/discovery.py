@@ -11,7 +11,7 @@ import structlog
 import tenacity
 from cachetools import TTLCache
 
-from controller.api.codec.objects import git_version
+from controller.api.codec.objects import decode_git_version
 from controller.kube.config import RestConfig
 from controller.kube.errors import (
     ApiError,
@@ -240,7 +240,7 @@ class ServerInfoReader:
                 if error.status != HTTPStatus.FORBIDDEN:
                     raise
                 self._is_version_forbidden = True
-        return git_version(body)
+        return decode_git_version(body)
 
 
 async def wait_for_server(client: RestClient, config: RestConfig) -> dict[str, str]:

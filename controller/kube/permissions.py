@@ -28,7 +28,7 @@ _WATCH_VALUES: Final[dict[tuple[str, str], str]] = {("", "configmaps"): "modesCo
 """Overrides for the list and watch verbs."""
 
 
-def rbac_hint(message: str) -> str:
+def format_rbac_hint(message: str) -> str:
     """Return a hint to append to an RBAC denial, or "" for any other message."""
     denial = _FORBIDDEN.search(message)
     if denial is None:

@@ -70,7 +70,7 @@ class ScaleClient:
             try:
                 response = await self._client.write(
                     "PUT",
-                    _path(namespace, target.name, resource),
+                    _build_path(namespace, target.name, resource),
                     RequestClass.SCALE_WRITE,
                     body,
                     may_send=may_send,
@@ -91,7 +91,7 @@ class ScaleClient:
     async def _get(self, namespace: str, name: str, resource: Resource) -> Scale:
         request_class = RequestClass.SCALE if resource in WATCHED.values() else RequestClass.CUSTOM_SCALE
         try:
-            body = await self._client.get(_path(namespace, name, resource), request_class)
+            body = await self._client.get(_build_path(namespace, name, resource), request_class)
         except NotFound as error:
             if resource.scalable:
                 raise
@@ -115,5 +115,5 @@ def group_of(api_version: str) -> str:
             raise ValueError(f"unexpected GroupVersion string: {api_version}")
 
 
-def _path(namespace: str, name: str, resource: Resource) -> str:
+def _build_path(namespace: str, name: str, resource: Resource) -> str:
     return resource.path + path_of("namespaces", namespace, resource.plural, name, "scale")

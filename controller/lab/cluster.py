@@ -61,7 +61,7 @@ class Cluster:
 
     def create(self, resource: str, obj: Object, *, with_status: bool = False) -> Object:
         """Create an object, given in any served version. Its status is ignored unless `with_status` is set."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         group, _, version = obj.get("apiVersion", "").rpartition("/")
         versioned = self.backend.registry.find(group, version, endpoint.plural) or endpoint
         body = bodies.to_hub(versioned, obj, "Strict")
@@ -75,13 +75,13 @@ class Cluster:
 
     def get(self, resource: str, name: str, namespace: str = "default") -> Object:
         """Return a copy of an object, or raise a 404 `ApiError`."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         scope = namespace if endpoint.resource.namespaced else ""
         return reading.get(self.backend, endpoint, scope, name).as_object(endpoint)
 
     def find(self, resource: str, name: str, namespace: str = "default") -> Object | None:
         """Return a copy of an object, or None."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         scope = namespace if endpoint.resource.namespaced else ""
         stored = self.backend.store.get(endpoint.resource, scope, name)
         return stored.as_object(endpoint) if stored else None
@@ -95,32 +95,32 @@ class Cluster:
         field_selector: str = "",
     ) -> list[Object]:
         """Return copies of the selected objects in a namespace (None for all), sorted by `namespace/name`."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         selection = reading.select(endpoint, namespace, label_selector, field_selector)
         page = reading.list_objects(self.backend, endpoint, selection, reading.ListOptions())
         return [stored.as_object(endpoint) for stored in page.items]
 
     def view(self, resource: str, namespace: str | None = None) -> Sequence[Object]:
         """List objects without copying them, like a client-go lister. Callers must not modify them."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         return [_with_type_meta(endpoint, stored) for stored in self.backend.store.items(endpoint.resource, namespace)]
 
     def peek(self, resource: str, name: str, namespace: str = "default") -> Object | None:
         """Return an object without copying it, or None. Callers must not modify it."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         scope = namespace if endpoint.resource.namespaced else ""
         stored = self.backend.store.get(endpoint.resource, scope, name)
         return _with_type_meta(endpoint, stored) if stored else None
 
     def list_owned(self, resource: str, uid: str) -> Sequence[Object]:
         """List the objects owned by `uid` without copying them, sorted by name."""
-        endpoint = self._endpoint(resource)
-        dependents = [stored for stored in self.backend.store.dependents(uid) if stored.resource.key == resource]
+        endpoint = self._get_endpoint(resource)
+        dependents = [stored for stored in self.backend.store.list_dependents(uid) if stored.resource.key == resource]
         return [_with_type_meta(endpoint, stored) for stored in sorted(dependents, key=lambda stored: stored.path)]
 
     def bind(self, name: str, node: str, namespace: str = "default") -> Object:
         """Assign a pod to a node, without changing its generation."""
-        endpoint = self._endpoint("pods")
+        endpoint = self._get_endpoint("pods")
         value = reading.get(self.backend, endpoint, namespace, name).as_object(endpoint)
         del value["apiVersion"], value["kind"]
         value["spec"]["nodeName"] = node
@@ -144,19 +144,19 @@ class Cluster:
         self, resource: str, name: str, namespace: str = "default", options: DeleteOptions | None = None
     ) -> bool:
         """Delete an object. Return False if a grace period or finalizers delay its removal."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         scope = namespace if endpoint.resource.namespaced else ""
         current = reading.get(self.backend, endpoint, scope, name)
         return deletion.delete(self.backend, endpoint, current, options or DeleteOptions()).gone
 
     def scale(self, resource: str, name: str, namespace: str = "default") -> Object:
         """Return an object's Scale."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         return scale.read_scale(endpoint.resource, reading.get(self.backend, endpoint, namespace, name))
 
     def set_replicas(self, resource: str, name: str, replicas: int, namespace: str = "default") -> Object:
         """Set an object's replicas and return its new Scale."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         stored = reading.get(self.backend, endpoint, namespace, name)
         body = {"metadata": {"name": name}, "spec": {"replicas": replicas}}
         changed = scale.write_scale(endpoint.resource, stored, body)
@@ -165,16 +165,16 @@ class Cluster:
 
     def subscribe(self, resource: str, listener: Callable[[ChangeType, Object], None]) -> Callable[[], None]:
         """Call `listener` synchronously on every change to a resource. Return a function that unsubscribes."""
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
 
         def report(change: Change) -> None:
             listener(change.type, change.current.as_object(endpoint))
 
-        return self.backend.store.history(endpoint.resource).subscribe(report)
+        return self.backend.store.get_history(endpoint.resource).subscribe(report)
 
     def forget_history(self, resource: str = "") -> None:
         """Compact the history of one resource, or of all. Watches and lists at earlier revisions then get 410."""
-        self.backend.store.forget_history(self._endpoint(resource).resource if resource else None)
+        self.backend.store.forget_history(self._get_endpoint(resource).resource if resource else None)
 
     @property
     def revision(self) -> int:
@@ -182,7 +182,7 @@ class Cluster:
         return self.backend.store.revision
 
     def _write(self, resource: str, obj: Object, subresource: str) -> Object:
-        endpoint = self._endpoint(resource)
+        endpoint = self._get_endpoint(resource)
         body = bodies.to_hub(endpoint, obj, "Strict")
         metadata = body.value["metadata"]
         namespace = metadata.get("namespace", "default") if endpoint.resource.namespaced else ""
@@ -190,8 +190,8 @@ class Cluster:
         options = WriteOptions(subresource=subresource)
         return writing.update(self.backend, endpoint, current, body.value, options).as_object(endpoint)
 
-    def _endpoint(self, resource: str) -> Endpoint:
-        return self.backend.registry.preferred(resource)
+    def _get_endpoint(self, resource: str) -> Endpoint:
+        return self.backend.registry.get_preferred(resource)
 
 
 def _with_type_meta(endpoint: Endpoint, stored: StoredObject) -> Object:

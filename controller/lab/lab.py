@@ -20,7 +20,7 @@ from controller.lab.controllers.kubelet import Kubelet
 from controller.lab.controllers.recorder import EventRecorder
 from controller.lab.controllers.scheduler import make_node
 from controller.lab.controllers.workloads import WorkloadManager
-from controller.lab.load.equivalent import default_for
+from controller.lab.load.equivalent import build_default_load
 from controller.lab.load.traffic import HPAS, Traffic
 from controller.lab.prometheus.collector import Collector
 from controller.lab.prometheus.series import SeriesStore
@@ -105,11 +105,11 @@ class Lab:
         self._kubelet = Kubelet(self.cluster, recorder, seed)
         for number in range(1, settings.nodes + 1):
             self.cluster.create("nodes", make_node(number), with_status=True)
-        for manifest in sorted(scenario.objects, key=lambda manifest: _creation_order(manifest.value)):
+        for manifest in sorted(scenario.objects, key=lambda manifest: _get_creation_order(manifest.value)):
             self._create(manifest)
         if not self.cluster.view(HPAS):
             self.notes.append("the scenario has no HorizontalPodAutoscaler; create one with kubectl")
-        loads = scenario.loads or self._default_loads()
+        loads = scenario.loads or self._build_default_loads()
         collector = Collector(self.cluster, self.prometheus.store)
         self._traffic = Traffic(self.cluster, loads, parse_duration_s(settings.scrape_interval), collector.scrape)
         self.notes += [
@@ -118,7 +118,8 @@ class Lab:
             if (problem := self._traffic.check_target(load.namespace, load.spec.target))
         ]
         self._loads = {
-            load.target_key: (_model_name(load.spec), self._traffic.stats[load.namespace, load.name]) for load in loads
+            load.target_key: (_get_model_name(load.spec), self._traffic.stats[load.namespace, load.name])
+            for load in loads
         }
         self.namespace = next((load.namespace for load in loads), "default")
         self._timelines = TimelineRunner(
@@ -201,7 +202,7 @@ class Lab:
     def _create(self, manifest: Manifest) -> None:
         obj = manifest.value
         group = obj["apiVersion"].rpartition("/")[0]
-        endpoint = self.cluster.backend.registry.by_kind(group, obj["kind"])
+        endpoint = self.cluster.backend.registry.find_by_kind(group, obj["kind"])
         if endpoint is None:
             self.notes.append(
                 f"{manifest.location}: skipped {manifest.display_name}: the lab does not support this kind"
@@ -219,7 +220,7 @@ class Lab:
         except ApiError as error:
             raise ScenarioError(f"{manifest.location}: {error}") from error
 
-    def _default_loads(self) -> list[Load]:
+    def _build_default_loads(self) -> list[Load]:
         """Generate a load for each HPA target, for a scenario that defines no loads."""
         seen = set()
         added = []
@@ -230,7 +231,7 @@ class Lab:
                 continue
             seen.add(key)
             target = Target(reference["kind"], reference["name"], reference.get("apiVersion", ""))
-            spec = LoadSpec(target, equivalent=default_for(hpa["spec"]))
+            spec = LoadSpec(target, equivalent=build_default_load(hpa["spec"]))
             added.append(Load(namespace, f"default-{reference['kind'].lower()}-{reference['name']}", spec))
         return added
 
@@ -257,10 +258,10 @@ class Lab:
         self._listener(LabEvent(self.elapsed_s, "event", subject, reason, message, warning))
 
 
-def _creation_order(obj: Object) -> int:
+def _get_creation_order(obj: Object) -> int:
     """Return a sort key that puts CRDs and namespaces before the objects that need them."""
     return _FIRST.index(obj["kind"]) if obj["kind"] in _FIRST else len(_FIRST)
 
 
-def _model_name(spec: LoadSpec) -> str:
+def _get_model_name(spec: LoadSpec) -> str:
     return "service" if spec.service else "queue" if spec.queue else "equivalent"

@@ -131,7 +131,7 @@ def take_snapshot(
                 replicas_min=spec.get("minReplicas", 1),
                 replicas_max=spec["maxReplicas"],
                 targets=format_targets(spec.get("metrics") or [], status.get("currentMetrics") or []),
-                conditions=_conditions(status),
+                conditions=_read_conditions(status),
                 last_scale=status.get("lastScaleTime") or "",
             )
         )
@@ -148,7 +148,7 @@ def _format_load(kind: str, stats: LoadStats) -> str:
             return f"{stats.rate:.1f} pods"
 
 
-def _conditions(status: Object) -> dict[str, Condition]:
+def _read_conditions(status: Object) -> dict[str, Condition]:
     return {
         item["type"]: Condition(item["status"], item.get("reason", ""), item.get("message", ""))
         for item in status.get("conditions") or ()

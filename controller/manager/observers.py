@@ -69,8 +69,8 @@ class SyncObservers:
         availability = Availability(self._autoscalers.get, lease, self._options.identity, self._options.shard)
         options = self._options
         return {
-            explain.PATH: explain.explain_route(self._sync_log, availability, client),
-            top.PATH: top.top_route(
+            explain.PATH: explain.build_explain_route(self._sync_log, availability, client),
+            top.PATH: top.build_top_route(
                 self._summaries,
                 self._autoscalers,
                 availability,
@@ -80,7 +80,7 @@ class SyncObservers:
                 options.sync_period_s,
                 lambda: self._foreign_writers.duplicates,
             ),
-            SHADOW_PATH: shadow.shadow_route(self._comparator, self._foreign_writers),
+            SHADOW_PATH: shadow.build_shadow_route(self._comparator, self._foreign_writers),
             record.PATH: self._broadcaster.route(availability.check_hpa),
         }
 

@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from controller.api.gates import (
-    closest_version,
+    find_closest_version,
     is_at_least,
     is_newer_than_supported,
     parse_gate_overrides,
@@ -48,7 +48,7 @@ class VersionTracker:
         """
         if self._options.emulated_version:
             return
-        version = closest_version(server_version)
+        version = find_closest_version(server_version)
         check_gates(self._options.feature_gates, version)
         self._emulate(version)
         self._warn_if_unsupported(server_version)
@@ -67,7 +67,7 @@ class VersionTracker:
                 self._warn_if_unsupported(server_version)
 
     def _follow_upgrade(self, server_version: str) -> None:
-        version = closest_version(server_version)
+        version = find_closest_version(server_version)
         if is_at_least(self._settings.gates, version):
             return
         _log.info("API server was upgraded", server_version=server_version, emulated_version=version)

@@ -20,7 +20,7 @@ from controller.kube.events.recorder import EventRecorder
 from controller.kube.leaderelection.elector import AlwaysLeading, LeaderElector, LeaseSettings, ReadOnly
 from controller.kube.leaderelection.shards import ShardElector
 from controller.kube.list_watch import Collection
-from controller.kube.permissions import rbac_hint
+from controller.kube.permissions import format_rbac_hint
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.kube.scale import ScaleClient
@@ -119,7 +119,7 @@ class Components:
             observer=self.monitor.observe_request,
             qps=options.kube_api_qps,
             burst=options.kube_api_burst,
-            auth_hint=rbac_hint,
+            auth_hint=format_rbac_hint,
         )
         self._discovery = Discovery(self.client, self._loop.time)
         self.server_info = ServerInfoReader(self.client)
@@ -268,14 +268,14 @@ class Components:
             introspection={
                 **self.observers.routes(self.elector, self.client),
                 **dashboard_routes(self.dashboard),
-                modes.PATH: modes.modes_route(modes.ModesSource(self._lease_namespace, options.modes_configmap)),
+                modes.PATH: modes.build_modes_route(modes.ModesSource(self._lease_namespace, options.modes_configmap)),
             },
         )
 
     def _get_mode(self, hpa: HorizontalPodAutoscaler) -> str:
         if self.options.shadow:
             return "shadow"
-        return "freeze" if self.modes.modes is None else self.modes.modes.mode_for(hpa.namespace)
+        return "freeze" if self.modes.modes is None else self.modes.modes.get_mode(hpa.namespace)
 
     def _collect_metrics(self) -> Iterable[Metric]:
         """Yield the Prometheus metrics that are computed at scrape time."""

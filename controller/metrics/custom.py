@@ -66,7 +66,7 @@ class CustomMetricsClient:
             if query.selector.text:
                 params["labelSelector"] = query.selector.text
         else:
-            path = prefix + await self._object_path(query)
+            path = prefix + await self._build_object_path(query)
         async with self._bulkhead.permit(query):
             body = await self._client.get(path, RequestClass.CUSTOM_METRICS, query=params)
         items = decode_metric_values(body)
@@ -77,7 +77,7 @@ class CustomMetricsClient:
         _, sample = items[0]
         return ObjectReading(sample.value_milli, sample.timestamp_ns)
 
-    async def _object_path(self, query: ObjectQuery) -> str:
+    async def _build_object_path(self, query: ObjectQuery) -> str:
         described, metric = query.described, query.metric.name
         group = group_of(described.api_version)
         if described.kind == "Namespace" and not group:

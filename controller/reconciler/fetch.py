@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from controller.algorithm.decision import path_before_metrics
 from controller.api import selectors
 from controller.api.annotations import ANNOTATION, Queries, get_queries
-from controller.api.objects import HorizontalPodAutoscaler, ScaleReading, Scales
+from controller.api.objects import HorizontalPodAutoscaler, ScaleInterface, ScaleReading
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
 from controller.api.selector_index import SelectorIndex
 from controller.api.selectors import Selector
@@ -26,7 +26,7 @@ from controller.api.status import Status
 from controller.informer.pods import PodStore
 from controller.informer.store import Store
 from controller.metrics.cache import MAX_AGE_S, cache_ttl_s
-from controller.metrics.client import ExternalQuery, MetricQuery, Metrics, ObjectQuery, PodsQuery, ResourceQuery
+from controller.metrics.client import ExternalQuery, MetricQuery, MetricsReader, ObjectQuery, PodsQuery, ResourceQuery
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.ownership import OwnershipReader
 from controller.reconciler.sync import Inputs, Sync
@@ -50,7 +50,7 @@ class Fetcher:
     def __init__(
         self,
         autoscalers: Store[HorizontalPodAutoscaler],
-        scales: Scales,
+        scales: ScaleInterface,
         histories: HistoryCache,
         metrics: "MetricsReader",
         clock: Clock,
@@ -122,7 +122,9 @@ class Fetcher:
             return False
         # At zero replicas, the ScaledToZero condition determines whether metrics are needed.
         scale, old, new = inputs.observation.scale, inputs.observation.status, sync.hpa.status
-        return old is new or _pod_selector(sync.autoscaler, old, scale) == _pod_selector(sync.autoscaler, new, scale)
+        return old is new or _parse_pod_selector(sync.autoscaler, old, scale) == _parse_pod_selector(
+            sync.autoscaler, new, scale
+        )
 
 
 class MetricsReader:
@@ -131,7 +133,7 @@ class MetricsReader:
     def __init__(
         self,
         pods: PodStore,
-        client: Metrics,
+        client: MetricsReader,
         selector_index: SelectorIndex,
         *,
         query_annotations: bool = False,
@@ -152,7 +154,7 @@ class MetricsReader:
         Returns:
             The observation, in which a failed metric is a `ReadFailure`, and each metric's read time in seconds.
         """
-        namespace, selector = hpa.namespace, _pod_selector(autoscaler, hpa.status, scale)
+        namespace, selector = hpa.namespace, _parse_pod_selector(autoscaler, hpa.status, scale)
         if selector is None:
             return Observation(scale, hpa.status), ()
         self._selector_index.store(namespace, hpa.name, selector)
@@ -197,7 +199,7 @@ def is_caller_cancelled() -> bool:
     return task is not None and task.cancelling() > 0
 
 
-def _pod_selector(autoscaler: Autoscaler, status: Status, scale: Scale | ScaleFailure) -> Selector | None:
+def _parse_pod_selector(autoscaler: Autoscaler, status: Status, scale: Scale | ScaleFailure) -> Selector | None:
     """Return the target's pod selector, or None if it is unusable or the decision needs no metrics."""
     if isinstance(scale, ScaleFailure) or path_before_metrics(autoscaler, scale, status) is not None:
         return None

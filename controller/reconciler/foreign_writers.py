@@ -178,7 +178,7 @@ class ForeignWriterDetector:
         if write.change:
             # A standby never acknowledges rescales, so drop those that no scaling policy can still count.
             recent = (rescale for rescale in state.rescales if now.monotonic_ns - rescale.at_ns < POLICY_PERIOD_MAX_NS)
-            state.rescales = (*recent, Rescale(write.change, _last_scale_monotonic_ns(new.status, now)))
+            state.rescales = (*recent, Rescale(write.change, _get_last_scale_monotonic_ns(new.status, now)))
         notify(self._listeners, new.key, new, write)
 
     def _report_duplicate(self, hpa: HorizontalPodAutoscaler) -> None:
@@ -224,7 +224,7 @@ class ForeignWriterDetector:
         return term == self._leadership.term
 
 
-def _last_scale_monotonic_ns(status: Status, now: Now) -> int:
+def _get_last_scale_monotonic_ns(status: Status, now: Now) -> int:
     """Convert `lastScaleTime` to monotonic time. Use the current time if the writer's clock appears to be skewed."""
     age_ns = now.wall_ns - (status.last_scale_ns or 0)
     return now.monotonic_ns - age_ns if 0 <= age_ns <= _CLOCK_SKEW_MAX_NS else now.monotonic_ns

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 
 from controller.algorithm.record import ForeignWrite
-from controller.api.codec.objects import created_ns
+from controller.api.codec.objects import decode_created_ns
 from controller.api.gates import is_at_least
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.selector_index import SelectorIndex
@@ -46,7 +46,7 @@ class EnqueueHandler:
         rate_limiter, now_s = self._queue.rate_limiter, asyncio.get_running_loop().time()
         period_ago_ns = self._clock.now().wall_ns - rate_limiter.period_s * NANOSECONDS
         for hpa in initial_list:
-            if (created_ns(hpa.metadata) or 0) > period_ago_ns:
+            if (decode_created_ns(hpa.metadata) or 0) > period_ago_ns:
                 self._enqueue_new(hpa)
             else:
                 self._queue.add_after(hpa.key, rate_limiter.delay_until_slot_s(hpa.key, now_s))

@@ -57,7 +57,7 @@ class Modes(msgspec.Struct, frozen=True):
     by_namespace: Mapping[str, Mode] = {}
     problems: Mapping[str, str] = {}
 
-    def mode_for(self, namespace: str) -> Mode:
+    def get_mode(self, namespace: str) -> Mode:
         """Return the mode of a namespace. A default of freeze overrides every namespace's own mode."""
         return "freeze" if self.default == "freeze" else self.by_namespace.get(namespace, self.default)
 
@@ -109,7 +109,7 @@ class ModeStore:
         """Return why writes are disabled in a namespace, or None if they are enabled."""
         if self._modes is None:
             return _NOT_LOADED
-        match self._modes.mode_for(namespace):
+        match self._modes.get_mode(namespace):
             case "write":
                 return None
             case "shadow":

@@ -9,7 +9,7 @@ import tenacity
 from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Decision, Write, WriteFailed, Written
 from controller.api import events
-from controller.api.objects import EventSink, ScaleReading, Scales, StatusWriter
+from controller.api.objects import EventSink, ScaleInterface, ScaleReading, StatusWriter
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.status import Status
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, WriteBlocked
@@ -38,7 +38,7 @@ class Writer:
 
     def __init__(
         self,
-        scales: Scales,
+        scales: ScaleInterface,
         statuses: StatusWriter,
         event_recorder: EventSink,
         gate: WriteGate,

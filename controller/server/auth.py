@@ -12,7 +12,7 @@ from aiohttp.typedefs import Handler
 
 from controller.kube.errors import ApiError
 from controller.server.listener import BindError
-from controller.util.files import FileVersions, describe_error, file_versions, reject_passphrase
+from controller.util.files import FileVersions, describe_error, get_file_versions, reject_passphrase
 
 RELOAD_INTERVAL_S: Final = 10.0
 """Time between checks for a renewed certificate."""
@@ -70,7 +70,7 @@ class ServingCertificate:
         context.load_cert_chain(self._certificate, self._key, reject_passphrase(str(self._key)))
 
     def _read_versions(self) -> FileVersions:
-        return file_versions((self._certificate, self._key))
+        return get_file_versions((self._certificate, self._key))
 
 
 def require_authorization(handler: Handler, authorize: Authorize) -> Handler:

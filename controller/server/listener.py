@@ -133,13 +133,13 @@ async def write_deadline(request: web.Request, write_timeout_s: float) -> AsyncI
         raise ConnectionAbortedError("the client stopped reading the response") from error
 
 
-def health_route(checks: Mapping[str, Check], details: Callable[[], Iterable[str]] = tuple) -> Handler:
+def build_health_route(checks: Mapping[str, Check], details: Callable[[], Iterable[str]] = tuple) -> Handler:
     """Build a Kubernetes-style health handler: 200 if all checks pass, otherwise 500.
 
     On failure or with `?verbose`, the body lists the checks and the informational lines from `details`.
     """
 
-    async def health(request: web.Request) -> web.StreamResponse:
+    async def handle_health(request: web.Request) -> web.StreamResponse:
         problems = {name: check() for name, check in checks.items()}
         healthy = not any(problems.values())
         if healthy and "verbose" not in request.query:
@@ -148,4 +148,4 @@ def health_route(checks: Mapping[str, Check], details: Callable[[], Iterable[str
         summary = f"{request.path.strip('/')} check {'passed' if healthy else 'failed'}"
         return web.Response(text="\n".join((*lines, *details(), summary, "")), status=200 if healthy else 500)
 
-    return health
+    return handle_health

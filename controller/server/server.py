@@ -12,8 +12,8 @@ from controller.kube.rest.client import RestClient
 from controller.kube.reviews import DelegatingAuthorizer
 from controller.server.auth import ServingCertificate, require_authorization
 from controller.server.browser_security import protect_routes
-from controller.server.listener import Check, Listener, health_route
-from controller.server.routes.metrics import metrics_route
+from controller.server.listener import Check, Listener, build_health_route
+from controller.server.routes.metrics import build_metrics_route
 
 
 class ServerOptions(msgspec.Struct, frozen=True):
@@ -55,12 +55,14 @@ class Server:
             BindError: The serving certificate is missing or invalid.
         """
         self._certificate = ServingCertificate(options.metrics_cert_dir) if options.metrics_cert_dir else None
-        metrics, tls = metrics_route(registry), None
+        metrics, tls = build_metrics_route(registry), None
         if self._certificate is not None:
             reviews = DelegatingAuthorizer(client, asyncio.get_running_loop().time)
             metrics, tls = require_authorization(metrics, reviews.authorize), self._certificate.context
-        livez = health_route({"ping": lambda: None})
-        readyz = health_route({"caches": ready}, lambda: [line for reporter in reporters for line in reporter.lines()])
+        livez = build_health_route({"ping": lambda: None})
+        readyz = build_health_route(
+            {"caches": ready}, lambda: [line for reporter in reporters for line in reporter.lines()]
+        )
         probes = {"/healthz": livez, "/livez": livez, "/readyz": readyz}
         self.metrics = Listener(options.metrics_address, {"/metrics": metrics}, tls, flag="--metrics-bind-address")
         self.health = Listener(options.health_address, probes, flag="--health-probe-bind-address")

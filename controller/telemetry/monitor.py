@@ -47,52 +47,52 @@ class PrometheusMonitor:
         )
         build_info.labels(__version__).set(1)
 
-    def _counter(self, name: str, documentation: str, *labels: str) -> Counter:
+    def _create_counter(self, name: str, documentation: str, *labels: str) -> Counter:
         return Counter(name, documentation, labels, registry=self.registry)
 
-    def _histogram(self, name: str, documentation: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
+    def _create_histogram(self, name: str, documentation: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
         return Histogram(name, documentation, labels, buckets=buckets, registry=self.registry)
 
     def _register_reconcile_metrics(self) -> None:
         labels = ["action", "error"]
-        self._reconciliations = self._counter(
+        self._reconciliations = self._create_counter(
             f"{UPSTREAM}_reconciliations_total", "HPA syncs, by scaling action and error type.", *labels
         )
-        self._reconciliation_duration = self._histogram(
+        self._reconciliation_duration = self._create_histogram(
             f"{UPSTREAM}_reconciliation_duration_seconds", "Duration of one HPA sync.", DURATION_BUCKETS, *labels
         )
         labels = [*labels, "metric_type"]
-        self._computations = self._counter(
+        self._computations = self._create_counter(
             f"{UPSTREAM}_metric_computation_total", "Evaluations of individual HPA metrics.", *labels
         )
-        self._computation_duration = self._histogram(
+        self._computation_duration = self._create_histogram(
             f"{UPSTREAM}_metric_computation_duration_seconds", "Time to evaluate one metric.", DURATION_BUCKETS, *labels
         )
         self._autoscalers = Gauge(
             f"{UPSTREAM}_num_horizontal_pod_autoscalers", "Number of HPAs being watched.", registry=self.registry
         )
-        self._stale_skips = self._counter(
+        self._stale_skips = self._create_counter(
             f"{UPSTREAM}_stale_sync_skips_total",
             "Syncs skipped because the cache had not seen the controller's last write.",
             "group",
             "resource",
         )
         self._desired: dict[tuple[str, ...], float] = {}
-        self._sync_lag = self._histogram(
+        self._sync_lag = self._create_histogram(
             "hpa_controller_sync_lag_seconds", "Delay between the scheduled and actual start of a sync.", LAG_BUCKETS
         )
-        self._postponed = self._counter(
+        self._postponed = self._create_counter(
             "hpa_controller_syncs_postponed_total", "Syncs that were requeued without a decision.", "reason"
         )
 
     def _register_client_metrics(self) -> None:
-        self._watch_restarts = self._counter(
+        self._watch_restarts = self._create_counter(
             "hpa_controller_watch_restarts_total", "Watches that ended abnormally.", "resource", "reason"
         )
-        self._requests = self._counter(
+        self._requests = self._create_counter(
             "hpa_controller_client_requests_total", "Requests to the API server.", "traffic", "verb", "code"
         )
-        self._request_duration = self._histogram(
+        self._request_duration = self._create_histogram(
             "hpa_controller_client_request_duration_seconds",
             "API request latency.",
             DURATION_BUCKETS,
@@ -102,13 +102,13 @@ class PrometheusMonitor:
 
     def _register_sample_metrics(self) -> None:
         labels = ("family", "source")
-        self._sample_age = self._histogram(
+        self._sample_age = self._create_histogram(
             "hpa_controller_sample_age_seconds", "Age of the oldest sample in each metric result.", AGE_BUCKETS, *labels
         )
-        self._undated_samples = self._counter(
+        self._undated_samples = self._create_counter(
             "hpa_controller_samples_undated_total", "Samples without a timestamp.", *labels
         )
-        self._dropped_samples = self._counter(
+        self._dropped_samples = self._create_counter(
             "hpa_controller_samples_left_out_total", "Samples dropped for exceeding --max-sample-age.", *labels
         )
 

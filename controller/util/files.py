@@ -34,12 +34,12 @@ def is_directory(path: Path) -> bool:
 FileVersions = tuple[tuple[int, int, int] | None, ...]
 
 
-def file_versions(paths: Iterable[Path | str | None]) -> FileVersions:
+def get_file_versions(paths: Iterable[Path | str | None]) -> FileVersions:
     """Return a value that changes when any of the files is written, replaced, created or deleted."""
-    return tuple(_file_version(path) for path in paths)
+    return tuple(_get_file_version(path) for path in paths)
 
 
-def _file_version(path: Path | str | None) -> tuple[int, int, int] | None:
+def _get_file_version(path: Path | str | None) -> tuple[int, int, int] | None:
     if not path:
         return None
     try:

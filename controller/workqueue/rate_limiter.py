@@ -64,7 +64,7 @@ class SyncPeriodRateLimiter:
         """
         period_s = self.get_period_s(key)
         due_s = self._started_s.get(key, now_s) + period_s
-        slew_s, offset_s = SLEW * period_s, self._slot_offset_s(key)
+        slew_s, offset_s = SLEW * period_s, self._get_slot_offset_s(key)
         # All keys of a slot get exactly the same float, so the queue orders them the same way in every period.
         slot_s = offset_s + math.floor((due_s + slew_s - offset_s) / period_s) * period_s
         return max(slot_s, due_s - slew_s, now_s + min(DELAY_MIN_S, DELAY_MIN_PERIODS * period_s))
@@ -75,13 +75,13 @@ class SyncPeriodRateLimiter:
 
     def delay_until_slot_s(self, key: str, now_s: float) -> float:
         """Return the delay until the next slot of the key's namespace, at most one period."""
-        return (self._slot_offset_s(key) - now_s) % min(self.period_s, self.get_period_s(key))
+        return (self._get_slot_offset_s(key) - now_s) % min(self.period_s, self.get_period_s(key))
 
     def forget(self, key: str) -> None:
         """Drop the last start time of `key`."""
         self._started_s.pop(key, None)
 
-    def _slot_offset_s(self, key: str) -> float:
+    def _get_slot_offset_s(self, key: str) -> float:
         self._resize()
         namespace, _, _ = key.partition("/")
         position = zlib.adler32(namespace.encode()) * _FIBONACCI_MULTIPLIER % 2**32 / 2**32

@@ -13,7 +13,7 @@ from http import HTTPStatus
 
 import aiohttp
 
-from tests.support.trust import trusting
+from tests.support.trust import create_client_context
 
 CLIENTS = 400
 _SLOW_S = 2.0
@@ -31,7 +31,7 @@ async def _list_forever(session: aiohttp.ClientSession, url: str) -> None:
 
 
 async def _main(url: str, authority: str, certificate: str, key: str) -> None:
-    context = trusting(authority)
+    context = create_client_context(authority)
     context.load_cert_chain(certificate, key)
     # A small read buffer keeps the server blocked on writing.
     connector = aiohttp.TCPConnector(ssl=context, limit=0)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from controller.api.quantity import parse, stored_form
+from controller.api.quantity import parse, to_stored_form
 from controller.kube.errors import Terminating
 from controller.kube.rest.error_mapping import error_from_response
 from tests.support.cluster import autoscalers
@@ -84,7 +84,7 @@ async def test_stored_quantities_match_api_server(control_plane: ControlPlane, n
     admin = control_plane.admin
     found = dict(zip(AVERAGE_VALUES, await store_quantities(admin, namespace, list(AVERAGE_VALUES)), strict=True))
     assert found == AVERAGE_VALUES
-    assert {text: stored_form(text) for text in AVERAGE_VALUES} == AVERAGE_VALUES
+    assert {text: to_stored_form(text) for text in AVERAGE_VALUES} == AVERAGE_VALUES
     # JSON numbers are accepted too.
     assert await store_quantities(admin, namespace, [5, 1.5, 1000, 0.001]) == ["5", "1500m", "1k", "1m"]
 
@@ -104,7 +104,7 @@ async def test_stored_tolerances_match_api_server(control_plane: ControlPlane, n
     for number, (text, expected) in enumerate(TOLERANCES.items()):
         manifest = autoscalers.manifest(f"web-{number}", TARGET, behavior={"scaleUp": {"tolerance": text}})
         created = await control_plane.admin.create(autoscalers.path(namespace), manifest)
-        assert created["spec"]["behavior"]["scaleUp"]["tolerance"] == expected == stored_form(text)
+        assert created["spec"]["behavior"]["scaleUp"]["tolerance"] == expected == to_stored_form(text)
 
 
 async def test_random_quantities_match_api_server(control_plane: ControlPlane, namespace: str) -> None:
@@ -112,7 +112,7 @@ async def test_random_quantities_match_api_server(control_plane: ControlPlane, n
     for _ in range(6):
         texts = [generate_quantity(rng) for _ in range(60)]
         found = await store_quantities(control_plane.admin, namespace, texts)
-        assert dict(zip(texts, found, strict=True)) == {text: stored_form(text) for text in texts}
+        assert dict(zip(texts, found, strict=True)) == {text: to_stored_form(text) for text in texts}
 
 
 async def create_autoscaler(admin: ApiClient, namespace: str) -> dict[str, Any]:

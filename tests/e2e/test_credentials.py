@@ -88,22 +88,22 @@ async def test_rotated_credentials_are_used_without_restart(
         async def all_rotated() -> set[str]:
             late = {rotation.name for rotation in rotations if not rotation.is_rotated(position)}
             if late:
-                raise StillOldError(late)
+                raise StaleCredentialsError(late)
             return set(running)
 
         # The API server caches a revoked token for 10 s.
         await wait_until(
-            all_rotated, "the new credentials to be used", timeout_s=90.0, poll_s=0.5, ignoring=(StillOldError,)
+            all_rotated, "the new credentials to be used", timeout_s=90.0, poll_s=0.5, ignoring=(StaleCredentialsError,)
         )
         calls = [count_plugin_calls(rotation, control_plane.url) for rotation in rotations]
-        await let_each_lead(running)
+        await rotate_leadership(running)
         assert [count_plugin_calls(rotation, control_plane.url) for rotation in rotations] == calls
         for name, controller in running.items():
             warnings = [line for line in controller.logs() if line["level"] != "info"]
             assert warnings == [], f"{name} logged warnings"
 
 
-class StillOldError(Exception):
+class StaleCredentialsError(Exception):
     """The named controllers have not used their new credentials yet."""
 
 
@@ -118,7 +118,7 @@ def count_plugin_calls(rotation: Rotation, server: str) -> int:
     return len(calls)
 
 
-async def let_each_lead(running: dict[str, ControllerProcess]) -> None:
+async def rotate_leadership(running: dict[str, ControllerProcess]) -> None:
     """Stop each leader in turn after it has written a status."""
     waiting = dict(running)
     while waiting:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def files_no_larger_than(size: int) -> Iterator[None]:
+def limit_file_size(size: int) -> Iterator[None]:
     """Make this process's writes fail beyond `size` bytes per file."""
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     before = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)

@@ -19,10 +19,10 @@ from controller.server.observers.recorder import RecordingEncoder
 from controller.server.observers.shadow import ShadowComparator
 from controller.server.observers.sync_log import SyncLog
 from controller.server.routes.common import Availability
-from controller.server.routes.explain import explain_route
+from controller.server.routes.explain import build_explain_route
 from controller.server.routes.record import SyncBroadcaster
-from controller.server.routes.shadow import shadow_route
-from controller.server.routes.top import SummaryStore, top_route
+from controller.server.routes.shadow import build_shadow_route
+from controller.server.routes.top import SummaryStore, build_top_route
 from controller.util.clock import SystemClock
 from tests.support.builders import DEFAULTS, cpu, history, hpa, now, observation, scale, usage
 
@@ -83,8 +83,8 @@ class FakeController:
     def routes(self) -> dict[str, Handler]:
         """Return the `/explain`, `/top` and `/shadow` handlers by path."""
         return {
-            response.PATH: explain_route(self.sync_log, self.state),
-            top.PATH: top_route(
+            response.PATH: build_explain_route(self.sync_log, self.state),
+            top.PATH: build_top_route(
                 self.top,
                 self.hpas.values(),
                 self.state,
@@ -94,7 +94,7 @@ class FakeController:
                 15.0,
                 lambda: self.duplicates,
             ),
-            shadow.PATH: shadow_route(self.shadow, self),
+            shadow.PATH: build_shadow_route(self.shadow, self),
         }
 
 

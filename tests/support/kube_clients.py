@@ -35,7 +35,7 @@ class LoopClock:
         return Now(START_NS + passed_ns, passed_ns)
 
 
-class SetClock:
+class ManualClock:
     """A clock that moves only when the test sets `now_s`."""
 
     def __init__(self, now_s: float = 0.0) -> None:
@@ -46,7 +46,7 @@ class SetClock:
         return Now(START_NS + passed_ns, passed_ns)
 
 
-class SetLeadership:
+class FakeLeadership:
     """A `Leadership` controlled through `leading`. `checks` counts the calls of `check`."""
 
     def __init__(self) -> None:
@@ -102,7 +102,7 @@ def client_on(
 ) -> RestClient:
     return RestClient(
         connection,
-        leadership=leadership or SetLeadership(),
+        leadership=leadership or FakeLeadership(),
         random=half,
         observer=(recorder or Recorder()).observe,
         qps=qps,

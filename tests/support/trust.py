@@ -9,14 +9,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def trusting(authority: Path | str | None) -> ssl.SSLContext:
+def create_client_context(authority: Path | str | None) -> ssl.SSLContext:
     """A client's context that trusts this authority alone, or those of the system; as Kubernetes would."""
     context = ssl.create_default_context(cafile=authority)
-    as_kubernetes_trusts(context)
+    disable_strict_verification(context)
     return context
 
 
-def as_kubernetes_trusts(context: ssl.SSLContext) -> None:
+def disable_strict_verification(context: ssl.SSLContext) -> None:
     """Have it accept certificates that do not tell their authority's key, which Python refuses from 3.13 on.
 
     Those of our control planes do not, as in many clusters.

@@ -6,7 +6,7 @@ originals would also extend the scale-up window.
 
 from typing import Final
 
-from controller.algorithm.behavior import windows_ns
+from controller.algorithm.behavior import get_windows_ns
 from controller.algorithm.details import SingleValueDetails
 from controller.algorithm.history import History, Recommendation
 from controller.algorithm.replica_calculator.pods import get_ready_pods_count
@@ -33,7 +33,7 @@ def hold_recommendations(
         latest = {entry.replicas: entry.at_ns for entry in sorted(known, key=lambda entry: entry.at_ns)}
         held = tuple(Recommendation(replicas, at_ns + lost_ns) for replicas, at_ns in latest.items())
     behavior, settings = autoscaler.spec.behavior, autoscaler.settings
-    window_ns = settings.downscale_stabilization_ns if behavior is None else windows_ns(behavior, settings)[1]
+    window_ns = settings.downscale_stabilization_ns if behavior is None else get_windows_ns(behavior, settings)[1]
     return tuple(entry for entry in held if entry.at_ns > now.monotonic_ns - window_ns)
 
 

@@ -228,4 +228,4 @@ def _describe_read_error(reading: Reading | None, expected: type[Reading], api: 
 
 
 def _format_external_name(identifier: MetricIdentifier) -> str:
-    return f"external metric {identifier.name}({selectors.debug_text(identifier.selector)})"
+    return f"external metric {identifier.name}({selectors.to_go_string(identifier.selector)})"

@@ -104,13 +104,13 @@ def calculate_requests(pods: Iterable[Pod], resource: str, container: str, *, po
 
 
 def _calculate_pod_request(pod: Pod, resource: str, container_name: str, *, pod_level: bool) -> int:
-    containers = containers_and_sidecars(pod.requests)
+    containers = list_containers_and_sidecars(pod.requests)
     if container_name:
         containers = [container for container in containers if container.name == container_name][:1]
         if not containers:
             raise MetricError(f"container {container_name} not found in Pod {pod.name}")
     elif pod_level and has_pod_level(pod.requests):
-        total_nano = effective_nano(pod.requests, resource)
+        total_nano = get_effective_request_nano(pod.requests, resource)
         if total_nano is None:
             raise MetricError(f"missing pod-level request for {resource} in Pod {pod.name}")
         return nano_to_milli(total_nano)
@@ -125,7 +125,7 @@ def has_pod_level(requests: PodRequests) -> bool:
     return any(map(_is_supported_at_pod_level, requests.pod_level_nano))
 
 
-def effective_nano(requests: PodRequests, resource: str) -> int | None:
+def get_effective_request_nano(requests: PodRequests, resource: str) -> int | None:
     """Return the pod's effective request in nano-units, including overhead, or None if there is no request."""
     overhead_nano = requests.overhead_nano.get(resource)
     if resource in requests.pod_level_nano and _is_supported_at_pod_level(resource):
@@ -139,7 +139,7 @@ def _aggregate_container_requests(requests: PodRequests, resource: str) -> int |
     """Return the larger of the running pod's request and the peak during initialization, in nano-units."""
     if not any(resource in container.requests_nano for container in (*requests.containers, *requests.init_containers)):
         return None
-    total_nano = sum(container.requests_nano.get(resource, 0) for container in containers_and_sidecars(requests))
+    total_nano = sum(container.requests_nano.get(resource, 0) for container in list_containers_and_sidecars(requests))
     sidecars_nano = peak_nano = 0
     for container in requests.init_containers:
         request_nano = container.requests_nano.get(resource, 0)
@@ -149,7 +149,7 @@ def _aggregate_container_requests(requests: PodRequests, resource: str) -> int |
     return max(total_nano, peak_nano)
 
 
-def containers_and_sidecars(requests: PodRequests) -> list[Container]:
+def list_containers_and_sidecars(requests: PodRequests) -> list[Container]:
     """Return the containers that run for the lifetime of the pod."""
     return [*requests.containers, *(container for container in requests.init_containers if container.restartable)]
 

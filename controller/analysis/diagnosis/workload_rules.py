@@ -4,7 +4,11 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from controller.algorithm.replica_calculator.pods import containers_and_sidecars, effective_nano, has_pod_level
+from controller.algorithm.replica_calculator.pods import (
+    get_effective_request_nano,
+    has_pod_level,
+    list_containers_and_sidecars,
+)
 from controller.analysis.diagnosis.cause import Cause, suggest_safeguard
 from controller.analysis.diagnosis.workload import Limits, SelectedPod, Workload
 from controller.analysis.explain.formatting import format_amount
@@ -77,13 +81,13 @@ def find_foreign_pods(target: Reference, workload: Workload) -> dict[str, Select
 
 def find_missing_requests(requests: PodRequests, resource: str, container: str) -> tuple[str, ...]:
     """Return the containers without a request for the resource. An empty `container` checks the whole pod."""
-    running = containers_and_sidecars(requests)
+    running = list_containers_and_sidecars(requests)
     return tuple(item.name for item in running if container in ("", item.name) and resource not in item.requests_nano)
 
 
 def list_container_names(requests: PodRequests | None) -> list[str]:
     """Return the names of the containers and sidecars, or nothing for an unknown template."""
-    return [] if requests is None else [item.name for item in containers_and_sidecars(requests)]
+    return [] if requests is None else [item.name for item in list_containers_and_sidecars(requests)]
 
 
 def _check_foreign_pods(hpa: Autoscaler, workload: Workload, foreign: dict[str, SelectedPod]) -> Iterator[Cause]:
@@ -122,7 +126,7 @@ def _check_resources(
 ) -> Iterator[Cause]:
     """Check that the metric can be computed for a pod, and that the pod's limits allow a scale-up."""
     subject, resource, name = _format_target(hpa), metric.name, getattr(metric, "container", "")
-    containers = [item for item in containers_and_sidecars(requests) if name in ("", item.name)]
+    containers = [item for item in list_containers_and_sidecars(requests) if name in ("", item.name)]
     if name and not containers:
         text = f"{subject} has no container {name} (found: {', '.join(list_container_names(requests))})"
         remedy = "correct the name" + ("" if workload.pods else " unless the container is injected")
@@ -135,7 +139,7 @@ def _check_resources(
         missing = find_missing_requests(requests, resource, name)
         requested = sum(item.requests_nano.get(resource, 0) for item in containers)
         if not name and hpa.settings.gates.pod_level_resources and has_pod_level(requests):
-            total = effective_nano(requests, resource)
+            total = get_effective_request_nano(requests, resource)
             missing, requested = missing[:1] if total is None else (), total or 0
         if missing:
             yield from (_describe_missing_request(subject, resource, item, workload) for item in missing)

@@ -156,13 +156,13 @@ def _check_gates(snapshot: ClusterSnapshot) -> Iterator[Finding]:
         return
     zero = [hpa.key for hpa in snapshot.hpas if hpa.spec.replicas_min == 0]
     if zero and not snapshot.gates.scale_to_zero:
-        yield _gate_finding("HPAScaleToZero", "minReplicas: 0", zero)
+        yield _build_gate_finding("HPAScaleToZero", "minReplicas: 0", zero)
     with_tolerance = [hpa.key for hpa in snapshot.hpas if _sets_tolerance(hpa)]
     if with_tolerance and not snapshot.gates.configurable_tolerance:
-        yield _gate_finding("HPAConfigurableTolerance", "a custom tolerance", with_tolerance)
+        yield _build_gate_finding("HPAConfigurableTolerance", "a custom tolerance", with_tolerance)
 
 
-def _gate_finding(name: str, feature: str, keys: list[str]) -> Finding:
+def _build_gate_finding(name: str, feature: str, keys: list[str]) -> Finding:
     text = f"{feature} is set on {format_hpas(keys)}, but this feature gate is disabled in the controller"
     remedy = f"run the controller with --feature-gates={name}=true"
     return Finding("problem", "gate-differs", name, text, remedy, tuple(keys))
@@ -208,7 +208,7 @@ def _check_metrics_apis(snapshot: ClusterSnapshot) -> Iterator[Finding]:
             yield Finding("problem", "api-missing", api.group, text, api.provider, keys)
 
 
-def required_api_versions(hpas: Sequence[CheckedHPA]) -> tuple[str, ...]:
+def list_required_api_versions(hpas: Sequence[CheckedHPA]) -> tuple[str, ...]:
     """Return the group/versions of the metrics APIs that these HPAs use."""
     return tuple(
         version

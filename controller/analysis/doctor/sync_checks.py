@@ -48,11 +48,11 @@ def check_modes(snapshot: ClusterSnapshot) -> Iterator[Finding]:
         remedy = (
             "to resume, run `kubectl hpa unfreeze NAMESPACE` (or --all); `kubectl hpa modes` shows the current modes"
         )
-        yield Finding("problem", "frozen", _CONTROLLER, text, remedy, _keys(frozen))
+        yield Finding("problem", "frozen", _CONTROLLER, text, remedy, _list_keys(frozen))
     if shadowed:
         text = f"shadow mode (read-only) is on for {_format_scope(shadowed)}"
         remedy = f"to start scaling, {_PROMOTE} and remove the controller's --shadow flag if it is set"
-        yield Finding("advice", "shadow", _CONTROLLER, text, remedy, _keys(shadowed))
+        yield Finding("advice", "shadow", _CONTROLLER, text, remedy, _list_keys(shadowed))
 
 
 def check_duplicate_controller(snapshot: ClusterSnapshot) -> Iterator[Finding]:
@@ -121,7 +121,7 @@ def _find_blocked(snapshot: ClusterSnapshot, reason: str) -> list[CheckedHPA]:
     return [hpa for hpa in snapshot.hpas if hpa.key in rows and rows[hpa.key].not_written == reason]
 
 
-def _keys(hpas: list[CheckedHPA]) -> tuple[str, ...]:
+def _list_keys(hpas: list[CheckedHPA]) -> tuple[str, ...]:
     return tuple(hpa.key for hpa in hpas)
 
 

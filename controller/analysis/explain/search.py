@@ -3,7 +3,7 @@
 import math
 from typing import Final
 
-from controller.algorithm.behavior import windows_ns
+from controller.algorithm.behavior import get_windows_ns
 from controller.algorithm.details import PerPodDetails, Rule
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
 from controller.analysis.explain.alternatives import Alternative, Alternatives, BudgetExhausted, DecisionBudget, verify
@@ -254,7 +254,7 @@ class _Search:
     def _windows_ns(self) -> tuple[int, int]:
         """Return the scale-up and scale-down stabilization windows."""
         settings, behavior = self._inputs.autoscaler.settings, self._inputs.autoscaler.spec.behavior
-        return (0, settings.downscale_stabilization_ns) if behavior is None else windows_ns(behavior, settings)
+        return (0, settings.downscale_stabilization_ns) if behavior is None else get_windows_ns(behavior, settings)
 
     def _expiry_delays(self, inputs: SyncInputs, *, immediately: bool) -> list[int]:
         """Return the sorted delays, in nanoseconds, at which a window, policy period or initialization period ends."""

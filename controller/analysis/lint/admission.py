@@ -12,7 +12,7 @@ from controller.analysis.lint.defaults import drop_tolerances, set_defaults
 from controller.analysis.lint.findings import FieldError
 from controller.analysis.lint.load import Document
 from controller.analysis.lint.schema import AUTOSCALERS, AUTOSCALERS_1_36, GROUP, KIND, V1, V2
-from controller.analysis.lint.tree import Path, describe_missing_string, nearest_line
+from controller.analysis.lint.tree import Path, describe_missing_string, find_nearest_line
 from controller.api.gates import is_at_least
 from controller.api.spec import Gates
 
@@ -53,10 +53,10 @@ class Admission(msgspec.Struct, frozen=True):
     altered: tuple[Overflow, ...] = ()
     conversion: Conversion | None = None
 
-    def line(self, path: Path) -> int:
+    def find_line(self, path: Path) -> int:
         """Return the manifest line of a field of `stored`, or of its nearest ancestor if the field is absent."""
         origins = self.conversion.origins if self.conversion else {}
-        return nearest_line(self.document.root, find_origin(origins, path))
+        return find_nearest_line(self.document.root, find_origin(origins, path))
 
 
 def is_autoscaler(document: Document) -> bool:
@@ -109,7 +109,7 @@ def _deduplicate_owners(owners: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _reject(document: Document, field: str, message: str) -> DecodeFailure:
-    return DecodeFailure((Mismatch((field,), nearest_line(document.root, (field,)), message),))
+    return DecodeFailure((Mismatch((field,), find_nearest_line(document.root, (field,)), message),))
 
 
 def _describe_unknown_kind(api_version: str, kind: str) -> str:

@@ -6,7 +6,7 @@ import msgspec
 
 from controller.analysis.lint import json_reader
 from controller.analysis.lint.decode import decode
-from controller.analysis.lint.defaults import default_metrics, utilization_metric
+from controller.analysis.lint.defaults import build_default_metrics, build_utilization_metric
 from controller.analysis.lint.schema import BEHAVIOR, METRICS_V1, Kind
 from controller.analysis.lint.tree import ParseError, Path, format_path
 from controller.api import quantity
@@ -57,12 +57,12 @@ def convert_v1_spec(spec: dict[str, Any], annotations: dict[str, str]) -> Conver
     utilization = spec.get("targetCPUUtilizationPercentage")
     if utilization is not None:
         origins["spec", "metrics", len(metrics)] = CPU_FIELD
-        metrics.append(utilization_metric("cpu", utilization))
+        metrics.append(build_utilization_metric("cpu", utilization))
     result: dict[str, Any] = {
         "scaleTargetRef": spec["scaleTargetRef"],
         "minReplicas": spec.get("minReplicas", 1),
         "maxReplicas": spec["maxReplicas"],
-        "metrics": metrics or default_metrics(),
+        "metrics": metrics or build_default_metrics(),
     }
     behavior = _decode_annotation(annotations, BEHAVIOR_ANNOTATION, BEHAVIOR, ignored)
     # An empty annotation leaves behavior unset, unlike `behavior: {}` in v2.

@@ -60,16 +60,18 @@ class DecodeResult(msgspec.Struct, frozen=True):
 def decode(node: Node, kind: Kind, *, fold_case: bool = False) -> DecodeResult:
     """Decode a node as the API server does. `fold_case` matches keys case-insensitively, as for v1 annotations."""
     decoder = _Decoder(fold_case=fold_case)
-    value = decoder.value(node, kind, ())
+    value = decoder.decode_value(node, kind, ())
     return DecodeResult(value, tuple(decoder.mismatches), tuple(decoder.unknown), tuple(decoder.altered))
 
 
-def zero_value(kind: Kind) -> Any:
+def get_zero_value(kind: Kind) -> Any:
     """Return Go's zero value for a schema type."""
     match kind:
         case Record():
             return {
-                name: zero_value(field.kind) for name, field in kind.fields.items() if field.presence is Presence.ALWAYS
+                name: get_zero_value(field.kind)
+                for name, field in kind.fields.items()
+                if field.presence is Presence.ALWAYS
             }
         case StringMap():
             return {}
@@ -92,9 +94,9 @@ class _Decoder:
         self.unknown: list[UnknownField] = []
         self.altered: list[Overflow] = []
 
-    def value(self, node: Node, kind: Kind, path: Path) -> Any:
+    def decode_value(self, node: Node, kind: Kind, path: Path) -> Any:
         if node.value is None:
-            return zero_value(kind)
+            return get_zero_value(kind)
         match kind:
             case Record():
                 return self._decode_record(node, kind, path)
@@ -102,24 +104,24 @@ class _Decoder:
                 return self._decode_map(node, path)
             case ListOf():
                 if not isinstance(node.value, list):
-                    return self._mismatch(node, path, "a list", "start each item with a dash")
-                return [self.value(item, kind.item, (*path, index)) for index, item in enumerate(node.value)]
+                    return self._record_mismatch(node, path, "a list", "start each item with a dash")
+                return [self.decode_value(item, kind.item, (*path, index)) for index, item in enumerate(node.value)]
             case Scalar():
                 return self._decode_scalar(node, kind, path)
 
     def _decode_record(self, node: Node, record: Record, path: Path) -> Any:
         if not isinstance(node.value, dict):
-            return self._mismatch(node, path, f"an object with fields such as {next(iter(record.fields))}")
+            return self._record_mismatch(node, path, f"an object with fields such as {next(iter(record.fields))}")
         present = self._match_fields(node.value, record.fields, path)
         found: dict[str, Any] = {}
         for name, field in record.fields.items():
             key = present.get(name)
             if key is not None:
-                value = self.value(node.value[key], field.kind, (*path, key))
+                value = self.decode_value(node.value[key], field.kind, (*path, key))
                 if value or field.presence is not Presence.OMIT_EMPTY:
                     found[name] = value
             elif field.presence is Presence.ALWAYS:
-                found[name] = zero_value(field.kind)
+                found[name] = get_zero_value(field.kind)
         return found
 
     def _match_fields(self, present: Mapping[str, Node], fields: Mapping[str, Field], path: Path) -> dict[str, str]:
@@ -136,8 +138,8 @@ class _Decoder:
 
     def _decode_map(self, node: Node, path: Path) -> Any:
         if not isinstance(node.value, dict):
-            return self._mismatch(node, path, "a map of strings")
-        return {key: self.value(item, Scalar.STRING, (*path, key)) for key, item in node.value.items()}
+            return self._record_mismatch(node, path, "a map of strings")
+        return {key: self.decode_value(item, Scalar.STRING, (*path, key)) for key, item in node.value.items()}
 
     def _decode_scalar(self, node: Node, kind: Scalar, path: Path) -> Any:
         match kind:
@@ -145,7 +147,7 @@ class _Decoder:
                 return node.value
             case Scalar.STRING:
                 fix = "put it in quotes" if isinstance(node.value, bool | Number) else ""
-                return self._mismatch(node, path, "a string", fix)
+                return self._record_mismatch(node, path, "a string", fix)
             case Scalar.BOOL if isinstance(node.value, bool):
                 return node.value
             case Scalar.INT32 | Scalar.INT64:
@@ -157,7 +159,7 @@ class _Decoder:
             case Scalar.ANY:
                 return None
             case _:
-                return self._mismatch(node, path, _EXPECTED[kind])
+                return self._record_mismatch(node, path, _EXPECTED[kind])
 
     def _decode_integer(self, node: Node, kind: Scalar, path: Path) -> Any:
         bits = _BITS[kind]
@@ -165,20 +167,20 @@ class _Decoder:
         expected = f"a {bits}-bit integer"
         if not isinstance(node.value, Number):
             is_quoted = isinstance(node.value, str) and _INTEGER.fullmatch(node.value)
-            return self._mismatch(node, path, expected, "remove the quotes" if is_quoted else "")
+            return self._record_mismatch(node, path, expected, "remove the quotes" if is_quoted else "")
         if _INTEGER.fullmatch(node.value.text) is None:
-            return self._mismatch(node, path, expected, "remove the fraction or exponent")
+            return self._record_mismatch(node, path, expected, "remove the fraction or exponent")
         number = int(node.value.text)
         if not -largest - 1 <= number <= largest:
-            return self._mismatch(node, path, expected)
+            return self._record_mismatch(node, path, expected)
         return number
 
     def _decode_quantity(self, node: Node, path: Path) -> Any:
         if not isinstance(node.value, str | Number):
-            return self._mismatch(node, path, _EXPECTED[Scalar.QUANTITY])
+            return self._record_mismatch(node, path, _EXPECTED[Scalar.QUANTITY])
         text = node.value.strip() if isinstance(node.value, str) else node.value.text
         try:
-            parsed, stored = quantity.parse(text), quantity.stored_form(text)
+            parsed, stored = quantity.parse(text), quantity.to_stored_form(text)
         except quantity.QuantityError as error:
             self.mismatches.append(Mismatch(path, node.line, str(error)))
             return ""
@@ -190,7 +192,7 @@ class _Decoder:
             self.altered.append(Overflow(path, text, stored))
         return stored
 
-    def _mismatch(self, node: Node, path: Path, expected: str, fix: str = "") -> Any:
+    def _record_mismatch(self, node: Node, path: Path, expected: str, fix: str = "") -> Any:
         message = f"expected {expected}, found {describe(node)}"
         self.mismatches.append(Mismatch(path, node.line, f"{message}; {fix}" if fix else message))
         return None

@@ -16,7 +16,7 @@ def set_defaults(spec: dict[str, Any]) -> dict[str, Any]:
         "scaleTargetRef": spec["scaleTargetRef"],
         "minReplicas": spec.get("minReplicas", 1),
         "maxReplicas": spec["maxReplicas"],
-        "metrics": spec.get("metrics") or default_metrics(),
+        "metrics": spec.get("metrics") or build_default_metrics(),
     }
     behavior = spec.get("behavior")
     # An absent behavior is not defaulted, but an empty one is. The controller uses different limits for each.
@@ -30,12 +30,12 @@ def set_defaults(spec: dict[str, Any]) -> dict[str, Any]:
     return result
 
 
-def default_metrics() -> list[dict[str, Any]]:
+def build_default_metrics() -> list[dict[str, Any]]:
     """Return the metrics of an HPA that lists none."""
-    return [utilization_metric("cpu", CPU_UTILIZATION_PERCENT)]
+    return [build_utilization_metric("cpu", CPU_UTILIZATION_PERCENT)]
 
 
-def utilization_metric(resource: str, percent: int) -> dict[str, Any]:
+def build_utilization_metric(resource: str, percent: int) -> dict[str, Any]:
     """Build a Resource metric with a Utilization target."""
     target = {"type": "Utilization", "averageUtilization": percent}
     return {"type": "Resource", "resource": {"name": resource, "target": target}}

@@ -27,9 +27,9 @@ def read(text: str) -> Node:
         ParseError: The string is not exactly one JSON value.
     """
     reader = Reader(text, raw_numbers=True)
-    node = reader.value()
+    node = reader.parse_value()
     if not reader.at_end():
-        raise reader.error("unexpected data after the value")
+        raise reader.build_error("unexpected data after the value")
     return node
 
 
@@ -53,12 +53,12 @@ class Reader:
         self._skip_whitespace()
         return self.position == len(self._text)
 
-    def value(self) -> Node:
+    def parse_value(self) -> Node:
         """Parse the next value, or raise `ParseError`."""
         self._advance()
         return self._parse_value()
 
-    def error(self, problem: str) -> ParseError:
+    def build_error(self, problem: str) -> ParseError:
         """Build an error for the current line."""
         return ParseError(f"invalid JSON: {problem}", self.line)
 
@@ -75,12 +75,12 @@ class Reader:
             case "mark" if self._lexeme in "{[":
                 return self._parse_nested(line)
             case _:
-                raise self.error(f"expected a value, found {self._lexeme!r}")
+                raise self.build_error(f"expected a value, found {self._lexeme!r}")
 
     def _parse_nested(self, line: int) -> Node:
         self._depth += 1
         if self._depth > DEPTH_MAX:
-            raise self.error(f"nested more than {DEPTH_MAX} levels deep")
+            raise self.build_error(f"nested more than {DEPTH_MAX} levels deep")
         node = self._parse_object(line) if self._lexeme == "{" else self._parse_list(line)
         self._depth -= 1
         return node
@@ -92,7 +92,7 @@ class Reader:
             if fields:
                 self._expect(",", "a comma or the end of the object")
             if self._kind != "text":
-                raise self.error(f"expected a key in double quotes, found {self._lexeme!r}")
+                raise self.build_error(f"expected a key in double quotes, found {self._lexeme!r}")
             key, key_line = self._parse_string(), self.line
             self._advance()
             self._expect(":", f'a colon after "{key}"')
@@ -113,14 +113,14 @@ class Reader:
 
     def _expect(self, mark: str, expected: str) -> None:
         if self._kind != "mark" or self._lexeme != mark:
-            raise self.error(f"expected {expected}, found {self._lexeme!r}")
+            raise self.build_error(f"expected {expected}, found {self._lexeme!r}")
         self._advance()
 
     def _parse_string(self) -> str:
         try:
             decoded = json.loads(self._lexeme)
         except ValueError as error:
-            raise self.error(f"unknown escape sequence in {self._lexeme[:40]}") from error
+            raise self.build_error(f"unknown escape sequence in {self._lexeme[:40]}") from error
         # Go replaces unpaired surrogates with U+FFFD.
         return _SURROGATE.sub("\ufffd", str(decoded))
 
@@ -130,8 +130,8 @@ class Reader:
         if matched is None:
             rest = self._text[self.position : self.position + 20].partition("\n")[0]
             if rest.startswith('"'):
-                raise self.error(f"string {rest} has no closing quote or contains a control character")
-            raise self.error(f"unexpected {rest!r}" if rest else "unexpected end of input")
+                raise self.build_error(f"string {rest} has no closing quote or contains a control character")
+            raise self.build_error(f"unexpected {rest!r}" if rest else "unexpected end of input")
         self._kind, self._lexeme = matched.lastgroup, matched[0]
         self.position = matched.end()
 

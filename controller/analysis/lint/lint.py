@@ -134,7 +134,7 @@ def _build_result(admission: Admission, rule_warnings: Sequence[LintWarning]) ->
     errors = tuple(
         Finding(
             document.file,
-            admission.line(problem.at or problem.path),
+            admission.find_line(problem.at or problem.path),
             format_path(problem.path),
             problem.kind,
             problem.message,
@@ -144,7 +144,7 @@ def _build_result(admission: Admission, rule_warnings: Sequence[LintWarning]) ->
     warnings = tuple(
         Finding(
             item.file or document.file,
-            item.line or admission.line(item.path),
+            item.line or admission.find_line(item.path),
             format_path(item.path),
             item.code,
             item.message,

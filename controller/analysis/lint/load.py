@@ -209,9 +209,9 @@ def _parse_stream(text: str) -> Iterator[Node | ParseError]:
             try:
                 if reader.at_end():
                     return
-                node = reader.value()
+                node = reader.parse_value()
                 count += 1
-                yield _encoding_error(text[position : reader.position], line) or node
+                yield _find_encoding_error(text[position : reader.position], line) or node
             except ParseError as error:
                 failure = error
         if count > 1:
@@ -237,7 +237,7 @@ def _parse_yaml_stream(text: str, first_line: int, json_failure: ParseError | No
 
 
 def _parse_yaml(chunk: str, line: int) -> Node | None:
-    broken = _encoding_error(chunk, line)
+    broken = _find_encoding_error(chunk, line)
     if broken is not None:
         raise broken
     if chunk.startswith(_SEPARATOR):
@@ -250,7 +250,7 @@ def _parse_yaml(chunk: str, line: int) -> Node | None:
     return yaml_reader.read(chunk, line)
 
 
-def _encoding_error(text: str, line: int) -> ParseError | None:
+def _find_encoding_error(text: str, line: int) -> ParseError | None:
     broken = _NOT_UTF8.search(text)
     if broken is None:
         return None

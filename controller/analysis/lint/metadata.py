@@ -25,8 +25,12 @@ def validate_metadata(metadata: dict[str, Any], gates: Gates = _LATEST) -> list[
     """
     return [
         *_validate_name(metadata),
-        *_invalid("namespace", names.validate_dns_label(metadata["namespace"]) if metadata.get("namespace") else []),
-        *_invalid("generation", ["must not be negative; remove it"] if metadata.get("generation", 0) < 0 else []),
+        *_report_invalid(
+            "namespace", names.validate_dns_label(metadata["namespace"]) if metadata.get("namespace") else []
+        ),
+        *_report_invalid(
+            "generation", ["must not be negative; remove it"] if metadata.get("generation", 0) < 0 else []
+        ),
         *_validate_labels(metadata.get("labels", {})),
         *_validate_annotations(metadata.get("annotations", {})),
         *_validate_owners(metadata.get("ownerReferences", []), gates),
@@ -50,21 +54,21 @@ def find_duplicate_owners(owners: Sequence[Mapping[str, Any]]) -> dict[int, int]
 
 def _validate_name(metadata: dict[str, Any]) -> list[FieldError]:
     prefix, name = metadata.get("generateName", ""), metadata.get("name", "")
-    errors = _invalid("generateName", names.validate_dns_subdomain(prefix, prefix=True) if prefix else [])
+    errors = _report_invalid("generateName", names.validate_dns_subdomain(prefix, prefix=True) if prefix else [])
     if not name and prefix:
         # The API server generates the name before validating it.
         name = prefix[:_GENERATED_BASE_MAX] + _GENERATED_SUFFIX
     if not name:
         errors.append(FieldError(("metadata", "name"), REQUIRED, "set a name, such as the name of the scale target"))
         return errors
-    return errors + _invalid("name", names.validate_dns_subdomain(name))
+    return errors + _report_invalid("name", names.validate_dns_subdomain(name))
 
 
 def _validate_labels(labels: dict[str, str]) -> list[FieldError]:
     errors = []
     for key, value in labels.items():
-        errors.extend(_invalid_entry("labels", key, f"key {key!r}", names.validate_qualified_name(key)))
-        errors.extend(_invalid_entry("labels", key, f"value {value!r}", names.validate_label_value(value)))
+        errors.extend(_report_invalid_entry("labels", key, f"key {key!r}", names.validate_qualified_name(key)))
+        errors.extend(_report_invalid_entry("labels", key, f"value {value!r}", names.validate_label_value(value)))
     return errors
 
 
@@ -73,7 +77,7 @@ def _validate_annotations(annotations: dict[str, str]) -> list[FieldError]:
     for key in annotations:
         # Keys are validated in lower case. Unlike Python, Go lowers U+0130 to a plain "i".
         messages = names.validate_qualified_name(key.replace("\u0130", "i").lower())
-        errors.extend(_invalid_entry("annotations", key, f"key {key!r}", messages))
+        errors.extend(_report_invalid_entry("annotations", key, f"key {key!r}", messages))
     size = sum(len(key.encode()) + len(value.encode()) for key, value in annotations.items())
     if size > _ANNOTATIONS_BYTES_MAX:
         message = f"annotations total {size} bytes; the limit is {_ANNOTATIONS_BYTES_MAX}"
@@ -121,14 +125,14 @@ def _validate_finalizers(finalizers: list[str]) -> list[FieldError]:
                 )
             )
     if _ORPHAN in finalizers and _FOREGROUND in finalizers:
-        errors.extend(_invalid("finalizers", [f"{_ORPHAN} and {_FOREGROUND} cannot both be set"]))
+        errors.extend(_report_invalid("finalizers", [f"{_ORPHAN} and {_FOREGROUND} cannot both be set"]))
     return errors
 
 
-def _invalid(field: str, messages: list[str]) -> list[FieldError]:
+def _report_invalid(field: str, messages: list[str]) -> list[FieldError]:
     return [FieldError(("metadata", field), INVALID, message) for message in messages]
 
 
-def _invalid_entry(field: str, key: str, subject: str, messages: list[str]) -> list[FieldError]:
+def _report_invalid_entry(field: str, key: str, subject: str, messages: list[str]) -> list[FieldError]:
     path: Path = ("metadata", field)
     return [FieldError(path, INVALID, f"{subject} {message}", (*path, key)) for message in messages]

@@ -55,7 +55,7 @@ def validate_path_segment(name: str) -> list[str]:
 
 def validate_dns_label(name: str) -> list[str]:
     """Validate a name such as `web-1`, like `IsDNS1123Label`."""
-    messages = _too_long(name, _LABEL_BYTES_MAX)
+    messages = _validate_length(name, _LABEL_BYTES_MAX)
     if _DNS_LABEL.fullmatch(name) is None:
         messages.append("must contain only lowercase letters, digits or '-', and start and end with a letter or digit")
     return messages
@@ -66,7 +66,7 @@ def validate_dns_subdomain(name: str, *, prefix: bool = False) -> list[str]:
     if prefix and len(name) > 1 and name.endswith("-"):
         # Upstream's maskTrailingDash also drops the character before the dash.
         name = f"{name[:-2]}a"
-    messages = _too_long(name, _SUBDOMAIN_BYTES_MAX)
+    messages = _validate_length(name, _SUBDOMAIN_BYTES_MAX)
     if _DNS_SUBDOMAIN.fullmatch(name) is None:
         messages.append(
             "must contain only lowercase letters, digits, '-' or '.', and start and end with a letter or digit"
@@ -87,7 +87,7 @@ def validate_qualified_name(name: str) -> list[str]:
             messages.append("needs a domain before the slash")
     if not parts[-1]:
         messages.append("needs a name")
-    messages.extend(_too_long(parts[-1], _LABEL_BYTES_MAX))
+    messages.extend(_validate_length(parts[-1], _LABEL_BYTES_MAX))
     if _QUALIFIED.fullmatch(parts[-1]) is None:
         messages.append(f"must {_QUALIFIED_RULE}")
     return messages
@@ -95,7 +95,7 @@ def validate_qualified_name(name: str) -> list[str]:
 
 def validate_label_value(value: str) -> list[str]:
     """Validate a label value, like `IsValidLabelValue`."""
-    messages = _too_long(value, _LABEL_BYTES_MAX)
+    messages = _validate_length(value, _LABEL_BYTES_MAX)
     if value and _QUALIFIED.fullmatch(value) is None:
         messages.append(f"must be empty or {_QUALIFIED_RULE}")
     return messages
@@ -119,5 +119,5 @@ def _is_standard(name: str) -> bool:
     return name in _STANDARD_RESOURCES or name.startswith((_HUGE_PAGES, _REQUESTS + _HUGE_PAGES))
 
 
-def _too_long(name: str, bytes_max: int) -> list[str]:
+def _validate_length(name: str, bytes_max: int) -> list[str]:
     return [f"must not be longer than {bytes_max} bytes"] if len(name.encode()) > bytes_max else []

@@ -136,7 +136,7 @@ _TARGET: Final = Record(
 _VALUE: Final = Record({"value": _QUANTITY, "averageValue": _QUANTITY, "averageUtilization": _INT32})
 
 
-def _sources(key: str, kind: Record) -> Record:
+def _build_metric_schema(key: str, kind: Record) -> Record:
     """Build the schema of MetricSpec (`key="target"`) or MetricStatus (`key="current"`)."""
     identified = {"metric": _always(_IDENTIFIER), key: _always(kind)}
     named = {"name": _STRING_ALWAYS, key: _always(kind)}
@@ -181,7 +181,7 @@ _SPEC: Final = Record(
         "scaleTargetRef": _always(REFERENCE),
         "minReplicas": _INT32,
         "maxReplicas": _always(Scalar.INT32),
-        "metrics": _omit_empty(ListOf(_sources("target", _TARGET))),
+        "metrics": _omit_empty(ListOf(_build_metric_schema("target", _TARGET))),
         "behavior": Field(BEHAVIOR),
     }
 )
@@ -193,8 +193,8 @@ _COUNTS: Final = {
 }
 
 
-def _status(condition: Record) -> Record:
-    metrics = ListOf(_sources("current", _VALUE))
+def _build_status_schema(condition: Record) -> Record:
+    metrics = ListOf(_build_metric_schema("current", _VALUE))
     return Record(_COUNTS | {"currentMetrics": _omit_empty(metrics), "conditions": _omit_empty(ListOf(condition))})
 
 
@@ -255,7 +255,7 @@ METRICS_V1: Final = ListOf(
 """The annotation `autoscaling.alpha.kubernetes.io/metrics`."""
 
 
-def _autoscaler(spec: Record, status: Record) -> Record:
+def _build_hpa_schema(spec: Record, status: Record) -> Record:
     return Record(
         {
             "apiVersion": _STRING_ALWAYS,
@@ -272,10 +272,10 @@ KIND: Final = "HorizontalPodAutoscaler"
 V1: Final = f"{GROUP}/v1"
 V2: Final = f"{GROUP}/v2"
 AUTOSCALERS: Final = {
-    V1: _autoscaler(_SPEC_V1, Record(_COUNTS | {"currentCPUUtilizationPercentage": _INT32})),
-    V2: _autoscaler(_SPEC, _status(Record(_CONDITION.fields | {"observedGeneration": _INT64}))),
+    V1: _build_hpa_schema(_SPEC_V1, Record(_COUNTS | {"currentCPUUtilizationPercentage": _INT32})),
+    V2: _build_hpa_schema(_SPEC, _build_status_schema(Record(_CONDITION.fields | {"observedGeneration": _INT64}))),
 }
 """The HPA schema for each served apiVersion."""
 
-AUTOSCALERS_1_36: Final = AUTOSCALERS | {V2: _autoscaler(_SPEC, _status(_CONDITION))}
+AUTOSCALERS_1_36: Final = AUTOSCALERS | {V2: _build_hpa_schema(_SPEC, _build_status_schema(_CONDITION))}
 """The schemas before Kubernetes 1.37 added `observedGeneration` to conditions."""

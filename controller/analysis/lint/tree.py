@@ -71,14 +71,14 @@ def find(node: Node, path: Path) -> Node | None:
     """Return the node at `path`, or None."""
     found: Node | None = node
     for step in path:
-        found = None if found is None else _child(found, step)
+        found = None if found is None else _find_child(found, step)
     return found
 
 
-def nearest_line(node: Node, path: Path) -> int:
+def find_nearest_line(node: Node, path: Path) -> int:
     """Return the line of the node at `path`, or of its nearest existing ancestor."""
     for step in path:
-        child = _child(node, step)
+        child = _find_child(node, step)
         if child is None:
             break
         node = child
@@ -131,7 +131,7 @@ def describe(node: Node) -> str:
             return "an object"
 
 
-def _child(node: Node, step: str | int) -> Node | None:
+def _find_child(node: Node, step: str | int) -> Node | None:
     if isinstance(step, str):
         return node.value.get(step) if isinstance(node.value, dict) else None
     return node.value[step] if isinstance(node.value, list) and step < len(node.value) else None

@@ -24,9 +24,9 @@ def read(text: str, first_line: int = 1) -> Node | None:
     """
     composer = _Composer(text, first_line)
     try:
-        return composer.document()
+        return composer.read_document()
     except yaml.MarkedYAMLError as error:
-        raise _syntax_error(error, text, first_line) from error
+        raise _build_syntax_error(error, text, first_line) from error
     except yaml.YAMLError as error:
         unprintable = _UNPRINTABLE.search(text)
         line = first_line + text.count("\n", 0, unprintable.start()) if unprintable else first_line
@@ -34,7 +34,7 @@ def read(text: str, first_line: int = 1) -> Node | None:
         raise ParseError(f"invalid YAML: {found}", line) from error
 
 
-def _syntax_error(error: yaml.MarkedYAMLError, text: str, first_line: int) -> ParseError:
+def _build_syntax_error(error: yaml.MarkedYAMLError, text: str, first_line: int) -> ParseError:
     mark = error.problem_mark or error.context_mark
     lines = text.rstrip("\n ").split("\n")
     # PyYAML reports an unexpected end of input after the last line.
@@ -64,7 +64,7 @@ class _Composer:
         # The maximum depth inside the innermost incomplete anchor.
         self._deepest = 0
 
-    def document(self) -> Node | None:
+    def read_document(self) -> Node | None:
         next(self._events)
         if isinstance(next(self._events), yaml.StreamEndEvent):
             return None
@@ -84,9 +84,9 @@ class _Composer:
             self._deepest = self._depth
         if isinstance(event, yaml.ScalarEvent):
             try:
-                node = Node(scalars.to_json(self._resolve_scalar(event)), self._line(event))
+                node = Node(scalars.to_json(self._resolve_scalar(event)), self._get_line(event))
             except ValueError as error:
-                raise self._error(event, str(error)) from error
+                raise self._build_error(event, str(error)) from error
         else:
             node = self._parse_nested(event)
         if event.anchor:
@@ -103,14 +103,14 @@ class _Composer:
 
     def _check_depth(self, event: Any, depth: int) -> None:
         if depth > DEPTH_MAX:
-            raise self._error(event, f"nested more than {DEPTH_MAX} levels deep")
+            raise self._build_error(event, f"nested more than {DEPTH_MAX} levels deep")
         self._deepest = max(self._deepest, depth)
 
     def _parse_sequence(self, start: Any) -> Node:
         items = []
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
             items.append(self._parse_node(event))
-        return Node(items, self._line(start))
+        return Node(items, self._get_line(start))
 
     def _parse_mapping(self, start: Any) -> Node:
         fields: dict[str, Node] = {}
@@ -119,10 +119,10 @@ class _Composer:
             if self._is_merge(event):
                 fields.update(self._merge(next(self._events)))
                 continue
-            key, line = self._parse_key(event), self._line(event)
+            key, line = self._parse_key(event), self._get_line(event)
             fields[key] = Node(self._parse_node(next(self._events)).value, line, key_lines.get(key, 0))
             key_lines[key] = line
-        return Node(fields, self._line(start))
+        return Node(fields, self._get_line(start))
 
     def _is_merge(self, event: Any) -> bool:
         if not isinstance(event, yaml.ScalarEvent) or event.value != "<<":
@@ -135,7 +135,7 @@ class _Composer:
         merged: dict[str, Node] = {}
         for part in reversed(nodes):
             if not isinstance(part.value, dict):
-                raise self._error(event, "<< can only merge objects")
+                raise self._build_error(event, "<< can only merge objects")
             merged.update(part.value)
         return merged
 
@@ -144,36 +144,36 @@ class _Composer:
             node = self._resolve_alias(event)
             if isinstance(node.value, str):
                 return node.value
-            raise self._error(event, "a key must be a string")
+            raise self._build_error(event, "a key must be a string")
         if not isinstance(event, yaml.ScalarEvent):
-            raise self._error(event, "a key must be a string, not a list or object; check for missing quotes")
+            raise self._build_error(event, "a key must be a string, not a list or object; check for missing quotes")
         try:
             value = self._resolve_scalar(event)
             if event.anchor:
-                self._anchors[event.anchor] = Node(scalars.to_json(value), self._line(event)), 1, 0
+                self._anchors[event.anchor] = Node(scalars.to_json(value), self._get_line(event)), 1, 0
             return scalars.format_key(value)
         except ValueError as error:
-            raise self._error(event, str(error)) from error
+            raise self._build_error(event, str(error)) from error
 
     def _resolve_scalar(self, event: Any) -> scalars.Resolved:
         return scalars.resolve(event.value, event.tag, plain=event.implicit[0])
 
     def _resolve_alias(self, event: Any) -> Node:
         if event.anchor not in self._anchors:
-            raise self._error(event, f"alias *{event.anchor} has no preceding anchor &{event.anchor}")
+            raise self._build_error(event, f"alias *{event.anchor} has no preceding anchor &{event.anchor}")
         anchored = self._anchors[event.anchor]
         if anchored is None:
-            raise self._error(event, f"the anchor &{event.anchor} contains itself")
+            raise self._build_error(event, f"the anchor &{event.anchor} contains itself")
         node, size, height = anchored
         self._check_depth(event, self._depth + height)
         self._values += size
         self._expanded += size
         if self._expanded > _EXPANDED_MAX:
-            raise self._error(event, f"aliases expand to more than {_EXPANDED_MAX} values; use fewer aliases")
+            raise self._build_error(event, f"aliases expand to more than {_EXPANDED_MAX} values; use fewer aliases")
         return node
 
-    def _line(self, event: Any) -> int:
+    def _get_line(self, event: Any) -> int:
         return self._first_line + int(event.start_mark.line)
 
-    def _error(self, event: Any, problem: str) -> ParseError:
-        return ParseError(f"invalid YAML: {problem}", self._line(event))
+    def _build_error(self, event: Any, problem: str) -> ParseError:
+        return ParseError(f"invalid YAML: {problem}", self._get_line(event))

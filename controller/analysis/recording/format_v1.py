@@ -11,7 +11,7 @@ from controller.analysis.recording.lines import (
     RecordingError,
     check_format,
     decode_line,
-    first_line,
+    read_first_line,
     read_lines,
 )
 from controller.api.codec.schemas import Int32
@@ -161,7 +161,7 @@ class Recording:
         """Read the header. Raises `RecordingError` if the file is unreadable or has another format."""
         self.path = path
         self._lines = read_lines(path)
-        first = first_line(path, self._lines)
+        first = read_first_line(path, self._lines)
         # Check the format first, because other formats have different header fields.
         check_format(path, *first, (FORMAT_V1,))
         self.header: Header = decode_line(path, *first, _HEADER)

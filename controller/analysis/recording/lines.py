@@ -82,7 +82,7 @@ def read_lines(path: Path) -> Generator[tuple[int, bytes], None, None]:
         raise RecordingError(f"{path}: {describe_error(error)}") from error
 
 
-def first_line(path: Path, lines: Iterator[tuple[int, bytes]]) -> tuple[int, bytes]:
+def read_first_line(path: Path, lines: Iterator[tuple[int, bytes]]) -> tuple[int, bytes]:
     """Return the header line and its number. Raises `RecordingError` if the file is empty."""
     first = next(lines, None)
     if first is None:

@@ -78,7 +78,7 @@ class _VariantState(msgspec.Struct, frozen=True):
     written: Outcome | None
     blocked: bool
 
-    def status_at(self, tick: Tick) -> Status:
+    def get_status_at(self, tick: Tick) -> Status:
         """Return the variant's status at the next tick. Its write succeeds only if the recorded write did."""
         if self.blocked:
             return tick.status
@@ -125,15 +125,15 @@ class WhatIf:
         spec = replace(spec, extensions=self._variant.get_extensions(tick.spec.extensions))
         autoscaler = _build_autoscaler(tick, spec, self.settings)
         state = self._states.get(tick.hpa)
-        status = tick.status if state is None else state.status_at(tick)
-        history = _history_before(autoscaler, tick, state)
+        status = tick.status if state is None else state.get_status_at(tick)
+        history = _build_history_before(autoscaler, tick, state)
         recorded = tick.observation()
         readings = recorded.readings if self._spec is None else remap_readings(tick.spec, recorded.readings, spec)
         observation = replace(recorded, status=status, readings=readings)
         decision = decide(autoscaler, observation, history, tick.now)
         result = conclude(autoscaler, status, decision, _simulate_write(tick, decision), tick.concluded)
         self._states[tick.hpa] = _VariantState(
-            _history_after(autoscaler, tick, history, result.history),
+            _build_history_after(autoscaler, tick, history, result.history),
             tick.concluded.monotonic_ns,
             status,
             _round_trip(result.status) if result.status_changed else status,
@@ -143,7 +143,7 @@ class WhatIf:
         return build_outcome(result), decision
 
 
-def _history_before(autoscaler: Autoscaler, tick: Tick, state: _VariantState | None) -> History:
+def _build_history_before(autoscaler: Autoscaler, tick: Tick, state: _VariantState | None) -> History:
     """Return the variant's history, adding rescales from syncs that are missing in the recording.
 
     The recorded history alone is insufficient, because the variant's policies may have longer periods.
@@ -159,7 +159,7 @@ def _history_before(autoscaler: Autoscaler, tick: Tick, state: _VariantState | N
     return history
 
 
-def _history_after(autoscaler: Autoscaler, tick: Tick, before: History, after: History) -> History:
+def _build_history_after(autoscaler: Autoscaler, tick: Tick, before: History, after: History) -> History:
     """Combine the variant's recommendations with the recorded rescale."""
     history = replace(after, scale_ups=before.scale_ups, scale_downs=before.scale_downs)
     scaled_to = None if tick.outcome is None else tick.outcome.scaled_to

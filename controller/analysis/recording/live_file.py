@@ -14,7 +14,7 @@ from controller.analysis.recording.lines import (
     TruncatedError,
     check_format,
     decode_line,
-    first_line,
+    read_first_line,
     read_lines,
 )
 from controller.api.codec.errors import printable
@@ -77,14 +77,14 @@ class LiveRecording:
             self.notes.append(f"{self.path}:{number}: partial: skipping this and all further malformed lines")
 
 
-def header_of(path: Path) -> Header:
+def read_header(path: Path) -> Header:
     """Read only the header. Raises `RecordingError` if the file is unreadable or has another format."""
     with closing(read_lines(path)) as lines:
         return _decode_header(path, lines)
 
 
 def _decode_header(path: Path, lines: Iterator[tuple[int, bytes]]) -> Header:
-    first = first_line(path, lines)
+    first = read_first_line(path, lines)
     check_format(path, *first, (FORMAT_V2,))
     decoded: Header = decode_line(path, *first, _HEADER)
     return decoded

@@ -72,7 +72,9 @@ def _build_reading(metric: MetricSpec, responses: format_v1.Metrics, start_ns: i
             return convert_field("metrics.resource", partial(_convert_resource, start_ns), response)
         case PodsMetric():
             name = metric.metric.name
-            return convert_field(f"metrics.pods.{name}", partial(_pods, start_ns), (responses.pods or {}).get(name))
+            return convert_field(
+                f"metrics.pods.{name}", partial(_build_pods_reading, start_ns), (responses.pods or {}).get(name)
+            )
         case ObjectMetric():
             key = f"{metric.described.kind}/{metric.described.name}/{metric.metric.name}"
             return convert_field(
@@ -106,7 +108,7 @@ def _convert_resource(start_ns: int, response: format_v1.ResourceResponse) -> Re
     )
 
 
-def _pods(start_ns: int, response: format_v1.PodsResponse | None) -> Reading:
+def _build_pods_reading(start_ns: int, response: format_v1.PodsResponse | None) -> Reading:
     if response is None:
         return NOT_RECORDED
     if response.error is not None:

@@ -17,7 +17,7 @@ from controller.api import selectors
 from controller.api.codec.autoscalers import parse_spec, parse_status
 from controller.api.codec.errors import DecodeError, convert_field, raises_decode_error
 from controller.api.extensions import parse_extensions
-from controller.api.gates import closest_version, resolve_gates
+from controller.api.gates import find_closest_version, resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, Settings, Spec
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339, parse_rfc3339
@@ -107,7 +107,7 @@ def build_settings(header: format_v1.Header) -> Settings:
         downscale_stabilization_ns=recorded.downscale_stabilization * NANOSECONDS,
         cpu_initialization_period_ns=recorded.cpu_initialization_period * NANOSECONDS,
         initial_readiness_delay_ns=recorded.initial_readiness_delay * NANOSECONDS,
-        gates=resolve_gates(closest_version(header.kubernetes), recorded.feature_gates),
+        gates=resolve_gates(find_closest_version(header.kubernetes), recorded.feature_gates),
     )
 
 

@@ -65,7 +65,7 @@ class Report:
             return
         _append_row(chart, row, frame)
 
-    def note(self, text: str) -> None:
+    def add_warning(self, text: str) -> None:
         """Add a warning to the top of the report."""
         self._notes.append(text)
 
@@ -78,7 +78,7 @@ class Report:
                 lines.append(f"partial: the last {chart.omitted} syncs of {hpa} are not drawn")
         return lines
 
-    def page(self, title: str) -> str:
+    def render_html(self, title: str) -> str:
         """Render the HTML document."""
         sections = []
         for (count, hpa), chart in self._charts.items():

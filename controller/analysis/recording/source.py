@@ -12,9 +12,16 @@ from controller.algorithm.result import Decision, Write
 from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.recording.format_v1 import Outcome, Recording
 from controller.analysis.recording.format_v2 import Header, Tick
-from controller.analysis.recording.lines import FORMAT_V2, FORMATS, RecordingError, check_format, first_line, read_lines
+from controller.analysis.recording.lines import (
+    FORMAT_V2,
+    FORMATS,
+    RecordingError,
+    check_format,
+    read_first_line,
+    read_lines,
+)
 from controller.analysis.recording.live import WhatIf, build_inputs, replay_tick
-from controller.analysis.recording.live_file import LiveRecording, header_of
+from controller.analysis.recording.live_file import LiveRecording, read_header
 from controller.analysis.recording.replay import Replay, build_settings
 from controller.analysis.recording.variants import AS_RECORDED, Variant, override_settings
 from controller.api.codec.autoscalers import parse_spec
@@ -202,8 +209,8 @@ def group_recordings(paths: Sequence[Path]) -> Iterator[Callable[[], ReplaySourc
 def _read_v2_header(path: Path) -> Header | None:
     """Read a format 2 header, or return None for format 1."""
     with closing(read_lines(path)) as lines:
-        found = check_format(path, *first_line(path, lines), FORMATS)
-    return header_of(path) if found == FORMAT_V2 else None
+        found = check_format(path, *read_first_line(path, lines), FORMATS)
+    return read_header(path) if found == FORMAT_V2 else None
 
 
 def _open(path: Path) -> ReplaySource:

@@ -6,7 +6,7 @@ from typing import Final
 
 from controller.algorithm.details import PerPodDetails
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
-from controller.api.selectors import debug_text
+from controller.api.selectors import to_go_string
 
 BAR_MAX: Final = 24
 """The width of the replica bar, at one character per replica."""
@@ -68,7 +68,7 @@ def _format_errors(decision: Decision) -> str:
     return f": {decision.error}" if decision.error else ""
 
 
-def ratios(decision: Decision) -> Mapping[str, float]:
+def get_ratios(decision: Decision) -> Mapping[str, float]:
     """Return the usage ratio of each successful metric, by display name."""
     by_name: dict[str, float] = {}
     for result in () if decision.evaluation is None else decision.evaluation.results:
@@ -80,9 +80,9 @@ def ratios(decision: Decision) -> Mapping[str, float]:
     return by_name
 
 
-def highest_ratio(decision: Decision) -> float | None:
+def get_highest_ratio(decision: Decision) -> float | None:
     """Return the highest finite usage ratio, or None. Ratios can be infinite or NaN at zero replicas."""
-    return max(filter(math.isfinite, ratios(decision).values()), default=None)
+    return max(filter(math.isfinite, get_ratios(decision).values()), default=None)
 
 
 def _format_metric_name(result: Proposal) -> str:
@@ -92,4 +92,4 @@ def _format_metric_name(result: Proposal) -> str:
         return f"{result.name} of container {status.container}"
     name = result.name if status.described is None else f"{result.name} of {status.described.name}"
     selector = None if status.metric is None or status.type == "External" else status.metric.selector
-    return name if selector is None else f"{name} with {debug_text(selector)}"
+    return name if selector is None else f"{name} with {to_go_string(selector)}"

@@ -41,7 +41,7 @@ class DecodeError(ValueError):
         self.problem = problem
         self.path = path
 
-    def within(self, field: str) -> "DecodeError":
+    def with_parent(self, field: str) -> "DecodeError":
         """Return the error with `field` prepended to its path."""
         return DecodeError(self.problem, f"{field}.{self.path}" if self.path else field)
 
@@ -51,7 +51,7 @@ def convert_field(field: str, convert: Callable[[T], R], value: T) -> R:
     try:
         return convert(value)
     except DecodeError as error:
-        raise error.within(field) from error
+        raise error.with_parent(field) from error
     except ValueError as error:
         raise DecodeError(str(error), field) from error
 

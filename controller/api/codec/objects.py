@@ -159,7 +159,7 @@ class _Version(msgspec.Struct, rename="camel"):
     git_version: str = "unknown"
 
 
-def git_version(body: bytes) -> str:
+def decode_git_version(body: bytes) -> str:
     """Return the gitVersion in a `/version` response, or `unknown`."""
     try:
         return msgspec.json.decode(body, type=_Version).git_version
@@ -174,7 +174,7 @@ class _Creation(msgspec.Struct, rename="camel"):
 _CREATION: Final = msgspec.json.Decoder(_Creation)
 
 
-def created_ns(metadata: bytes) -> int | None:
+def decode_created_ns(metadata: bytes) -> int | None:
     """Return the creationTimestamp in metadata JSON, or None if it is absent or malformed."""
     try:
         return parse_rfc3339(_CREATION.decode(metadata).creation_timestamp)

@@ -74,10 +74,10 @@ def decode_pod(body: bytes) -> tuple[str, Pod, str]:
         labels=decode_labels(bytes(metadata.labels)),
         phase=sys.intern(status.phase),
         requests=_build_requests(
-            _signature(spec.containers),
-            _signature(spec.init_containers),
-            _items(spec.resources.requests if spec.resources is not None else None),
-            _items(spec.overhead),
+            _build_cache_key(spec.containers),
+            _build_cache_key(spec.init_containers),
+            _get_items(spec.resources.requests if spec.resources is not None else None),
+            _get_items(spec.overhead),
         ),
         deleted=metadata.deletion_timestamp is not None,
         started_ns=None
@@ -106,11 +106,11 @@ def _find_readiness(conditions: "list[_Condition] | tuple[()]") -> Readiness | N
     return None
 
 
-def _items(quantities: dict[str, QuantityText] | None) -> _Items:
+def _get_items(quantities: dict[str, QuantityText] | None) -> _Items:
     return tuple(quantities.items()) if quantities else ()
 
 
-def _signature(containers: list[_Container] | None) -> _Signature:
+def _build_cache_key(containers: list[_Container] | None) -> _Signature:
     """Build a cache key, so that each template's resources are decoded only once."""
     if not containers:
         return ()
@@ -139,7 +139,7 @@ def _build_container(signature: tuple[str, bytes, bool]) -> Container:
 @raises_decode_error
 def _decode_requests(encoded: bytes) -> dict[str, int]:
     resources = _RESOURCES.decode(encoded)
-    return convert_field("requests", _parse_quantities, _items(resources.requests)) if resources is not None else {}
+    return convert_field("requests", _parse_quantities, _get_items(resources.requests)) if resources is not None else {}
 
 
 def _parse_quantities(items: _Items) -> dict[str, int]:

@@ -168,7 +168,7 @@ def _convert_pod(item: _PodMetrics) -> PodUsage:
 
 
 def _convert_container(container: _ContainerUsage) -> ContainerUsage:
-    usage_milli = {resource: milli(_quantity_string(value)) for resource, value in (container.usage or {}).items()}
+    usage_milli = {resource: milli(_normalize_quantity(value)) for resource, value in (container.usage or {}).items()}
     return ContainerUsage(sys.intern(container.name), usage_milli)
 
 
@@ -179,12 +179,12 @@ def decode_metric_values(body: bytes) -> list[tuple[str, Sample]]:
 
 
 def _convert_metric_value(item: _MetricValue) -> tuple[str, Sample]:
-    value_milli = convert_field("value", milli, _quantity_string(item.value))
+    value_milli = convert_field("value", milli, _normalize_quantity(item.value))
     timestamp_ns = ZERO_TIME_NS if item.timestamp is None else convert_field("timestamp", parse_rfc3339, item.timestamp)
-    return item.described_object.name, Sample(value_milli, timestamp_ns, _window_ns(item))
+    return item.described_object.name, Sample(value_milli, timestamp_ns, _parse_window_ns(item))
 
 
-def _window_ns(item: _MetricValue) -> int:
+def _parse_window_ns(item: _MetricValue) -> int:
     seconds = item.window if item.window_seconds is None else item.window_seconds
     return DEFAULT_WINDOW_NS if seconds is None else seconds * NANOSECONDS
 
@@ -193,20 +193,20 @@ def _window_ns(item: _MetricValue) -> int:
 def decode_external_values(body: bytes) -> ExternalReading:
     """Decode an ExternalMetricValueList. Raises `DecodeError` if it is malformed."""
     items = _EXTERNAL_VALUES.decode(body).items or ()
-    times_ns = [at_ns for at_ns in convert_items("items", _external_ns, items) if at_ns is not None]
+    times_ns = [at_ns for at_ns in convert_items("items", _parse_external_ns, items) if at_ns is not None]
     # The series are summed, so the result is as old as the oldest series.
     oldest_ns = min(times_ns) if items and len(times_ns) == len(items) else None
-    return ExternalReading(convert_items("items", _external_milli, items), oldest_ns)
+    return ExternalReading(convert_items("items", _parse_external_milli, items), oldest_ns)
 
 
-def _external_ns(item: _ExternalValue) -> int | None:
+def _parse_external_ns(item: _ExternalValue) -> int | None:
     return None if item.timestamp is None else convert_field("timestamp", parse_rfc3339, item.timestamp)
 
 
-def _external_milli(item: _ExternalValue) -> int:
-    return convert_field("value", milli, _quantity_string(item.value))
+def _parse_external_milli(item: _ExternalValue) -> int:
+    return convert_field("value", milli, _normalize_quantity(item.value))
 
 
-def _quantity_string(value: QuantityText | None) -> str:
+def _normalize_quantity(value: QuantityText | None) -> str:
     """Treat null as 0 and strip whitespace, as Go's quantity decoder does."""
     return "0" if value is None else str(value).strip()

@@ -49,7 +49,7 @@ class Masked(msgspec.Struct, frozen=True):
     text: str
     strings: tuple[str, ...]
 
-    def string(self, token: str) -> str:
+    def get_string(self, token: str) -> str:
         """Return the string for a placeholder. Raises `PromqlError` if the placeholder is unknown."""
         digits = token.removeprefix("=")
         if digits == token or not digits.isdigit() or int(digits) >= len(self.strings):

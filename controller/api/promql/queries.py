@@ -59,7 +59,7 @@ def _try_normalize(query: str, namespace: str) -> Query | str:
     try:
         masked = mask(query)
         renderer = Renderer(masked, ((NAMESPACE, namespace),) if namespace else ())
-        text = renderer.text(_parse(masked))
+        text = renderer.render_node(_parse(masked))
     except PromqlError as error:
         return printable(" ".join(str(error).split()), MESSAGE_CHARACTERS_MAX)
     except (OverflowError, RecursionError, ValueError) as error:

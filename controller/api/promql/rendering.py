@@ -49,13 +49,13 @@ class Renderer:
         self.shifted = False
         self._subqueries = 0
 
-    def text(self, node: parsed.Expr) -> str:  # noqa: PLR0911 - one case for each kind of node
+    def render_node(self, node: parsed.Expr) -> str:  # noqa: PLR0911 - one case for each kind of node
         """Render a node. Raises `PromqlError` for unsupported syntax."""
         match node:
             case parsed.NumberLiteral():
                 return _render_number(node.val)
             case parsed.StringLiteral():
-                return quote_string(self._masked.string(node.val))
+                return quote_string(self._masked.get_string(node.val))
             case parsed.VectorSelector():
                 return self._render_selector(node)
             case parsed.MatrixSelector():
@@ -63,9 +63,9 @@ class Renderer:
             case parsed.SubqueryExpr():
                 return self._render_subquery(node)
             case parsed.ParenExpr():
-                return self.text(node.expr)
+                return self.render_node(node.expr)
             case parsed.UnaryExpr():
-                return f"(-{self.text(node.expr)})"
+                return f"(-{self.render_node(node.expr)})"
             case parsed.BinaryExpr():
                 return self._render_binary(node)
             case parsed.AggregateExpr():
@@ -99,7 +99,9 @@ class Renderer:
     def _render_matcher(self, matcher: parsed.Matcher) -> str:
         if not _LABEL.fullmatch(matcher.name):
             raise PromqlError("quoted label names are not supported")
-        return f"{matcher.name}{_MATCH[_enum_name(matcher.op)]}{quote_string(self._masked.string(matcher.value))}"
+        return (
+            f"{matcher.name}{_MATCH[_get_enum_name(matcher.op)]}{quote_string(self._masked.get_string(matcher.value))}"
+        )
 
     def _render_subquery(self, node: parsed.SubqueryExpr) -> str:
         if node.range is None:
@@ -108,12 +110,12 @@ class Renderer:
         modifiers = _render_time_modifiers(node.at, node.offset)
         self.shifted |= bool(modifiers)
         self._subqueries += 1
-        inner = self.text(node.expr)
+        inner = self.render_node(node.expr)
         self._subqueries -= 1
         return f"({inner})[{_render_duration(node.range)}:{step}]{modifiers}"
 
     def _render_binary(self, node: parsed.BinaryExpr) -> str:
-        left, right = self.text(node.lhs), self.text(node.rhs)
+        left, right = self.render_node(node.lhs), self.render_node(node.rhs)
         return f"({' '.join((left, _render_operator(node.op), *_render_matching(node.modifier), right))})"
 
     def _render_aggregate(self, node: parsed.AggregateExpr) -> str:
@@ -121,18 +123,18 @@ class Renderer:
         if node.modifier is not None:
             word = "by" if node.modifier.type == parsed.AggModifierType.By else "without"
             grouping = f" {word} {_render_labels(node.modifier.labels)} "
-        parameter = "" if node.param is None else f"{self.text(node.param)}, "
-        return f"{_render_operator(node.op)}{grouping}({parameter}{self.text(node.expr)})"
+        parameter = "" if node.param is None else f"{self.render_node(node.param)}, "
+        return f"{_render_operator(node.op)}{grouping}({parameter}{self.render_node(node.expr)})"
 
     def _render_call(self, node: parsed.Call) -> str:
         function = node.func
         if function.experimental:
             # For example, info() reads series that no selector names, which would bypass the namespace matcher.
             raise PromqlError(f"the experimental function {function.name} is not supported")
-        return f"{_render_operator(function.name)}({', '.join(map(self.text, node.args))})"
+        return f"{_render_operator(function.name)}({', '.join(map(self.render_node, node.args))})"
 
 
-def _enum_name(value: object) -> str:
+def _get_enum_name(value: object) -> str:
     """Return an enum member's name, because the parser's enums are not hashable."""
     return str(value).rpartition(".")[2]
 
@@ -161,7 +163,7 @@ def _render_matching(modifier: parsed.BinModifier | None) -> Iterator[str]:
     if modifier.matching is not None:
         on = modifier.matching.type == parsed.LabelModifierType.Include
         yield f"{'on' if on else 'ignoring'} {_render_labels(modifier.matching.labels)}"
-    side = _SIDES.get(_enum_name(modifier.card))
+    side = _SIDES.get(_get_enum_name(modifier.card))
     if side is not None:
         yield f"{side} {_render_labels(modifier.group_labels or [])}"
 

@@ -13,7 +13,7 @@ from controller.algorithm.history import History
 from controller.algorithm.record import SyncRecord
 from controller.api import observed, selectors
 from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
-from controller.api.gates import closest_version, resolve_gates
+from controller.api.gates import find_closest_version, resolve_gates
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
 from controller.api.selector_index import SelectorIndex
@@ -56,7 +56,7 @@ async def sync_locally(client: RestClient, namespace: str, name: str = "") -> Lo
     syncs = LocalSyncs({hpa.key: hpa for hpa in listed if name in ("", hpa.name)})
     if not syncs.hpas:
         return syncs
-    settings = Settings(gates=resolve_gates(closest_version(await ServerInfoReader(client).version())))
+    settings = Settings(gates=resolve_gates(find_closest_version(await ServerInfoReader(client).version())))
     pods, index, clock, limit = PodStore(), SelectorIndex(), SystemClock(), asyncio.Semaphore(_CONCURRENCY)
     discovery = Discovery(client, asyncio.get_running_loop().time)
     scales: dict[str, Scale | ScaleFailure] = {}

@@ -56,7 +56,7 @@ class EventCorrelator:
         spam_key = (hpa.uid, hpa.namespace, hpa.name, event.type)
         if self._aggregate((*spam_key, event.reason), event.message, now.monotonic_ns):
             event = Event(event.type, event.reason, COMBINED_PREFIX + event.message)
-        key = _event_key(hpa, event)
+        key = _build_event_key(hpa, event)
         if previous := self._events.get(key):
             result = CorrelatedEvent(hpa, event, previous.name, previous.count + 1, previous.first_ns, timestamp_ns)
         else:
@@ -67,7 +67,7 @@ class EventCorrelator:
 
     def forget(self, failed: CorrelatedEvent) -> None:
         """Forget an event that could not be written, so that its next occurrence creates a new object."""
-        self._events.pop(_event_key(failed.hpa, failed.event), None)
+        self._events.pop(_build_event_key(failed.hpa, failed.event), None)
 
     def _aggregate(self, key: _Key, message: str, now_ns: int) -> bool:
         """Record a message and return whether its event should be combined with similar events."""
@@ -86,6 +86,6 @@ class EventCorrelator:
         return tokens >= 1
 
 
-def _event_key(hpa: ObjectReference, event: Event) -> _Key:
+def _build_event_key(hpa: ObjectReference, event: Event) -> _Key:
     message = COMBINED_PREFIX if event.message.startswith(COMBINED_PREFIX) else event.message
     return hpa.uid, hpa.namespace, hpa.name, event.type, event.reason, message

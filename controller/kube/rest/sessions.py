@@ -10,7 +10,7 @@ from weakref import WeakSet
 
 import structlog
 
-from controller.util.files import FileVersions, file_versions
+from controller.util.files import FileVersions, get_file_versions
 
 RETRY_S: Final = 10.0
 """The delay before unchanged certificates that failed to load are tried again."""
@@ -145,7 +145,7 @@ class Sessions(Generic[S]):
         return self._current is None or certificate != self._certificate or self._time_s() >= self._poll_at_s
 
     async def _reload(self, certificate: Certificate | None) -> None:
-        version = (file_versions(self._files), certificate)
+        version = (get_file_versions(self._files), certificate)
         if version == self._loaded or (version == self._failed and self._time_s() < self._retry_at_s):
             return
         try:

@@ -164,7 +164,7 @@ class FaultInjector:
         if injection in self._injections:
             self._injections.remove(injection)
 
-    def for_request(self, route: Route) -> list[RequestFault]:
+    def match_request(self, route: Route) -> list[RequestFault]:
         """Return the faults to apply to a request, and count a hit for each."""
         faults: list[RequestFault] = []
         for injection in list(self._injections):
@@ -174,7 +174,7 @@ class FaultInjector:
                 faults.append(fault)
         return faults
 
-    def for_watch(self, route: Route) -> list[Injection]:
+    def match_watch(self, route: Route) -> list[Injection]:
         """Return the faults to apply to an open watch. The caller counts the hits."""
         return [
             injection

@@ -74,7 +74,7 @@ class LabServer:
             self.cluster.backend, self.cluster.metrics, self.faults, loop_time_s, watch or WatchSettings()
         )
         self._handler = RequestHandler(context, self.requests, self.token, gzip_threshold_bytes)
-        self._listener = Listener(self._handler.handle, port, self._tls)
+        self._listener = Listener(self._handler.handle, port, self._build_ssl_context)
 
     @property
     def port(self) -> int:
@@ -119,7 +119,7 @@ class LabServer:
     ) -> None:
         await self.stop()
 
-    def _tls(self) -> ssl.SSLContext | None:
+    def _build_ssl_context(self) -> ssl.SSLContext | None:
         if self._certificate is None:
             return None
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

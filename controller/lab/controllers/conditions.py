@@ -20,7 +20,7 @@ def is_true(status: Object, kind: str) -> bool:
     return condition is not None and condition["status"] == "True"
 
 
-def transition_time(previous: Object, kind: str, status: str, now: str) -> str:
+def get_transition_time(previous: Object, kind: str, status: str, now: str) -> str:
     """Return a condition's `lastTransitionTime`: `now` if its status changes, otherwise the previous time."""
     condition = find_condition(previous, kind)
     if condition is not None and condition["status"] == status and condition.get("lastTransitionTime"):

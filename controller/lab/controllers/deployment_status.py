@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from controller.lab.clock import format_timestamp, parse_timestamp
 from controller.lab.controllers import rollout
-from controller.lab.controllers.conditions import find_condition, transition_time
+from controller.lab.controllers.conditions import find_condition, get_transition_time
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -17,7 +17,7 @@ _NO_DEADLINE_S = 2**31 - 1
 """The `progressDeadlineSeconds` value that disables the deadline."""
 
 
-def deployment_status(
+def calculate_status(
     deployment: Object, new: Object | None, old: list[Object], now: datetime
 ) -> tuple[Object, float | None]:
     """Compute the status and the seconds until the progress deadline (None if there is none).
@@ -26,30 +26,30 @@ def deployment_status(
     """
     replica_sets = [*old, *([new] if new else [])]
 
-    def total(name: str) -> int:
+    def sum_field(name: str) -> int:
         return sum(replica_set["status"].get(name, 0) for replica_set in replica_sets)
 
     size = sum(replica_set["spec"]["replicas"] for replica_set in replica_sets)
-    available = total("availableReplicas")
+    available = sum_field("availableReplicas")
     counts = {
         "observedGeneration": deployment["metadata"].get("generation", 1),
-        "replicas": total("replicas"),
+        "replicas": sum_field("replicas"),
         "updatedReplicas": new["status"].get("replicas", 0) if new else 0,
-        "readyReplicas": total("readyReplicas"),
+        "readyReplicas": sum_field("readyReplicas"),
         "availableReplicas": available,
         "unavailableReplicas": max(0, size - available),
     }
     # Omit zeros as the API server does, or the status would differ on every sync.
     status: Object = {name: value for name, value in counts.items() if value}
-    status["terminatingReplicas"] = total("terminatingReplicas")
-    progressing, requeue_s = _progressing_condition(deployment, new, counts, now)
-    conditions = [_available_condition(deployment, available, now), *([progressing] if progressing else [])]
+    status["terminatingReplicas"] = sum_field("terminatingReplicas")
+    progressing, requeue_s = _build_progressing_condition(deployment, new, counts, now)
+    conditions = [_build_available_condition(deployment, available, now), *([progressing] if progressing else [])]
     managed_types = {item["type"] for item in conditions}
     others = [item for item in deployment["status"].get("conditions") or () if item["type"] not in managed_types]
     return {**status, "conditions": [*others, *conditions]}, requeue_s
 
 
-def _available_condition(deployment: Object, available: int, now: datetime) -> Object:
+def _build_available_condition(deployment: Object, available: int, now: datetime) -> Object:
     desired = deployment["spec"]["replicas"]
     rolling = deployment["spec"]["strategy"].get("rollingUpdate")
     missing = 0
@@ -66,11 +66,11 @@ def _available_condition(deployment: Object, available: int, now: datetime) -> O
         "reason": "MinimumReplicasAvailable" if enough else "MinimumReplicasUnavailable",
         "message": f"{available} of {desired} pods are available; the minimum is {desired - missing}",
         "lastUpdateTime": moment,
-        "lastTransitionTime": transition_time(deployment["status"], "Available", status, moment),
+        "lastTransitionTime": get_transition_time(deployment["status"], "Available", status, moment),
     }
 
 
-def _progressing_condition(
+def _build_progressing_condition(
     deployment: Object, new: Object | None, counts: dict[str, int], now: datetime
 ) -> tuple[Object | None, float | None]:
     """Return the Progressing condition, if any, and the seconds until it times out."""
@@ -119,7 +119,7 @@ def _build_progressing(before: Object, status: str, reason: str, message: str, n
         "reason": reason,
         "message": message,
         "lastUpdateTime": moment,
-        "lastTransitionTime": transition_time(before, "Progressing", status, moment),
+        "lastTransitionTime": get_transition_time(before, "Progressing", status, moment),
     }
 
 

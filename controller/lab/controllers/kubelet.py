@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from controller.lab.apiserver.operations.deletion import DeleteOptions
 from controller.lab.clock import parse_timestamp
 from controller.lab.controllers.pod_behavior import TROUBLE, PodBehavior, drop_lab_annotations, parse_behavior
-from controller.lab.controllers.pod_status import PodRuntime, is_terminating, pod_status
+from controller.lab.controllers.pod_status import PodRuntime, build_pod_status, is_terminating
 from controller.lab.controllers.scheduler import Scheduler, Unschedulable
 from controller.lab.controllers.timers import Timers
 
@@ -196,4 +196,4 @@ class Kubelet:
 
     def _write_status(self, pod: Object, runtime: PodRuntime) -> None:
         now = self._cluster.clock.timestamp()
-        self._cluster.update_status("pods", {**pod, "status": pod_status(pod, runtime, now)})
+        self._cluster.update_status("pods", {**pod, "status": build_pod_status(pod, runtime, now)})

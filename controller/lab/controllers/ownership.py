@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from controller.lab.cluster import Cluster
 
 
-def controller_of(obj: Object) -> Object | None:
+def get_controller_of(obj: Object) -> Object | None:
     """Return the controller owner reference, or None for an orphan."""
     references = obj["metadata"].get("ownerReferences") or ()
     return next((reference for reference in references if reference.get("controller")), None)
@@ -41,7 +41,7 @@ class ControllerRefManager:
         """Update the index for a change of type `kind`. Return whether the object is an orphan."""
         key = (obj["metadata"]["namespace"], obj["metadata"]["name"])
         orphans = self._orphans.setdefault(resource, set())
-        if kind != "DELETED" and controller_of(obj) is None:
+        if kind != "DELETED" and get_controller_of(obj) is None:
             orphans.add(key)
             return True
         orphans.discard(key)
@@ -55,7 +55,7 @@ class ControllerRefManager:
         uid, namespace = owner["metadata"]["uid"], owner["metadata"]["namespace"]
         claimed = []
         for obj in self._cluster.list_owned(resource, uid):
-            controller = controller_of(obj)
+            controller = get_controller_of(obj)
             if controller is None or controller["uid"] != uid:
                 continue
             if selector.matches(obj["metadata"].get("labels") or {}):

@@ -39,7 +39,7 @@ def parse_behavior(pod: Object, seed: int = 0) -> PodBehavior:
     By default a pod starts in about 2 s, is ready after its readiness probe's initial delay, and stops in 1 s.
     """
     annotations = pod["metadata"].get("annotations") or {}
-    delays_s = {"start-up": 2.0, "ready-after": _probe_delay_s(pod["spec"]), "stop-after": 1.0}
+    delays_s = {"start-up": 2.0, "ready-after": _get_probe_delay_s(pod["spec"]), "stop-after": 1.0}
     for name in delays_s:
         if PREFIX + name in annotations:
             try:
@@ -53,7 +53,7 @@ def parse_behavior(pod: Object, seed: int = 0) -> PodBehavior:
     return PodBehavior(start_up_s, delays_s["ready-after"], delays_s["stop-after"], trouble)
 
 
-def _probe_delay_s(spec: Object) -> float:
+def _get_probe_delay_s(spec: Object) -> float:
     probes = [container.get("readinessProbe") for container in spec.get("containers") or ()]
     delays = [probe.get("initialDelaySeconds", 0) + _PROBE_DELAY_S for probe in probes if probe]
     return float(max(delays, default=0))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from controller.lab.clock import parse_timestamp
-from controller.lab.controllers.conditions import find_condition, is_true, transition_time
+from controller.lab.controllers.conditions import find_condition, get_transition_time, is_true
 from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class PodRuntime(msgspec.Struct):
     stopping: bool = False
 
 
-def pod_status(pod: Object, runtime: PodRuntime, now: str) -> Object:
+def build_pod_status(pod: Object, runtime: PodRuntime, now: str) -> Object:
     """Build a pod's status. Unchanged conditions keep their `lastTransitionTime`."""
     generation = pod["metadata"].get("generation", 1)
     status: Object = {
@@ -53,10 +53,10 @@ def pod_status(pod: Object, runtime: PodRuntime, now: str) -> Object:
                 "status": "True" if is_met else "False",
                 "observedGeneration": generation,
                 "lastProbeTime": None,
-                "lastTransitionTime": transition_time(pod["status"], kind, "True" if is_met else "False", now),
+                "lastTransitionTime": get_transition_time(pod["status"], kind, "True" if is_met else "False", now),
                 **({} if is_met else {"reason": reason, "message": message}),
             }
-            for kind, is_met, reason, message in _conditions(pod["spec"], runtime)
+            for kind, is_met, reason, message in _build_conditions(pod["spec"], runtime)
         ],
         "qosClass": pod["status"].get("qosClass", "BestEffort"),
     }
@@ -68,14 +68,16 @@ def pod_status(pod: Object, runtime: PodRuntime, now: str) -> Object:
     init_containers = pod["spec"].get("initContainers") or ()
     if init_containers:
         status["initContainerStatuses"] = [
-            _container(pod, item, runtime, now, finished=item.get("restartPolicy") != "Always")
+            _build_container_status(pod, item, runtime, now, finished=item.get("restartPolicy") != "Always")
             for item in init_containers
         ]
-    status["containerStatuses"] = [_container(pod, item, runtime, now) for item in pod["spec"]["containers"]]
+    status["containerStatuses"] = [
+        _build_container_status(pod, item, runtime, now) for item in pod["spec"]["containers"]
+    ]
     return status
 
 
-def _conditions(spec: Object, runtime: PodRuntime) -> list[tuple[str, bool, str, str]]:
+def _build_conditions(spec: Object, runtime: PodRuntime) -> list[tuple[str, bool, str, str]]:
     if runtime.stage == "unscheduled":
         return [("PodScheduled", False, "Unschedulable", runtime.scheduling_error)]
     names = ", ".join(container["name"] for container in spec["containers"])
@@ -90,9 +92,11 @@ def _conditions(spec: Object, runtime: PodRuntime) -> list[tuple[str, bool, str,
     ]
 
 
-def _container(pod: Object, container: Object, runtime: PodRuntime, now: str, *, finished: bool = False) -> Object:
+def _build_container_status(
+    pod: Object, container: Object, runtime: PodRuntime, now: str, *, finished: bool = False
+) -> Object:
     uid, image = pod["metadata"]["uid"], container.get("image", "")
-    identity = _digest(uid, container["name"], str(runtime.restarts))
+    identity = _compute_digest(uid, container["name"], str(runtime.restarts))
     running = runtime.stage == "running"
     terminated = {"exitCode": 0, "reason": "Completed", "startedAt": runtime.started_at or now, "finishedAt": now}
     state: Object
@@ -112,7 +116,7 @@ def _container(pod: Object, container: Object, runtime: PodRuntime, now: str, *,
         "ready": finished or (running and runtime.ready),
         "restartCount": 0 if finished else runtime.restarts,
         "image": image,
-        "imageID": "" if runtime.stage == "creating" else f"{image.partition(':')[0]}@sha256:{_digest(image)}",
+        "imageID": "" if runtime.stage == "creating" else f"{image.partition(':')[0]}@sha256:{_compute_digest(image)}",
         "started": running and not finished,
     }
     if runtime.stage != "creating":
@@ -120,7 +124,7 @@ def _container(pod: Object, container: Object, runtime: PodRuntime, now: str, *,
     return status
 
 
-def _digest(*parts: str) -> str:
+def _compute_digest(*parts: str) -> str:
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()
 
 
@@ -149,7 +153,7 @@ def is_ready(pod: Object) -> bool:
     return is_active(pod) and is_true(pod["status"], "Ready")
 
 
-def unavailable_s(pod: Object, minimum_s: int, now: datetime) -> float:
+def get_time_until_available_s(pod: Object, minimum_s: int, now: datetime) -> float:
     """Return the seconds until a pod has been ready for `minimum_s`, or infinity if it is not ready."""
     entry = find_condition(pod["status"], "Ready")
     if entry is None or entry["status"] != "True":
@@ -158,7 +162,7 @@ def unavailable_s(pod: Object, minimum_s: int, now: datetime) -> float:
     return max(0.0, minimum_s - ready_s)
 
 
-def pod_requests(pod: Object, resource: str) -> float:
+def sum_pod_requests(pod: Object, resource: str) -> float:
     """Sum the containers' requests for a resource, in cores or bytes."""
     return sum(get_container_resource(container, "requests", resource) or 0 for container in pod["spec"]["containers"])
 

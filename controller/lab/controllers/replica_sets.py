@@ -8,9 +8,9 @@ import msgspec
 
 from controller.api.selectors import Selector
 from controller.lab.apiserver.objects.resources import deep_copy, get_nested
-from controller.lab.apiserver.objects.selectors import plain_selector, structured_selector
+from controller.lab.apiserver.objects.selectors import convert_label_map, convert_label_selector
 from controller.lab.controllers.ownership import serialize_reference
-from controller.lab.controllers.pod_status import is_active, is_ready, is_terminating, unavailable_s
+from controller.lab.controllers.pod_status import get_time_until_available_s, is_active, is_ready, is_terminating
 
 if TYPE_CHECKING:
     from controller.lab.apiserver.objects.resources import Object, Resource, ScalePaths
@@ -40,7 +40,7 @@ def count_pods(pods: list[Object], template: Object, minimum_s: int, cluster: Cl
     active = [pod for pod in pods if is_active(pod)]
     labels = (template.get("metadata") or {}).get("labels") or {}
     now = cluster.clock.now()
-    waits = [unavailable_s(pod, minimum_s, now) for pod in active]
+    waits = [get_time_until_available_s(pod, minimum_s, now) for pod in active]
     return PodCounts(
         replicas=len(active),
         fully_labeled=sum(labels.items() <= (pod["metadata"].get("labels") or {}).items() for pod in active),
@@ -51,7 +51,7 @@ def count_pods(pods: list[Object], template: Object, minimum_s: int, cluster: Cl
     )
 
 
-def deletion_order(pods: list[Object]) -> list[Object]:
+def sort_for_deletion(pods: list[Object]) -> list[Object]:
     """Sort pods for scale-down.
 
     Unscheduled, pending and unready pods come first, then those with low deletion cost, many restarts or low age.
@@ -84,11 +84,11 @@ class ReplicaSetController:
     def reconcile(self, resource: str, namespace: str, name: str) -> float | None:
         """Sync an owner's pods and status. Return the requeue delay in seconds, or None."""
         owner = self._cluster.peek(resource, name, namespace)
-        kind = self._cluster.backend.registry.preferred(resource).resource
+        kind = self._cluster.backend.registry.get_preferred(resource).resource
         if owner is None or kind.scale is None or not _has_replica_set_shape(owner, kind.scale):
             return None
         template = owner["spec"]["template"]
-        selector = _selector(owner)
+        selector = _get_selector(owner)
         pods = self._ref_manager.claim("pods", owner, selector)
         active = [pod for pod in pods if is_active(pod)]
         desired = get_nested(owner, *kind.scale.spec_replicas)
@@ -105,7 +105,7 @@ class ReplicaSetController:
         for _ in range(min(desired - len(active), _BURST)):
             pod = self._cluster.create("pods", build_pod(template, owner, generate_name=f"{name}-"))
             self._recorder.record(_COMPONENT, owner, "SuccessfulCreate", f"created pod {pod['metadata']['name']}")
-        for pod in deletion_order(active)[: min(max(0, len(active) - desired), _BURST)]:
+        for pod in sort_for_deletion(active)[: min(max(0, len(active) - desired), _BURST)]:
             self._cluster.delete("pods", pod["metadata"]["name"], pod["metadata"]["namespace"])
             text = f"deleted pod {pod['metadata']['name']}"
             self._recorder.record(_COMPONENT, owner, "SuccessfulDelete", text)
@@ -159,11 +159,11 @@ def build_pod(template: Object, owner: Object, *, name: str = "", generate_name:
     return {"metadata": metadata, "spec": deep_copy(template["spec"])}
 
 
-def _selector(owner: Object) -> Selector:
+def _get_selector(owner: Object) -> Selector:
     """Return the owner's selector, falling back to its template's labels."""
     selector = owner["spec"].get("selector")
     if isinstance(selector, dict) and ("matchLabels" in selector or "matchExpressions" in selector):
-        return structured_selector(selector)
+        return convert_label_selector(selector)
     if isinstance(selector, dict) and selector:
-        return plain_selector(selector)
-    return plain_selector((owner["spec"]["template"].get("metadata") or {}).get("labels"))
+        return convert_label_map(selector)
+    return convert_label_map((owner["spec"]["template"].get("metadata") or {}).get("labels"))

@@ -59,7 +59,9 @@ def resolve_bounds(desired: int, surge: int | str, unavailable: int | str) -> Bo
     return Bounds(max_surge, min(max_unavailable, desired))
 
 
-def new_size(desired: int, limits: Bounds, new: ReplicaSetState, replica_sets: Sequence[ReplicaSetState]) -> int:
+def compute_new_size(
+    desired: int, limits: Bounds, new: ReplicaSetState, replica_sets: Sequence[ReplicaSetState]
+) -> int:
     """Return the next size of the new ReplicaSet, like upstream's `NewRSNewReplicas`."""
     if new.size >= desired:
         return desired
@@ -67,7 +69,9 @@ def new_size(desired: int, limits: Bounds, new: ReplicaSetState, replica_sets: S
     return new.size + max(0, min(room, desired - new.size))
 
 
-def old_sizes(desired: int, limits: Bounds, new: ReplicaSetState, old: Sequence[ReplicaSetState]) -> dict[str, int]:
+def compute_old_sizes(
+    desired: int, limits: Bounds, new: ReplicaSetState, old: Sequence[ReplicaSetState]
+) -> dict[str, int]:
     """Return the next size of each old ReplicaSet that can shrink, by name. Unavailable pods are removed first."""
     minimum = desired - limits.unavailable
     total = new.size + sum(replica_set.size for replica_set in old)
@@ -90,7 +94,7 @@ def old_sizes(desired: int, limits: Bounds, new: ReplicaSetState, old: Sequence[
     }
 
 
-def proportional_sizes(desired: int, limits: Bounds, replica_sets: Sequence[ReplicaSetState]) -> dict[str, int]:
+def compute_proportional_sizes(desired: int, limits: Bounds, replica_sets: Sequence[ReplicaSetState]) -> dict[str, int]:
     """Distribute a change of replicas over several ReplicaSets in proportion to their sizes.
 
     The largest takes the rounding remainder. In a tie, newer ReplicaSets grow first and older ones shrink first.
@@ -107,7 +111,7 @@ def proportional_sizes(desired: int, limits: Bounds, replica_sets: Sequence[Repl
     left = change
     for replica_set in ordered:
         if replica_set.size and left:
-            delta = _proportional_delta(replica_set, desired, limits.surge)
+            delta = _compute_proportional_delta(replica_set, desired, limits.surge)
             step = min(delta, left) if change > 0 else max(delta, left)
             sizes[replica_set.name] += step
             left -= step
@@ -116,7 +120,7 @@ def proportional_sizes(desired: int, limits: Bounds, replica_sets: Sequence[Repl
     return sizes
 
 
-def _proportional_delta(replica_set: ReplicaSetState, desired: int, surge: int) -> int:
+def _compute_proportional_delta(replica_set: ReplicaSetState, desired: int, surge: int) -> int:
     """Return the size change that preserves a ReplicaSet's proportion, like `getReplicaSetFraction`."""
     if not desired:
         return -replica_set.size

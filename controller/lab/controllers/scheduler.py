@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from controller.lab.controllers.pod_status import pod_requests
+from controller.lab.controllers.pod_status import sum_pod_requests
 from controller.lab.units import parse_quantity
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class Scheduler:
 
 
 def _get_requests(pod: Object) -> dict[str, float]:
-    return {**{resource: pod_requests(pod, resource) for resource in _RESOURCES}, "pods": 1}
+    return {**{resource: sum_pod_requests(pod, resource) for resource in _RESOURCES}, "pods": 1}
 
 
 def make_node(number: int, cpu: str = "32", memory: str = "128Gi", pods: str = "110") -> Object:

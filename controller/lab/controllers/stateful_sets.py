@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from controller.lab.apiserver.objects.selectors import structured_selector
-from controller.lab.controllers.deployments import template_hash
-from controller.lab.controllers.pod_status import is_active, is_terminating, unavailable_s
+from controller.lab.apiserver.objects.selectors import convert_label_selector
+from controller.lab.controllers.deployments import compute_template_hash
+from controller.lab.controllers.pod_status import get_time_until_available_s, is_active, is_terminating
 from controller.lab.controllers.replica_sets import build_pod, count_pods
 
 if TYPE_CHECKING:
@@ -37,11 +37,11 @@ class StatefulSetController:
         owner = self._cluster.peek("statefulsets.apps", name, namespace)
         if owner is None:
             return None
-        revision = f"{name}-{template_hash(owner['spec']['template'])}"
-        pods = self._pods(owner)
+        revision = f"{name}-{compute_template_hash(owner['spec']['template'])}"
+        pods = self._get_pods(owner)
         if "deletionTimestamp" not in owner["metadata"]:
             self._sync_pods(owner, pods, revision)
-            pods = self._pods(owner)
+            pods = self._get_pods(owner)
         minimum_s = owner["spec"].get("minReadySeconds", 0)
         counts = count_pods(list(pods.values()), owner["spec"]["template"], minimum_s, self._cluster)
         current = owner["status"].get("currentRevision") or revision
@@ -64,9 +64,9 @@ class StatefulSetController:
             self._cluster.update_status("statefulsets.apps", {**owner, "status": nonzero})
         return counts.next_s if counts.next_s < float("inf") else None
 
-    def _pods(self, owner: Object) -> dict[int, Object]:
+    def _get_pods(self, owner: Object) -> dict[int, Object]:
         """Return the pods by ordinal."""
-        selector = structured_selector(owner["spec"]["selector"])
+        selector = convert_label_selector(owner["spec"]["selector"])
         prefix, pods = owner["metadata"]["name"] + "-", {}
         for pod in self._ref_manager.claim("pods", owner, selector):
             ordinal = pod["metadata"]["name"].removeprefix(prefix)
@@ -109,7 +109,7 @@ class StatefulSetController:
 
     def _is_available(self, owner: Object, pod: Object) -> bool:
         minimum_s = owner["spec"].get("minReadySeconds", 0)
-        return not is_terminating(pod) and not unavailable_s(pod, minimum_s, self._cluster.clock.now())
+        return not is_terminating(pod) and not get_time_until_available_s(pod, minimum_s, self._cluster.clock.now())
 
     def _create(self, owner: Object, ordinal: int, revision: str) -> None:
         name = f"{owner['metadata']['name']}-{ordinal}"

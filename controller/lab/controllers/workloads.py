@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from controller.lab.apiserver.kinds import custom
 from controller.lab.apiserver.objects.errors import ApiError
 from controller.lab.controllers.deployments import DeploymentController
-from controller.lab.controllers.ownership import ControllerRefManager, controller_of
+from controller.lab.controllers.ownership import ControllerRefManager, get_controller_of
 from controller.lab.controllers.replica_sets import ReplicaSetController
 from controller.lab.controllers.stateful_sets import StatefulSetController
 from controller.lab.controllers.timers import Timers
@@ -89,7 +89,7 @@ class WorkloadManager:
         spec = definition["spec"]
         resource = f"{spec['names']['plural']}.{spec['group']}"
         scaled = any((version.get("subresources") or {}).get("scale") for version in spec["versions"])
-        served = self._cluster.backend.registry.by_kind(spec["group"], spec["names"]["kind"])
+        served = self._cluster.backend.registry.find_by_kind(spec["group"], spec["names"]["kind"])
         if scaled and served is not None and served.resource.namespaced:
             self._reconcilers.setdefault(resource, partial(self._replica_sets, resource))
             self._watch(resource)
@@ -100,7 +100,7 @@ class WorkloadManager:
             self._dirty[resource, namespace, name] = None
         if resource not in _OWNED:
             return
-        reference = controller_of(obj)
+        reference = get_controller_of(obj)
         if self._ref_manager.observe(resource, kind, obj):
             # Any workload in the namespace might adopt the orphan.
             self._dirty.update(
@@ -110,6 +110,6 @@ class WorkloadManager:
             )
         if reference is not None:
             group = reference["apiVersion"].rpartition("/")[0]
-            endpoint = self._cluster.backend.registry.by_kind(group, reference["kind"])
+            endpoint = self._cluster.backend.registry.find_by_kind(group, reference["kind"])
             if endpoint is not None and endpoint.resource.key in self._reconcilers:
                 self._dirty[endpoint.resource.key, namespace, reference["name"]] = None

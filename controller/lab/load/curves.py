@@ -52,10 +52,10 @@ class Curve(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def value(self, at_s: float, *keys: object) -> float:
         """Return the non-negative value `at_s` seconds after the start. `keys` seed the noise."""
-        base = self._wave(at_s, self.wave) if self.wave is not None else self._interpolate(at_s)
+        base = self._evaluate_wave(at_s, self.wave) if self.wave is not None else self._interpolate(at_s)
         return max(0.0, jitter(base, self.noise, *keys, int(at_s)) if self.noise else base)
 
-    def _wave(self, at_s: float, wave: Wave) -> float:
+    def _evaluate_wave(self, at_s: float, wave: Wave) -> float:
         share = (1 - math.cos(2 * math.pi * at_s / parse_duration_s(wave.period))) / 2
         return wave.low + (wave.high - wave.low) * share
 

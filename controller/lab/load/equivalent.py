@@ -31,7 +31,7 @@ class Equivalent(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     pods: Curve
 
 
-def default_for(spec: Mapping[str, Any]) -> Equivalent:
+def build_default_load(spec: Mapping[str, Any]) -> Equivalent:
     """Build a ten-minute wave from below the HPA's `minReplicas` to near its `maxReplicas`."""
     minimum = max(1, spec.get("minReplicas", 1))
     maximum = max(minimum + 1, spec["maxReplicas"])
@@ -51,11 +51,11 @@ def usage(spec: Mapping[str, Any], pod: Object, load: float, ready: int) -> dict
             item for item in pod["spec"]["containers"] if source.get("container", item["name"]) == item["name"]
         ]
         for container in containers:
-            used[container["name"]][name] = share * _usage_at_target(source, container, len(containers))
+            used[container["name"]][name] = share * _compute_usage_at_target(source, container, len(containers))
     return used
 
 
-def _usage_at_target(source: Object, container: Object, containers: int) -> float:
+def _compute_usage_at_target(source: Object, container: Object, containers: int) -> float:
     """Return a container's usage when its pod is exactly at the target."""
     target, name = source["target"], source["name"]
     if target.get("averageValue") is not None:
@@ -64,12 +64,12 @@ def _usage_at_target(source: Object, container: Object, containers: int) -> floa
     return requested * float(target.get("averageUtilization", _AVERAGE)) / 100
 
 
-def per_pod(metric: Object, load: float, ready: int) -> float:
+def compute_pod_value(metric: Object, load: float, ready: int) -> float:
     """Return the value of a Pods metric for each ready pod."""
     return load / max(1, ready) * parse_quantity(metric["target"]["averageValue"])
 
 
-def total(metric: Object, load: float, ready: int) -> float:
+def compute_total_value(metric: Object, load: float, ready: int) -> float:
     """Return the value of an Object or External metric."""
     target = metric["target"]
     if target.get("averageValue") is not None:
@@ -77,7 +77,7 @@ def total(metric: Object, load: float, ready: int) -> float:
     return load / max(1, ready) * parse_quantity(target["value"])
 
 
-def label_values(selector: Object | None) -> dict[str, str]:
+def build_matching_labels(selector: Object | None) -> dict[str, str]:
     """Return labels that satisfy a metric selector."""
     labels = dict((selector or {}).get("matchLabels") or {})
     for requirement in (selector or {}).get("matchExpressions") or ():

@@ -54,7 +54,7 @@ class Meter:
             cores = (counters.cpu_s - last.cpu_s) / window_s
             self.rates[uid] = (counters.requests - last.requests) / window_s
             measured[metadata["namespace"], metadata["name"]] = Usage(
-                _containers(pod, cores, counters.memory_bytes), f"{window_s:.3f}s", timestamp
+                _build_container_usage(pod, cores, counters.memory_bytes), f"{window_s:.3f}s", timestamp
             )
             total = nodes.setdefault(pod["spec"]["nodeName"], {"cpu": 0.0, "memory": 0.0})
             total["cpu"] += cores
@@ -93,7 +93,7 @@ def format_usage(amounts: Mapping[str, float]) -> dict[str, str]:
     }
 
 
-def _containers(pod: Object, cores: float, memory_bytes: float) -> dict[str, dict[str, str]]:
+def _build_container_usage(pod: Object, cores: float, memory_bytes: float) -> dict[str, dict[str, str]]:
     """Attribute all usage to the first container. The others report idle usage."""
     first, *others = pod["spec"]["containers"]
     idle = format_usage({"cpu": IDLE_CPU, "memory": IDLE_MEMORY_BYTES})

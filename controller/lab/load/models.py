@@ -106,7 +106,7 @@ def serve(
     cost, idle = parse_quantity(service.cpu_per_request), parse_quantity(service.idle_cpu)
     served = 0.0
     for pod, counters in ready:
-        limit = cpu_limit(pod)
+        limit = get_cpu_limit(pod)
         capacity = share if limit is None or not cost else max(0.0, limit - idle) / cost
         done = min(share, capacity)
         served += done
@@ -145,6 +145,6 @@ def _parse_cost(text: str) -> None:
         raise ValueError(f"quantity {text!r} must not be negative")
 
 
-def cpu_limit(pod: Object) -> float | None:
+def get_cpu_limit(pod: Object) -> float | None:
     """Return the CPU limit of a pod's first container in cores, or None if unset."""
     return get_container_resource(pod["spec"]["containers"][0], "limits", "cpu")

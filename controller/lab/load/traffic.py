@@ -93,7 +93,7 @@ class Traffic:
         resource = self.find_resource(target)
         if resource is None:
             return f"the lab does not support kind {target.kind}"
-        if self._cluster.backend.registry.preferred(resource).resource.scale is None:
+        if self._cluster.backend.registry.get_preferred(resource).resource.scale is None:
             return f"{target.kind} has no scale subresource"
         if self._cluster.peek(resource, target.name, namespace) is None:
             return f"{target.kind} {namespace}/{target.name} not found"
@@ -104,7 +104,7 @@ class Traffic:
         registry = self._cluster.backend.registry
         if target.api_version:
             group = target.api_version.rpartition("/")[0]
-            served = registry.by_kind(group, target.kind)
+            served = registry.find_by_kind(group, target.kind)
         else:
             served = next((endpoint for endpoint in registry if endpoint.kind == target.kind), None)
         return served.resource.key if served else None
@@ -159,7 +159,7 @@ class Traffic:
             feed.update_external(namespace, series.name, sample)
         if service is not None and service.object_metric is not None:
             described = service.object_metric.object
-            key = self._object_key(namespace, described.kind, described.name, described.api_version)
+            key = self._build_object_key(namespace, described.kind, described.name, described.api_version)
             feed.update_custom(service.object_metric.metric, key, Sample(format_milli(stats.rate), timestamp=timestamp))
         if service is not None and service.pods_metric:
             for pod in pods:
@@ -198,30 +198,30 @@ class Traffic:
     ) -> None:
         timestamp, feed = self._cluster.clock.timestamp(), self._cluster.metrics
         if (source := metric.get("pods")) is not None:
-            value = equivalent.per_pod(source, amount, ready)
+            value = equivalent.compute_pod_value(source, amount, ready)
             names = {pod["metadata"]["name"] for pod in pods if is_ready(pod)}
             feed.custom.setdefault(source["metric"]["name"], {})
-            labels = equivalent.label_values(source["metric"].get("selector"))
+            labels = equivalent.build_matching_labels(source["metric"].get("selector"))
             for name in names:
                 set_pods_metric(self._cluster, namespace, name, source["metric"]["name"], value, self._scrape_s, labels)
             return
         source = metric.get("object") or metric.get("external")
         if source is None:
             return
-        value = equivalent.total(source, amount, ready)
-        labels = equivalent.label_values(source["metric"].get("selector"))
+        value = equivalent.compute_total_value(source, amount, ready)
+        labels = equivalent.build_matching_labels(source["metric"].get("selector"))
         sample = Sample(format_milli(value), labels, timestamp=timestamp)
         if metric.get("external") is not None:
             feed.update_external(namespace, source["metric"]["name"], sample)
             return
         described: dict[str, Any] = source["describedObject"]
-        key = self._object_key(namespace, described["kind"], described["name"], described.get("apiVersion", ""))
+        key = self._build_object_key(namespace, described["kind"], described["name"], described.get("apiVersion", ""))
         feed.update_custom(source["metric"]["name"], key, sample)
 
-    def _object_key(self, namespace: str, kind: str, name: str, api_version: str) -> ObjectKey:
+    def _build_object_key(self, namespace: str, kind: str, name: str, api_version: str) -> ObjectKey:
         """Return the custom metrics key of an object. The plural of an unknown kind is guessed."""
         group = api_version.rpartition("/")[0]
-        served = self._cluster.backend.registry.by_kind(group, kind)
+        served = self._cluster.backend.registry.find_by_kind(group, kind)
         if served is None:
             served = next((endpoint for endpoint in self._cluster.backend.registry if endpoint.kind == kind), None)
         if served is None:

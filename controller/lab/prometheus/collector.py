@@ -43,10 +43,14 @@ class Collector:
         """Record one scrape. `served` maps pod UIDs to (Load name, total requests)."""
         now_s = self._cluster.clock.monotonic_s()
         elapsed_s, self._scraped_s = now_s - self._scraped_s, now_s
-        samples = [*self._containers(running, elapsed_s), *_requests(running, served), *self._gauges()]
+        samples = [
+            *self._collect_containers(running, elapsed_s),
+            *_collect_requests(running, served),
+            *self._collect_gauges(),
+        ]
         self._store.append_scrape(self._cluster.clock.now().timestamp(), samples)
 
-    def _containers(self, running: Sequence[Object], elapsed_s: float) -> Iterator[_Sample]:
+    def _collect_containers(self, running: Sequence[Object], elapsed_s: float) -> Iterator[_Sample]:
         before, self._cpu_s = self._cpu_s, {}
         for pod in running:
             namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
@@ -62,26 +66,26 @@ class Collector:
                 if "memory" in used:
                     yield {NAME_LABEL: MEMORY, **labels}, parse_quantity(used["memory"])
 
-    def _gauges(self) -> Iterator[_Sample]:
+    def _collect_gauges(self) -> Iterator[_Sample]:
         feed = self._cluster.metrics
         for metric, described in feed.custom.items():
             for key, samples in described.items():
                 for sample in samples:
-                    yield from _gauge(metric, {**self._labels(key), **sample.series}, sample.value)
+                    yield from _collect_gauge(metric, {**self._build_labels(key), **sample.series}, sample.value)
         for (namespace, metric), samples in feed.external.items():
             for sample in samples:
-                yield from _gauge(metric, {"namespace": namespace, **sample.series}, sample.value)
+                yield from _collect_gauge(metric, {"namespace": namespace, **sample.series}, sample.value)
 
-    def _labels(self, key: ObjectKey) -> dict[str, str]:
+    def _build_labels(self, key: ObjectKey) -> dict[str, str]:
         try:
-            singular = self._cluster.backend.registry.preferred(key.resource).singular
+            singular = self._cluster.backend.registry.get_preferred(key.resource).singular
         except KeyError:
             singular = key.resource.partition(".")[0].removesuffix("s")
         labels = {singular: key.name}
         return {"namespace": key.namespace, **labels} if key.namespace else labels
 
 
-def _requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> Iterator[_Sample]:
+def _collect_requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]) -> Iterator[_Sample]:
     for pod in running:
         metadata = pod["metadata"]
         if metadata["uid"] in served:
@@ -90,7 +94,7 @@ def _requests(running: Sequence[Object], served: Mapping[str, tuple[str, float]]
             yield {NAME_LABEL: REQUESTS, **labels}, requests
 
 
-def _gauge(metric: str, labels: dict[str, str], value: str) -> Iterator[_Sample]:
+def _collect_gauge(metric: str, labels: dict[str, str], value: str) -> Iterator[_Sample]:
     """Yield a gauge unless its name is reserved or invalid in Prometheus. Invalid label names are dropped."""
     if metric in (CPU, MEMORY, REQUESTS) or not _NAME.fullmatch(metric):
         return

@@ -10,7 +10,7 @@ from typing import Final
 
 import promql_parser as ast
 
-from controller.lab.prometheus.series import NAME_LABEL, Labels, Series, SeriesStore, sample_at, values_within
+from controller.lab.prometheus.series import NAME_LABEL, Labels, Series, SeriesStore, find_sample_at, list_values_within
 
 Vector = dict[Labels, float]
 """An instant vector: the value of each series."""
@@ -57,7 +57,7 @@ def select_series(query: str, store: SeriesStore) -> list[Series]:
     return list(_select(selector, store))
 
 
-def extrapolated_increase(samples: list[tuple[float, float]], start_s: float, end_s: float) -> float | None:
+def extrapolate_increase(samples: list[tuple[float, float]], start_s: float, end_s: float) -> float | None:
     """Compute a counter's increase over a range from (time, value) samples, like Prometheus's `extrapolatedRate`.
 
     A decrease counts as a counter reset. Return None for fewer than two samples.
@@ -91,7 +91,7 @@ class _Evaluator:
             case ast.ParenExpr():
                 return self.evaluate(node.expr)
             case ast.VectorSelector():
-                return {labels: value for labels, _, value in self._latest_samples(node)}
+                return {labels: value for labels, _, value in self._select_latest_samples(node)}
             case ast.Call():
                 return self._call(node)
             case ast.AggregateExpr():
@@ -101,9 +101,9 @@ class _Evaluator:
             case _:
                 raise UnsupportedQueryError(f"the expression {node}")
 
-    def _latest_samples(self, selector: ast.VectorSelector) -> Iterator[tuple[Labels, float, float]]:
+    def _select_latest_samples(self, selector: ast.VectorSelector) -> Iterator[tuple[Labels, float, float]]:
         for series in _select(selector, self._store):
-            if sample := sample_at(series, self._at_s):
+            if sample := find_sample_at(series, self._at_s):
                 yield frozenset(series.labels.items()), *sample
 
     def _call(self, node: ast.Call) -> Vector:
@@ -111,14 +111,14 @@ class _Evaluator:
             case "vector", [argument]:
                 return _as_vector(self.evaluate(argument))
             case "timestamp", [ast.VectorSelector() as selector]:
-                return _drop_names((labels, at_s) for labels, at_s, _ in self._latest_samples(selector))
+                return _drop_names((labels, at_s) for labels, at_s, _ in self._select_latest_samples(selector))
             case "rate" | "increase", [ast.MatrixSelector() as matrix]:
                 range_s = matrix.range.total_seconds()
                 window = self._at_s - range_s, self._at_s
                 return _drop_names(
                     (frozenset(series.labels.items()), increase / (range_s if node.func.name == "rate" else 1))
                     for series in _select(matrix.vector_selector, self._store)
-                    if (increase := extrapolated_increase(values_within(series, *window), *window)) is not None
+                    if (increase := extrapolate_increase(list_values_within(series, *window), *window)) is not None
                 )
             case _:
                 raise UnsupportedQueryError(f"the call {node}")

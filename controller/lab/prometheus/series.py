@@ -70,7 +70,7 @@ class SeriesStore:
                 self._present.discard(key)
 
 
-def sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
+def find_sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
     """Return the latest (time, value) up to `at_s`, or None if the series is stale or the sample is too old."""
     for sample in reversed(series.samples):
         if sample.at_s <= at_s:
@@ -80,7 +80,7 @@ def sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
     return None
 
 
-def values_within(series: Series, start_s: float, end_s: float) -> list[tuple[float, float]]:
+def list_values_within(series: Series, start_s: float, end_s: float) -> list[tuple[float, float]]:
     """Return the (time, value) samples in (`start_s`, `end_s`], without staleness markers."""
     return [
         (sample.at_s, sample.value)

@@ -60,12 +60,12 @@ class LabPrometheus:
         try:
             data = self._dispatch(request.path, await _read_parameters(request))
         except UnsupportedQueryError as error:
-            return _error(str(error), "execution", 422)
+            return _build_error_response(str(error), "execution", 422)
         except QueryError as error:
-            return _error(str(error), "bad_data", 400)
+            return _build_error_response(str(error), "bad_data", 400)
         except _HttpError as error:
-            return _error(str(error), error.kind, error.status)
-        return _json({"status": "success", "data": data}, 200)
+            return _build_error_response(str(error), error.kind, error.status)
+        return _build_json_response({"status": "success", "data": data}, 200)
 
     def _dispatch(self, path: str, parameters: Mapping[str, list[str]]) -> Any:
         endpoint = path.removeprefix(_API) if path.startswith(_API) else ""
@@ -133,11 +133,11 @@ async def _read_parameters(request: web.BaseRequest) -> dict[str, list[str]]:
     return parameters
 
 
-def _error(message: str, kind: str, status: int) -> web.Response:
-    return _json({"status": "error", "errorType": kind, "error": message}, status)
+def _build_error_response(message: str, kind: str, status: int) -> web.Response:
+    return _build_json_response({"status": "error", "errorType": kind, "error": message}, status)
 
 
-def _json(content: Any, status: int) -> web.Response:
+def _build_json_response(content: Any, status: int) -> web.Response:
     return web.Response(body=msgspec.json.encode(content), content_type="application/json", status=status)
 
 

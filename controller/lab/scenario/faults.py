@@ -106,7 +106,7 @@ class FaultSchedule:
         self._seed = seed
         self._active: dict[str, list[Injection]] = {}
         now_s = server.cluster.clock.monotonic_s()
-        self._next_s = {name: now_s + self._length_s(name, 0) for name in dict.fromkeys(names)}
+        self._next_s = {name: now_s + self._get_duration_s(name, 0) for name in dict.fromkeys(names)}
         self._rounds = dict.fromkeys(self._next_s, 0)
 
     @property
@@ -125,7 +125,7 @@ class FaultSchedule:
                 self._end(name)
             else:
                 self._begin(name)
-            self._next_s[name] = now_s + self._length_s(name, self._rounds[name])
+            self._next_s[name] = now_s + self._get_duration_s(name, self._rounds[name])
         # Each scrape refills the metrics, so clear them on every step.
         if EMPTY in self._active:
             self._clear_metrics()
@@ -136,7 +136,7 @@ class FaultSchedule:
             self._end(name)
         self._next_s.clear()
 
-    def _length_s(self, name: str, number: int) -> float:
+    def _get_duration_s(self, name: str, number: int) -> float:
         active_s = _MOMENT_S if NAMED_FAULTS[name].once else _ACTIVE_S
         base = active_s if number % 2 else _QUIET_S
         return jitter(base, _JITTER, self._seed, name, number)

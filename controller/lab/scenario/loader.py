@@ -61,10 +61,10 @@ def load_scenario(*paths: Path, recursive: bool = False) -> Scenario:
                 timelines.append(Timeline(namespace, _parse_spec(manifest, TimelineSpec)))
             case "Lab":
                 if lab is not None:
-                    raise _error(manifest, f"only one Lab is allowed; another is defined at {lab.location}")
+                    raise _build_error(manifest, f"only one Lab is allowed; another is defined at {lab.location}")
                 lab = manifest
             case _:
-                raise _error(manifest, "unknown kind; expected Lab, Load or Timeline")
+                raise _build_error(manifest, "unknown kind; expected Lab, Load or Timeline")
     settings = Settings() if lab is None else _parse_settings(lab)
     return Scenario(tuple(objects), tuple(loads), tuple(timelines), settings, tuple(notes))
 
@@ -93,20 +93,20 @@ def _parse_settings(manifest: Manifest) -> Settings:
         return settings
     rules = Path(manifest.location.rpartition(":")[0]).parent / settings.prometheus.rules
     if not rules.is_file():
-        raise _error(manifest, f"spec.prometheus.rules: file not found: {rules}")
+        raise _build_error(manifest, f"spec.prometheus.rules: file not found: {rules}")
     return msgspec.structs.replace(settings, prometheus=msgspec.structs.replace(settings.prometheus, rules=str(rules)))
 
 
 def _parse_load(manifest: Manifest, existing: Sequence[Load]) -> Load:
     metadata = manifest.value["metadata"]
     if not metadata.get("name"):
-        raise _error(manifest, "metadata.name is required")
+        raise _build_error(manifest, "metadata.name is required")
     load = Load(
         metadata.get("namespace", "default"), metadata["name"], _parse_spec(manifest, LoadSpec), manifest.location
     )
     for other in existing:
         if other.target_key == load.target_key:
-            raise _error(manifest, f"the Load at {other.location} has the same target")
+            raise _build_error(manifest, f"the Load at {other.location} has the same target")
     return load
 
 
@@ -114,8 +114,8 @@ def _parse_spec(manifest: Manifest, spec_type: type[T]) -> T:
     try:
         return msgspec.convert(manifest.value.get("spec") or {}, spec_type)
     except msgspec.ValidationError as error:
-        raise _error(manifest, str(error).replace("`$", "`spec").replace(" - at ", ", at ")) from error
+        raise _build_error(manifest, str(error).replace("`$", "`spec").replace(" - at ", ", at ")) from error
 
 
-def _error(manifest: Manifest, message: str) -> ScenarioError:
+def _build_error(manifest: Manifest, message: str) -> ScenarioError:
     return ScenarioError(f"{manifest.location}: {manifest.display_name}: {message}")

@@ -71,11 +71,11 @@ class TimelineRunner:
 
     def _execute(self, step: Step, namespace: str) -> None:
         if (image := step.set_image) is not None:
-            resource = self._resource(image.target)
+            resource = self._resolve_resource(image.target)
             self._cluster.modify(resource, image.target.name, lambda obj: _set_image(obj, image.image), namespace)
             self._notify(_format_target(image.target), f"image set to {image.image}")
         if (scale := step.set_replicas) is not None:
-            resource = self._resource(scale.target)
+            resource = self._resolve_resource(scale.target)
             self._cluster.set_replicas(resource, scale.target.name, scale.replicas, namespace)
             self._notify(_format_target(scale.target), f"manually scaled to {scale.replicas}")
         if (deleted := step.delete_pods) is not None:
@@ -94,7 +94,7 @@ class TimelineRunner:
             (unavailable.discard if metrics.available else unavailable.add)(metrics.group)
             self._notify(metrics.group, "API is available" if metrics.available else "API is unavailable")
 
-    def _resource(self, target: Target) -> str:
+    def _resolve_resource(self, target: Target) -> str:
         resource = self._traffic.find_resource(target)
         if resource is None:
             raise _StepError(f"the lab does not support kind {target.kind}")

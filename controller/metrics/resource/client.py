@@ -57,7 +57,7 @@ class ResourceMetricsClient:
         self._cluster = cluster
         self._period_s = period_s
         self._namespace_lists: SingleFlightCache[str, UsageIndex] = SingleFlightCache(
-            self._list_namespace, time_s, self._namespace_ttl_s, stale_s=stale_s
+            self._list_namespace, time_s, self._get_namespace_ttl_s, stale_s=stale_s
         )
         self._selector_lists: SingleFlightCache[tuple[str, str], UsageIndex] = SingleFlightCache(
             self._list_selected, time_s, ttl_s
@@ -68,7 +68,7 @@ class ResourceMetricsClient:
         if not isinstance(query, ResourceQuery):
             return ReadFailure("metrics.k8s.io serves only resource metrics")
         try:
-            groups = list(await self._groups(query))
+            groups = list(await self._get_groups(query))
         except DecodeError as error:
             return ReadFailure(f"invalid response: {error}")
         except NotFound as error:
@@ -84,14 +84,14 @@ class ResourceMetricsClient:
     async def close(self) -> None:
         """Do nothing: the REST client is shared."""
 
-    async def _groups(self, query: ResourceQuery) -> Iterable[UsageGroup]:
+    async def _get_groups(self, query: ResourceQuery) -> Iterable[UsageGroup]:
         namespace, selector = query.namespace, query.selector
         if MAX_AGE_S.get() is not None:
             # One HPA with a short period must not multiply the large lists that the other HPAs share.
             return await self._get_by_selector(namespace, selector)
         start_s = self._time_s()
         try:
-            usages = None if self._cluster is None else await self._cluster.usages(namespace)
+            usages = None if self._cluster is None else await self._cluster.get_usages(namespace)
             if usages is None:
                 if not self._should_list_namespace(namespace, selector.text, start_s):
                     return await self._get_by_selector(namespace, selector)
@@ -116,7 +116,7 @@ class ResourceMetricsClient:
             return True
         break_even = self._pod_counter.count(namespace) // (SELECTOR_COST_FACTOR * REQUEST_ITEMS)
         return break_even == 0 or not self._demand.expects_at_most(
-            break_even, namespace, now_s + self._namespace_ttl_s(namespace)
+            break_even, namespace, now_s + self._get_namespace_ttl_s(namespace)
         )
 
     async def _get_by_selector(self, namespace: str, selector: Selector) -> Iterable[UsageGroup]:
@@ -124,12 +124,12 @@ class ResourceMetricsClient:
 
     async def _list_namespace(self, namespace: str) -> UsageIndex:
         previous = self._namespace_lists.peek(namespace)
-        usages = UsageIndex() if previous is None else previous.successor()
+        usages = UsageIndex() if previous is None else previous.create_successor()
         async with self._bulkhead.permit(namespace):
-            await list_namespace_usage(self._client, _path_of(namespace), usages)
+            await list_namespace_usage(self._client, _build_path(namespace), usages)
         return usages
 
-    def _namespace_ttl_s(self, namespace: str) -> float:
+    def _get_namespace_ttl_s(self, namespace: str) -> float:
         if self._pod_counter is None:
             return self._ttl_s
         paced_s = self._pod_counter.count(namespace) / LISTED_PER_S
@@ -139,9 +139,9 @@ class ResourceMetricsClient:
         namespace, selector = key
         usages = UsageIndex()
         async with self._bulkhead.permit(key):
-            await list_namespace_usage(self._client, _path_of(namespace), usages, {"labelSelector": selector})
+            await list_namespace_usage(self._client, _build_path(namespace), usages, {"labelSelector": selector})
         return usages
 
 
-def _path_of(namespace: str) -> str:
+def _build_path(namespace: str) -> str:
     return _GROUP_PATH + path_of("namespaces", namespace, "pods")

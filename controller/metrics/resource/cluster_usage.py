@@ -70,7 +70,7 @@ class ClusterUsage:
         self._is_disabled = False
         self._paused_until_s = float("-inf")
 
-    async def usages(self, namespace: str) -> UsageIndex | None:
+    async def get_usages(self, namespace: str) -> UsageIndex | None:
         """Return the pod metrics of a namespace, or None if the caller must list the namespace itself."""
         if not self._demand.has_namespace(namespace) or not self._should_list(self._time_s()):
             return None

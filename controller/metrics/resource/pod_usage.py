@@ -165,7 +165,7 @@ class UsageIndex:
                 group = groups[labels] = UsageGroup()
             group.add(item)
 
-    def successor(self) -> "UsageIndex":
+    def create_successor(self) -> "UsageIndex":
         """Return an empty index for the next list. It reuses the label sets unless most are obsolete."""
         return UsageIndex(self._label_sets if len(self._label_sets) <= STALE_MAX * len(self._groups) else None)
 

@@ -22,7 +22,7 @@ from controller.informer.store import Store
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading
 from controller.kube.leaderelection.leadership import EpochLeadership
 from controller.kube.retry import Random
-from controller.reconciler.checkpoint.chunks import Chunk, digest, encode_chunk
+from controller.reconciler.checkpoint.chunks import Chunk, encode_chunk, hash_uid
 from controller.reconciler.checkpoint.loader import CheckpointLoader
 from controller.reconciler.checkpoint.records import WINDOW_MAX_NS, infer_history, is_fresh, restore_history
 from controller.reconciler.checkpoint.state import ChunkState, ChunkStates, LastSync
@@ -112,8 +112,8 @@ class Checkpointer:
         `initial` holds the scale events seen from other controllers. Load errors are logged, not raised.
         """
         await self._ensure_loaded()
-        key = digest(hpa.uid)
-        record = self._states.for_key(key).inherited.get(key)
+        key = hash_uid(hpa.uid)
+        record = self._states.get_chunk(key).inherited.get(key)
         autoscaler = Autoscaler(hpa.namespace, hpa.name, hpa.spec, self._settings)
         status, now = hpa.status, self._clock.now()
         if record is None:
@@ -141,16 +141,16 @@ class Checkpointer:
         replicas = scale.replicas if scaled_to is None else scaled_to
         stabilization = sync.decision.stabilization
         recommendation = None if stabilization is None else stabilization.desired
-        key = digest(sync.autoscaler.uid)
+        key = hash_uid(sync.autoscaler.uid)
         latest = LastSync(history, replicas, sync.concluded.monotonic_ns, recommendation)
-        state = self._states.for_key(key)
+        state = self._states.get_chunk(key)
         self.restored_count += state.put(key, latest)
         state.dirty |= scaled_to is not None
 
     def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the history of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
-            self._states.for_key(digest(old.uid)).forget(old.uid)
+            self._states.get_chunk(hash_uid(old.uid)).forget(old.uid)
 
     async def _ensure_loaded(self) -> None:
         """Load the checkpoint once per leader term. Concurrent callers wait for the first."""
@@ -170,15 +170,15 @@ class Checkpointer:
     async def _load(self, lease_epoch: int | None) -> ChunkStates:
         """Read all available chunks and return their usable records."""
         states, chunks = await self._loader.read(lambda: len(self._autoscalers))
-        known, now = self._existing_keys(), self._clock.now()
+        known, now = self._get_existing_keys(), self._clock.now()
         for chunk in chunks:
             states.merge(chunk, known, lease_epoch=lease_epoch, now=now, window_ns=self._window_ns)
         _log.info("loaded checkpoint", hpas=states.inherited_count, chunks=len(chunks))
         return states
 
-    def _existing_keys(self) -> set[bytes] | None:
+    def _get_existing_keys(self) -> set[bytes] | None:
         """Return the UID digests of all HPAs, or None if the cache is incomplete."""
-        return {digest(hpa.uid) for hpa in self._autoscalers} if self._all_listed() else None
+        return {hash_uid(hpa.uid) for hpa in self._autoscalers} if self._all_listed() else None
 
     async def _retry_load(self, number: int) -> None:
         """Retry a chunk that was unreadable at the start of the term. Only HPAs not yet synced use its records."""
@@ -191,7 +191,7 @@ class Checkpointer:
             now, window_ns = self._clock.now(), self._window_ns
             self._states.extend(chunk.chunk_count)
             self._states.merge(
-                chunk, self._existing_keys(), lease_epoch=self._lease_epoch, now=now, window_ns=window_ns
+                chunk, self._get_existing_keys(), lease_epoch=self._lease_epoch, now=now, window_ns=window_ns
             )
             _log.info("loaded checkpoint chunk after retry", chunk=number, hpas=self._states.inherited_count)
 

@@ -101,17 +101,17 @@ _VERSION: Final = msgspec.msgpack.Decoder(_Version)
 _PACKED: Final = msgspec.msgpack.Decoder(_Packed)
 
 
-def digest(uid: str) -> bytes:
+def hash_uid(uid: str) -> bytes:
     """Return the 12-byte record key for an HPA's UID."""
     return hashlib.blake2b(uid.encode("utf-8", "surrogatepass"), digest_size=_DIGEST_BYTES).digest()
 
 
-def chunk_number(key: bytes, chunk_count: int) -> int:
+def get_chunk_number(key: bytes, chunk_count: int) -> int:
     """Return the number of the chunk that stores a record key."""
     return int.from_bytes(key[:4], "big") % chunk_count
 
 
-def chunks_needed(hpas: int) -> int:
+def count_chunks_needed(hpas: int) -> int:
     """Return the number of chunks needed for `hpas` HPAs: a power of two, at most `CHUNKS_MAX`."""
     chunk_count = 1
     while chunk_count < CHUNKS_MAX and hpas > chunk_count * HPAS_PER_CHUNK:
@@ -126,7 +126,7 @@ async def encode_chunk(chunk: Chunk, bytes_max: int = BYTES_MAX) -> bytes:
     early. As a last resort, the least recently synced HPAs are dropped.
     """
     records, saved_ms = dict(chunk.records), chunk.saved_ns // _MILLISECOND
-    entries_max = min(ENTRIES_MAX, max(map(_longest_list, records.values()), default=0))
+    entries_max = min(ENTRIES_MAX, max(map(_measure_longest_list, records.values()), default=0))
     while True:
         packed = _Packed(FORMAT, saved_ms, chunk.run, chunk.lease_epoch, chunk.complete, chunk.chunk_count, [])
         for number, (key, record) in enumerate(records.items(), 1):
@@ -171,13 +171,13 @@ async def decode_chunk(packed: bytes) -> Chunk:
     return Chunk(saved_ns, raw.run, raw.lease_epoch, raw.complete, raw.chunk_count, records)
 
 
-def _longest_list(record: Record) -> int:
+def _measure_longest_list(record: Record) -> int:
     history = record.history
     return max(len(history.recommendations or ()), len(history.scale_ups), len(history.scale_downs))
 
 
 def _pack_record(key: bytes, record: Record, saved_ms: int, entries_max: int) -> _PackedRecord:
-    synced_ms = _milliseconds(record.synced_ns)
+    synced_ms = _to_milliseconds(record.synced_ns)
     history = record.history
     recommendations = _merge_recommendations(history.recommendations or (), entries_max)
     ups, downs = (_merge_events(events, entries_max) for events in (history.scale_ups, history.scale_downs))
@@ -187,26 +187,26 @@ def _pack_record(key: bytes, record: Record, saved_ms: int, entries_max: int) ->
         _clamp_replicas(record.replicas),
         record.partial,
         _delta_encode(synced_ms, ((entry.at_ns, _clamp_replicas(entry.replicas)) for entry in recommendations)),
-        _delta_encode(synced_ms, ((event.at_ns, _signed_change(event)) for event in ups)),
-        _delta_encode(synced_ms, ((event.at_ns, _signed_change(event)) for event in downs)),
+        _delta_encode(synced_ms, ((event.at_ns, _to_signed_change(event)) for event in ups)),
+        _delta_encode(synced_ms, ((event.at_ns, _to_signed_change(event)) for event in downs)),
     )
 
 
 def _delta_encode(from_ms: int, entries: Iterable[tuple[int, int]]) -> list[int]:
     numbers: list[int] = []
     for at_ns, count in entries:
-        at_ms = _milliseconds(at_ns)
+        at_ms = _to_milliseconds(at_ns)
         numbers += (from_ms - at_ms, count)
         from_ms = at_ms
     return numbers
 
 
-def _milliseconds(at_ns: int) -> int:
+def _to_milliseconds(at_ns: int) -> int:
     """Convert nanoseconds to milliseconds, rounding up."""
     return -(-at_ns // _MILLISECOND)
 
 
-def _signed_change(event: ScaleEvent) -> int:
+def _to_signed_change(event: ScaleEvent) -> int:
     return -_clamp_replicas(event.change) if event.outdated else _clamp_replicas(event.change)
 
 

@@ -51,7 +51,7 @@ def prune_history(history: History, monotonic_ns: int, window_ns: int) -> Histor
     """
     recommendations = history.recommendations
     if recommendations is not None:
-        recommendations = _running_extremes(recommendations, monotonic_ns - window_ns)
+        recommendations = _find_running_extremes(recommendations, monotonic_ns - window_ns)
     retained = History(recommendations, history.scale_ups, history.scale_downs)
     return _drop_events_before(retained, monotonic_ns - POLICY_PERIOD_MAX_NS)
 
@@ -93,7 +93,7 @@ def restore_history(
         past.recommendations or (), past.scale_ups + initial.scale_ups, past.scale_downs + initial.scale_downs
     )
     if record.partial:
-        missing = replicas - record.replicas - _net_change(initial)
+        missing = replicas - record.replicas - _compute_net_change(initial)
         history = _add_missing_event(autoscaler, status, replicas, missing, record.synced_ns, history, now)
     gap = now.wall_ns - record.synced_ns > max(GAP_PERIODS * period_ns, GAP_MIN_NS)
     if gap or record.partial or not history.recommendations:
@@ -106,7 +106,7 @@ def infer_history(autoscaler: Autoscaler, status: Status, replicas: int, initial
     since_ns = now.wall_ns - POLICY_PERIOD_MAX_NS
     if status.last_scale_ns is None or status.last_scale_ns < since_ns:
         return initial
-    missing = replicas - status.replicas_current - _net_change(initial)
+    missing = replicas - status.replicas_current - _compute_net_change(initial)
     return _add_missing_event(autoscaler, status, replicas, missing, since_ns, initial, now)
 
 
@@ -138,11 +138,11 @@ def _drop_events_before(history: History, monotonic_ns: int) -> History:
     return History(history.recommendations, ups, downs)
 
 
-def _net_change(history: History) -> int:
+def _compute_net_change(history: History) -> int:
     return sum(event.change for event in history.scale_ups) - sum(event.change for event in history.scale_downs)
 
 
-def _running_extremes(recommendations: tuple[Recommendation, ...], cutoff_ns: int) -> tuple[Recommendation, ...]:
+def _find_running_extremes(recommendations: tuple[Recommendation, ...], cutoff_ns: int) -> tuple[Recommendation, ...]:
     """Return the recommendations that are higher or lower than all later ones, in their original order."""
     retained: set[int] = set()
     highest = lowest = 0

@@ -3,7 +3,7 @@
 import msgspec
 
 from controller.algorithm.history import History
-from controller.reconciler.checkpoint.chunks import Chunk, chunk_number, chunks_needed, digest
+from controller.reconciler.checkpoint.chunks import Chunk, count_chunks_needed, get_chunk_number, hash_uid
 from controller.reconciler.checkpoint.records import Record, is_fresh, to_record
 from controller.util.timestamps import Now
 
@@ -54,7 +54,7 @@ class ChunkState:
 
     def forget(self, uid: str) -> None:
         """Remove the history of a deleted HPA."""
-        key = digest(uid)
+        key = hash_uid(uid)
         known = self.latest.pop(key, None), self.inherited.pop(key, None)
         self.dirty |= known != (None, None)
 
@@ -71,9 +71,9 @@ class ChunkStates:
     def __getitem__(self, number: int) -> ChunkState:
         return self._states[number]
 
-    def for_key(self, key: bytes) -> ChunkState:
+    def get_chunk(self, key: bytes) -> ChunkState:
         """Return the chunk state for a UID digest."""
-        return self._states[chunk_number(key, len(self._states))]
+        return self._states[get_chunk_number(key, len(self._states))]
 
     def extend(self, count: int) -> None:
         """Grow to at least `count` chunks and redistribute the histories."""
@@ -85,13 +85,13 @@ class ChunkStates:
             inherited, state.inherited = state.inherited, {}
             state.dirty = True
             for key, last_sync in latest.items():
-                self.for_key(key).latest[key] = last_sync
+                self.get_chunk(key).latest[key] = last_sync
             for key, record in inherited.items():
-                self.for_key(key).inherited[key] = record
+                self.get_chunk(key).inherited[key] = record
 
     def grow(self, hpas: int) -> None:
         """Grow to the number of chunks that `hpas` HPAs need."""
-        self.extend(chunks_needed(hpas))
+        self.extend(count_chunks_needed(hpas))
 
     def merge(
         self, chunk: Chunk, known: set[bytes] | None, *, lease_epoch: int | None, now: Now, window_ns: int
@@ -103,7 +103,7 @@ class ChunkStates:
         """
         complete = chunk.complete and chunk.lease_epoch == (None if lease_epoch is None else lease_epoch - 1)
         for key, record in chunk.records.items():
-            state = self.for_key(key)
+            state = self.get_chunk(key)
             inherited = state.inherited
             is_newer = key not in inherited or inherited[key].synced_ns < record.synced_ns
             is_awaiting_sync = (known is None or key in known) and key not in state.latest

@@ -66,7 +66,7 @@ class ConfigMapStore:
         """Read a chunk. A missing ConfigMap is not an error."""
         try:
             config_map = await self._call(
-                lambda api: api.core_v1.read_namespaced_config_map(self._name(number), self._namespace)
+                lambda api: api.core_v1.read_namespaced_config_map(self._format_name(number), self._namespace)
             )
         except NotFound:
             return StoredChunk(None, "")
@@ -75,7 +75,7 @@ class ConfigMapStore:
 
     async def save(self, number: int, body: bytes, version: str) -> str:
         """Create the ConfigMap or patch it at `version`, and return its new resourceVersion."""
-        name, namespace = self._name(number), self._namespace
+        name, namespace = self._format_name(number), self._namespace
         content = {"data": {"about": _ABOUT}, "binaryData": {KEY: body}}
         if version:
             # The resourceVersion makes the patch conditional.
@@ -99,7 +99,7 @@ class ConfigMapStore:
         response = await self._client.call(operation, RequestClass.HISTORY, timeout_s=TIMEOUT_S)
         return decode_response(response, _ConfigMap, _DESCRIPTION)
 
-    def _name(self, number: int) -> str:
+    def _format_name(self, number: int) -> str:
         return f"{self._lease_name}-history-{number}"
 
 

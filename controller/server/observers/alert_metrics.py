@@ -58,7 +58,7 @@ class AlertMetrics:
     def __call__(self, sync: SyncRecord) -> None:
         """Update the state of the synced HPA."""
         key = sync.autoscaler.key
-        problems = _Problems(_find_false_condition(sync), _is_limited_by_max(sync), _stale_age_s(sync))
+        problems = _Problems(_find_false_condition(sync), _is_limited_by_max(sync), _get_stale_age_s(sync))
         if problems.inactive is None and not problems.held_at_max and problems.age_s is None:
             self._last.pop(key, None)
         else:
@@ -159,7 +159,7 @@ def _is_limited_by_max(sync: SyncRecord) -> bool:
     return spec.replicas_max > (1 if spec.replicas_min is None else spec.replicas_min)
 
 
-def _stale_age_s(sync: SyncRecord) -> float | None:
+def _get_stale_age_s(sync: SyncRecord) -> float | None:
     """Return the age of the stalest metric, measured by its newest sample, or None if no metric is stale."""
     newest = [max(times) for times, _ in map(known_sample_times, sync.observation.readings) if times]
     if not newest:

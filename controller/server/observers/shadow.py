@@ -14,8 +14,8 @@ from controller.analysis.compare import (
     StatusComparison,
     compare_status,
     diff_statuses,
+    get_lookback_ns,
     have_same_inputs,
-    lookback_ns,
 )
 from controller.analysis.recording.timeline import format_reasons
 from controller.api.objects import HorizontalPodAutoscaler
@@ -135,7 +135,7 @@ class ShadowComparator:
         state = self._states.get(key)
         if state is None or state.uid != sync.autoscaler.uid:
             self._states[key] = _State(
-                sync.autoscaler.uid, self._observation_start_ns(sync), sync, sync.now.monotonic_ns
+                sync.autoscaler.uid, self._get_observation_start_ns(sync), sync, sync.now.monotonic_ns
             )
         else:
             self._check_missing_update(state, sync)
@@ -148,7 +148,7 @@ class ShadowComparator:
         if self._compare(key, pending, final=pending.syncs >= SYNCS_AFTER):
             del self._pending[key]
 
-    def _observation_start_ns(self, sync: SyncRecord) -> int | None:
+    def _get_observation_start_ns(self, sync: SyncRecord) -> int | None:
         """Return the time from which an HPA's history is known, or None if it has no earlier history."""
         now_ns, horizon_ns = sync.now.monotonic_ns, 2 * self._period_ns
         self._deleted_ns = {key: at_ns for key, at_ns in self._deleted_ns.items() if now_ns - at_ns < horizon_ns}
@@ -185,7 +185,7 @@ class ShadowComparator:
             return False
         if state.since_ns is None:
             return True
-        return candidate.now.monotonic_ns - state.since_ns >= lookback_ns(candidate.autoscaler)
+        return candidate.now.monotonic_ns - state.since_ns >= get_lookback_ns(candidate.autoscaler)
 
     def _forget(self, key: str) -> None:
         self._states.pop(key, None)

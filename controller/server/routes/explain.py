@@ -30,14 +30,14 @@ from controller.util.flags import parse_int_in_range
 from controller.util.timestamps import format_rfc3339_ms
 from controller.util.version import __version__
 
-__all__ = ["PATH", "build_report", "explain_route"]
+__all__ = ["PATH", "build_explain_route", "build_report"]
 
 RESPONSE_BYTES_MAX: Final = 32 * 1024 * 1024
 _HISTORY_PODS_MAX: Final = 20_000
 """Limits the earlier syncs that a diagnosis replays, by their total number of pods."""
 
 
-def explain_route(
+def build_explain_route(
     sync_log: SyncLog,
     availability: Availability,
     client: RestClient | None = None,

@@ -17,10 +17,10 @@ from controller.telemetry.monitor import CallbackCollector
 SAMPLES_PER_ITERATION: Final = 50
 
 
-def metrics_route(registry: CollectorRegistry, *, write_timeout_s: float = WRITE_TIMEOUT_S) -> Handler:
+def build_metrics_route(registry: CollectorRegistry, *, write_timeout_s: float = WRITE_TIMEOUT_S) -> Handler:
     """Build the handler. It streams small batches, so that rendering many series does not block the event loop."""
 
-    async def metrics(request: web.Request) -> web.StreamResponse:
+    async def handle_metrics(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": CONTENT_TYPE_LATEST})
         await response.prepare(request)
         for batch in render_batches(registry.collect()):
@@ -29,7 +29,7 @@ def metrics_route(registry: CollectorRegistry, *, write_timeout_s: float = WRITE
             await asyncio.sleep(0)
         return response
 
-    return metrics
+    return handle_metrics
 
 
 def render_batches(families: Iterable[Metric]) -> Iterator[bytes]:

@@ -18,7 +18,7 @@ class ModesSource(msgspec.Struct, frozen=True):
     name: str
 
 
-def modes_route(source: ModesSource) -> Handler:
+def build_modes_route(source: ModesSource) -> Handler:
     """Build the handler."""
 
     async def handle(_: web.Request) -> web.StreamResponse:

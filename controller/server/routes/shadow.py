@@ -29,7 +29,7 @@ class ForeignWriters(Protocol):
         """The HPAs that a second hpa-controller installation also scales."""
 
 
-def shadow_route(comparator: ShadowComparator, writers: ForeignWriters) -> Handler:
+def build_shadow_route(comparator: ShadowComparator, writers: ForeignWriters) -> Handler:
     """Build the handler, which returns total and per-HPA counts and the latest differences, oldest first."""
 
     async def handle(_: web.Request) -> web.StreamResponse:

@@ -18,7 +18,7 @@ from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
 from controller.util.version import __version__
 
-__all__ = ["PATH", "SummaryStore", "top_route"]
+__all__ = ["PATH", "SummaryStore", "build_top_route"]
 
 
 class _Metadata(msgspec.Struct):
@@ -56,7 +56,7 @@ class SummaryStore:
         return self._summaries.get(key)
 
 
-def top_route(
+def build_top_route(
     top: SummaryStore,
     autoscalers: Iterable[HorizontalPodAutoscaler],
     availability: Availability,

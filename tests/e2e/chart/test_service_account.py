@@ -33,7 +33,7 @@ from tests.support.cluster.server_process import run_process
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload import WorkloadSimulator
 from tests.support.cluster.workload_kinds import DEPLOYMENT, FLEET, REPLICATION_CONTROLLER
-from tests.support.trust import trusting
+from tests.support.trust import create_client_context
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
@@ -258,7 +258,7 @@ async def test_secure_metrics_require_an_authorized_token(
             account: await control_plane.service_account_token(release.namespace, account)
             for account in ("prometheus", "stranger")
         }
-        context = trusting(files.authority.certificate)
+        context = create_client_context(files.authority.certificate)
         async with release.run_controller(control_plane, f"--metrics-cert-dir={tmp_path}") as controller:
             address = next(line["address"] for line in controller.logs("listening") if "/metrics" in line["paths"])
             url = URL(f"https://{address}/metrics")
@@ -295,7 +295,7 @@ async def test_flow_schemas_match_kube_controller_manager_priority(
         lease_path(installed): "leader-election",
     }
 
-    context = trusting(control_plane.files.authority.certificate)
+    context = create_client_context(control_plane.files.authority.certificate)
 
     async def level(path: str) -> str:
         headers = {"Authorization": f"Bearer {installed.token}"}

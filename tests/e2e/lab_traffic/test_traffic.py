@@ -20,7 +20,7 @@ from tests.support.cluster.kubeconfig import write_kubeconfig
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
 from tests.support.cluster.roles import CONTROLLERS
 from tests.support.cluster.workload_kinds import FLEET, create_custom_kind
-from tests.support.trust import trusting
+from tests.support.trust import create_client_context
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -113,7 +113,7 @@ async def capture(plane: ControlPlane, proxy: RecordingProxy, scenario: Scenario
 
 async def capture_api_server(plane: ControlPlane, server: MetricsServer, namespace: str) -> Capture:
     credential = plane.credential_for("traffic-real", [CONTROLLERS])
-    context = trusting(plane.files.authority.certificate)
+    context = create_client_context(plane.files.authority.certificate)
     context.load_cert_chain(credential.certificate, credential.key)
     async with RecordingProxy.start(plane.url, context) as proxy:
         scenario = Scenario(plane.admin, server.values, namespace)

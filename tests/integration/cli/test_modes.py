@@ -36,7 +36,7 @@ def test_commands_set_modes(cluster: FakeCluster, commands: str, shop: str, bank
     for command in commands.split(";"):
         assert run_cli(*command.split(), cluster.flag()).code == 0
     modes = parse_modes(cluster.modes)
-    assert (modes.mode_for("shop"), modes.mode_for("bank")) == (shop, bank)
+    assert (modes.get_mode("shop"), modes.get_mode("bank")) == (shop, bank)
     shown = json.loads(run_cli("modes", "shop", "bank", "-ojson", cluster.flag()).output)
     assert [row["mode"] for row in shown["namespaces"]] == [shop, bank]
 

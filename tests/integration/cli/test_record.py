@@ -12,7 +12,7 @@ from controller.cli.commands.record import command as record
 from controller.server.routes.record import PATH
 from tests.integration.cli.fakes import FakeCluster, Servers
 from tests.support.cli import run_cli, run_with_broken_pipe
-from tests.support.full_disk import files_no_larger_than
+from tests.support.full_disk import limit_file_size
 from tests.support.introspection import Handler, listen, make_broadcaster, make_sync, respond
 
 
@@ -103,7 +103,7 @@ def test_unreachable_controller_creates_no_file(path: Path) -> None:
 @pytest.mark.parametrize(("limit", "is_kept"), [(20, False), (10_000, True)])
 def test_full_disk_keeps_file_only_with_header(servers: Servers, path: Path, limit: int, *, is_kept: bool) -> None:
     address = servers.address_flag(stream(50))
-    with files_no_larger_than(limit):
+    with limit_file_size(limit):
         result = run_cli("record", "shop/web", "--output-file", path, address)
     result.assert_error(2, "file too large")
     assert path.exists() == is_kept

@@ -17,7 +17,7 @@ import msgspec
 
 from controller.lab.apiserver.server import LabServer
 from controller.lab.cluster import Cluster
-from tests.support.trust import trusting
+from tests.support.trust import create_client_context
 
 TIMEOUT_S = 120
 
@@ -60,7 +60,7 @@ def _tls() -> ssl.SSLContext | bool:
     certificate, key = os.environ.get("CONTRACT_CERT"), os.environ.get("CONTRACT_KEY")
     if not authority and not certificate:
         return True
-    context = trusting(authority)
+    context = create_client_context(authority)
     if certificate:
         context.load_cert_chain(certificate, key)
     return context

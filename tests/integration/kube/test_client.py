@@ -17,7 +17,7 @@ from controller.kube.rest.client import PART_BYTES_MAX
 from controller.kube.rest.connection import Connection
 from controller.kube.status import KubeStatusWriter
 from controller.util.version import USER_AGENT
-from tests.support.kube_clients import SetClock, SetLeadership, always, build_config, client_on, connected_to
+from tests.support.kube_clients import FakeLeadership, ManualClock, always, build_config, client_on, connected_to
 from tests.support.raw_server import CHUNKED, Received, chunk, cut_after, http_response, serving
 
 OK = http_response(b"{}")
@@ -51,7 +51,7 @@ async def test_request_keeps_path_prefix_and_encoding(monkeypatch: pytest.Monkey
 async def test_write_is_not_sent_if_lease_is_lost_while_connecting(
     monkeypatch: pytest.MonkeyPatch, *, is_pooled: bool
 ) -> None:
-    leadership, connect = SetLeadership(), aiohttp.TCPConnector.connect
+    leadership, connect = FakeLeadership(), aiohttp.TCPConnector.connect
 
     async def connect_and_lose_lease(*args: Any, **kwargs: Any) -> Any:
         connection = await connect(*args, **kwargs)
@@ -70,7 +70,7 @@ async def test_write_is_not_sent_if_lease_is_lost_while_connecting(
 
 @pytest.mark.parametrize("keeps_lease", [False, True])
 async def test_write_on_dead_connection_is_resent_only_with_lease(*, keeps_lease: bool) -> None:
-    leadership = SetLeadership()
+    leadership = FakeLeadership()
 
     async def drop_second_request(_: Received, writer: asyncio.StreamWriter) -> None:
         if len(server.requests) == 2:
@@ -92,7 +92,7 @@ async def test_keep_alive_outlasts_sync_period(
     monkeypatch: pytest.MonkeyPatch, period_s: float, idle_s: float, connections: int
 ) -> None:
     async with serving(OK) as server:
-        connection = Connection(build_config(server.url), SetClock(), period_s)
+        connection = Connection(build_config(server.url), ManualClock(), period_s)
         client = client_on(connection)
         await client.get("/x", RequestClass.SCALE)
         monkeypatch.setattr("aiohttp.connector.monotonic", lambda: time.monotonic() + idle_s)

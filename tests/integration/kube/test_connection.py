@@ -21,7 +21,7 @@ from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.connection import CERTIFICATE_POLL_S
 from controller.kube.rest.error_mapping import UntrustedCertificate
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
-from tests.support.kube_clients import SetClock, connected
+from tests.support.kube_clients import ManualClock, connected
 from tests.support.raw_server import RawServer, Received, http_response, serving, wait_until
 
 ISSUERS = {"root": "root", "other": "other", "cluster": "root", "server": "cluster", "old": "root", "new": "root"}
@@ -53,7 +53,7 @@ class Cluster:
     server: RawServer
 
     def __init__(self, directory: Path) -> None:
-        self.directory, self.clock, self.release = directory, SetClock(), asyncio.Event()
+        self.directory, self.clock, self.release = directory, ManualClock(), asyncio.Event()
 
     async def respond(self, request: Received, writer: asyncio.StreamWriter) -> None:
         peer = writer.get_extra_info("peercert")

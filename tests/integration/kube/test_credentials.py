@@ -12,12 +12,12 @@ from controller.kube.credentials import RETRY_S, TOKEN_FILE_TTL_S, CredentialCac
 from controller.kube.errors import AuthError, CredentialsError, TransportError
 from controller.kube.flowcontrol import RequestClass
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
-from tests.support.kube_clients import SetClock, connected
+from tests.support.kube_clients import ManualClock, connected
 from tests.support.raw_server import Received, http_response, serving, wait_until
 
 
 async def test_token_file_is_reread_and_last_token_survives_errors(tmp_path: Path) -> None:
-    path, clock = tmp_path / "token", SetClock()
+    path, clock = tmp_path / "token", ManualClock()
     cache = CredentialCache({"tokenFile": str(path)}, clock)
     with pytest.raises(CredentialsError, match="token file"):
         await cache.get()
@@ -41,7 +41,7 @@ async def test_401_reloads_credentials_and_retries_once(tmp_path: Path, *, uses_
     user = exec_user(f"cat {path}") if uses_plugin else {"tokenFile": "token"}
     async with (
         serving(respond) as server,
-        connected(load_config(tmp_path, {"server": server.url}, user), SetClock()) as client,
+        connected(load_config(tmp_path, {"server": server.url}, user), ManualClock()) as client,
     ):
         with pytest.raises(AuthError):
             await client.get("/x", RequestClass.LIST)
@@ -51,7 +51,7 @@ async def test_401_reloads_credentials_and_retries_once(tmp_path: Path, *, uses_
 
 
 async def test_plugin_runs_once_for_all_callers_and_refreshes_before_expiry(tmp_path: Path) -> None:
-    output, runs, clock = tmp_path / "output", tmp_path / "runs", SetClock()
+    output, runs, clock = tmp_path / "output", tmp_path / "runs", ManualClock()
     cache = CredentialCache(exec_user(f"printf x >> {runs}; cat {output}"), clock)
     output.write_text(exec_credential("old", expirationTimestamp="2026-01-01T01:00:00Z"))
     cancelled, *callers = [asyncio.create_task(cache.get()) for _ in range(20)]
@@ -81,7 +81,7 @@ async def test_plugin_receives_environment_and_cluster_info(tmp_path: Path) -> N
         f'echo "$KUBERNETES_EXEC_INFO" > {tmp_path}/info; echo "$OUTPUT"', env=env, provideClusterInfo=True
     )
     cluster = {"extensions": [{"name": "client.authentication.k8s.io/exec", "extension": {"audience": "a"}}]}
-    await CredentialCache(load_config(tmp_path, cluster, user).user, SetClock()).get()
+    await CredentialCache(load_config(tmp_path, cluster, user).user, ManualClock()).get()
     info = json.loads((tmp_path / "info").read_text())
     assert info["spec"]["cluster"] == {"server": "https://api.example", "config": {"audience": "a"}}
 
@@ -90,7 +90,7 @@ async def test_login_prompt_is_shown_and_close_kills_plugin(capfd: pytest.Captur
     pid = tmp_path / "pid"
     pid.touch()
     cache = CredentialCache(
-        exec_user(f"echo Enter code ABCD >&2; sleep 0.1; echo $$ > {pid}; exec sleep 90"), SetClock()
+        exec_user(f"echo Enter code ABCD >&2; sleep 0.1; echo $$ > {pid}; exec sleep 90"), ManualClock()
     )
     caller = asyncio.create_task(cache.get())
     await wait_until(pid.read_text)
@@ -107,7 +107,7 @@ async def test_login_outlasts_request_timeout_and_error_names_plugin(
 ) -> None:
     for name in ("EXEC_TIMEOUT_S", "INTERACTIVE_EXEC_TIMEOUT_S"):
         monkeypatch.setattr(f"controller.kube.credentials.{name}", 0.2)
-    async with connected(load_config(tmp_path, {}, exec_user("exec sleep 90")), SetClock()) as client:
+    async with connected(load_config(tmp_path, {}, exec_user("exec sleep 90")), ManualClock()) as client:
         with pytest.raises(TransportError, match="exec plug-in 'sh' timed out"):
             await client.get("/x", RequestClass.LIST, timeout_s=0.01)
 

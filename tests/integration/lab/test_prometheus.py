@@ -8,7 +8,7 @@ import aiohttp
 import pytest
 
 from controller.lab.clock import DEFAULT_START, LabClock
-from controller.lab.prometheus.promql import QueryError, UnsupportedQueryError, evaluate, extrapolated_increase
+from controller.lab.prometheus.promql import QueryError, UnsupportedQueryError, evaluate, extrapolate_increase
 from controller.lab.prometheus.series import LOOK_BACK_S, RETENTION_S, SeriesStore
 from controller.lab.prometheus.server import LabPrometheus
 from tests.support.lab.clock import ManualClock
@@ -110,7 +110,7 @@ def test_invalid_query_is_parse_error(query: str) -> None:
     ],
 )
 def test_increase_is_extrapolated_to_range(samples: list[tuple[float, float]], expected: float | None) -> None:
-    assert extrapolated_increase(samples, 0.0, 30.0) == (None if expected is None else pytest.approx(expected))
+    assert extrapolate_increase(samples, 0.0, 30.0) == (None if expected is None else pytest.approx(expected))
 
 
 def test_series_expire_by_staleness_lookback_and_retention() -> None:

@@ -13,7 +13,7 @@ from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.lab.apiserver.server import LabServer
 from controller.reconciler.checkpoint.store import ConfigMapStore, StoredChunk
-from tests.support.kube_clients import LoopClock, Recorder, SetLeadership, half
+from tests.support.kube_clients import FakeLeadership, LoopClock, Recorder, half
 
 BODY = bytes(range(256))
 
@@ -25,7 +25,7 @@ async def store(lab: LabServer, directory: Path) -> AsyncIterator[ConfigMapStore
     connection = Connection(load(str(path), environment={}), LoopClock())
     client = RestClient(
         connection,
-        leadership=SetLeadership(),
+        leadership=FakeLeadership(),
         random=half,
         observer=Recorder().observe,
     )

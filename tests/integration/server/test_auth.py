@@ -22,7 +22,7 @@ from controller.manager.options import OptionsError, from_arguments
 from controller.server.auth import RELOAD_INTERVAL_S, ServingCertificate, require_authorization
 from controller.server.listener import BindError, Listener
 from tests.support.certificates import make_certificate
-from tests.support.kube_clients import SetLeadership, connected_to
+from tests.support.kube_clients import FakeLeadership, connected_to
 
 USERS = {"prometheus-token": "prometheus", "stranger-token": "stranger"}
 LOST = {"lost"}
@@ -64,7 +64,7 @@ async def serve_reviews() -> AsyncIterator[tuple[FakeReviewApi, DelegatingAuthor
     app = web.Application()
     app.router.add_post("/apis/authentication.k8s.io/v1/tokenreviews", reviewer.review_token)
     app.router.add_post("/apis/authorization.k8s.io/v1/subjectaccessreviews", reviewer.review_access)
-    standby = SetLeadership()
+    standby = FakeLeadership()
     standby.leading = False
     async with TestServer(app) as server, connected_to(str(server.make_url("")), leadership=standby) as client:
         yield reviewer, DelegatingAuthorizer(client, clock), clock

@@ -8,7 +8,7 @@ import pytest
 import structlog
 from aiohttp import web
 
-from controller.server.listener import BindError, Listener, health_route
+from controller.server.listener import BindError, Listener, build_health_route
 from tests.support.stalled_client import disconnects_stalled_client
 
 FINE, BROKEN = {"ping": None, "caches": None}, {"ping": None, "caches": "caches not synced: pods"}
@@ -106,7 +106,7 @@ async def test_health_status_and_body_reflect_checks(
     problems: dict[str, str | None], query: str, status: int, lines: list[str]
 ) -> None:
     checks = {name: lambda problem=problem: problem for name, problem in problems.items()}
-    listener = Listener("127.0.0.1:0", {"/readyz": health_route(checks, lambda: ["details"])})
+    listener = Listener("127.0.0.1:0", {"/readyz": build_health_route(checks, lambda: ["details"])})
     await listener.start()
     try:
         async with aiohttp.ClientSession() as http, http.get(f"http://{listener.address}/readyz{query}") as response:

@@ -2,7 +2,7 @@
 
 from itertools import product
 
-from controller.kube.permissions import rbac_hint
+from controller.kube.permissions import format_rbac_hint
 from tests.support.chart import CHART
 from tests.support.cluster.permissions import PERMISSIONS
 
@@ -14,12 +14,14 @@ def test_hint_names_the_value_that_grants_each_permission() -> None:
     for rule in RULES:
         for verb, pattern, group in product(rule["verbs"], rule["resources"], rule["apiGroups"]):
             resource = pattern.replace("*", "widgets")
-            hint = rbac_hint(f'x is forbidden: User "u" cannot {verb} resource "{resource}" in API group "{group}"')
+            hint = format_rbac_hint(
+                f'x is forbidden: User "u" cannot {verb} resource "{resource}" in API group "{group}"'
+            )
             assert {value for value in values if value in hint} == {rule["value"], "rbac.create"}
 
 
 def test_webhook_denial_has_no_hint() -> None:
-    assert not rbac_hint('admission webhook "policy" denied the request')
+    assert not format_rbac_hint('admission webhook "policy" denied the request')
 
 
 def test_rules_use_only_defined_conditions() -> None:

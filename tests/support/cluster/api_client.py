@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 import aiohttp
 
-from tests.support.trust import trusting
+from tests.support.trust import create_client_context
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
@@ -48,7 +48,7 @@ class ApiClient:
     """A client for one API server and identity. Requests raise ApiError or one of CONNECTION_ERRORS."""
 
     def __init__(self, server: str, authority: Path, identity: Credential | str | None = None) -> None:
-        context = trusting(authority)
+        context = create_client_context(authority)
         headers = {"User-Agent": "hpa-controller-e2e"}
         if isinstance(identity, str):
             headers["Authorization"] = f"Bearer {identity}"

@@ -30,9 +30,9 @@ from tests.support.cluster.programs import (
     ProgramError,
     Tool,
     cache_directory,
+    find_problem,
     pinned_tools,
     stamp_path,
-    why_unusable,
     write_stamp,
 )
 
@@ -79,7 +79,7 @@ def build_missing(tool: Tool) -> Path:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         with _locked(directory / f".{tool.name}.lock", tool.name):
-            reason = why_unusable(tool, path)
+            reason = find_problem(tool, path)
             if reason is None:
                 _print(f"{tool.name} {tool.version}: {path}")
             else:
@@ -95,7 +95,7 @@ def fetch_missing(package: DebianPackage) -> None:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         with _locked(directory / f".{package.name}.lock", package.name):
-            if package.why_unusable(directory):
+            if package.find_problem(directory):
                 fetch(package, directory)
             paths = ", ".join(str(directory / name) for name in package.programs)
             _print(f"{package.name} {package.version(directory)}: {paths}")
@@ -129,8 +129,8 @@ def _default_tools(tools: Mapping[str, Tool | DebianPackage], *, everything: boo
 def _state(tool: Tool | DebianPackage) -> str:
     path = cache_directory() / tool.name
     if isinstance(tool, Tool):
-        return f"{tool.name} {tool.version}: {path}: {why_unusable(tool, path) or 'ready'}"
-    reason = tool.why_unusable(path.parent)
+        return f"{tool.name} {tool.version}: {path}: {find_problem(tool, path) or 'ready'}"
+    reason = tool.find_problem(path.parent)
     return f"{tool.name} from Debian: {path}: {reason or f'ready, {tool.version(path.parent)}'}"
 
 

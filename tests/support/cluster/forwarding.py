@@ -10,7 +10,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from tests.support.trust import as_kubernetes_trusts, trusting
+from tests.support.trust import create_client_context, disable_strict_verification
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -53,7 +53,7 @@ def server_context(
     context.load_cert_chain(credential.certificate, credential.key)
     if clients is not None:
         context.verify_mode = ssl.CERT_OPTIONAL
-        as_kubernetes_trusts(context)
+        disable_strict_verification(context)
     return context
 
 
@@ -71,7 +71,7 @@ class Forwarder:
     @classmethod
     def to_api_server(cls, plane: ControlPlane) -> Forwarder:
         """Build a forwarder to kube-apiserver that adds no credentials."""
-        return cls(plane.url, trusting(plane.files.authority.certificate))
+        return cls(plane.url, create_client_context(plane.files.authority.certificate))
 
     async def aclose(self) -> None:
         """Close all upstream connections."""

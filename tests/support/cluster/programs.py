@@ -110,9 +110,9 @@ class DebianPackage:
     programs: tuple[str, ...]
     """Names of the files in its ``/usr/bin``."""
 
-    def why_unusable(self, directory: Path) -> str | None:
+    def find_problem(self, directory: Path) -> str | None:
         """Return why one of the cached binaries is unusable, or None."""
-        return next(filter(None, (_why_no_program(directory / program) for program in self.programs)), None)
+        return next(filter(None, (_check_executable(directory / program) for program in self.programs)), None)
 
     def version(self, directory: Path) -> str:
         """Return the downloaded version, or a placeholder for binaries supplied by the user."""
@@ -147,31 +147,31 @@ def find_program(name: str) -> Path:
     """Return a binary's path. Raise ProgramError if it is missing or out of date."""
     path = cache_directory() / name
     if any(name in package.programs for package in DEBIAN_PACKAGES.values()):
-        if reason := _why_no_program(path):
+        if reason := _check_executable(path):
             raise ProgramError(f"{path}: {reason}; `make e2e-tools` fetches it")
         return path
     tool = pinned_tools().get(name)
     if tool is None:
         raise ProgramError(f"{name} is not pinned: there is no {TOOLS / name / 'go.mod'}")
-    if reason := why_unusable(tool, path):
+    if reason := find_problem(tool, path):
         command = f"python3.11 -m tests.support.cluster.build {name}" if tool.on_demand else "make e2e-tools"
         raise ProgramError(f"{path}: {reason}; `{command}` builds it")
     return path
 
 
-def why_unusable(tool: Tool, path: Path) -> str | None:
+def find_problem(tool: Tool, path: Path) -> str | None:
     """Return why the file is not the pinned binary, or None if it is.
 
     A binary without a matching stamp file was supplied by the user and is checked by its version output.
     """
-    if reason := _why_no_program(path):
+    if reason := _check_executable(path):
         return reason
     stamp = stamp_path(path)
     if stamp.is_file():
         size, digest, *_ = [*stamp.read_text().split(), "", ""]
         if size == str(path.stat().st_size):
             return None if digest == tool.digest() else "out of date"
-    return _why_other_version(tool, path)
+    return _check_version(tool, path)
 
 
 def write_stamp(tool: Tool, path: Path) -> None:
@@ -184,13 +184,13 @@ def stamp_path(path: Path) -> Path:
     return path.with_name(f".{path.name}.stamp")
 
 
-def _why_no_program(path: Path) -> str | None:
+def _check_executable(path: Path) -> str | None:
     if not path.is_file():
         return "missing"
     return None if os.access(path, os.X_OK) else "not executable"
 
 
-def _why_other_version(tool: Tool, path: Path) -> str | None:
+def _check_version(tool: Tool, path: Path) -> str | None:
     command = [str(path), *_VERSION_ARGUMENTS.get(tool.name, ("--version",))]
     try:
         response = subprocess.run(  # noqa: S603  # a binary supplied by the user

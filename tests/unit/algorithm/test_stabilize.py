@@ -103,7 +103,7 @@ def test_scale_down_window_defaults_to_flag_in_whole_seconds(
     up_s: int | None, down_s: int | None, flag_s: float, expected_s: tuple[int, int]
 ) -> None:
     given = behavior(up=rules(window_s=up_s), down=rules(window_s=down_s))
-    windows_ns = stabilize.windows_ns(given, settings(downscale_stabilization_s=flag_s))
+    windows_ns = stabilize.get_windows_ns(given, settings(downscale_stabilization_s=flag_s))
     assert windows_ns == (expected_s[0] * 10**9, expected_s[1] * 10**9)
 
 

@@ -13,9 +13,9 @@ from controller.analysis.compare import (
     StatusComparison,
     compare_status,
     diff_statuses,
+    get_lookback_ns,
     have_same_inputs,
     have_same_objects,
-    lookback_ns,
 )
 from controller.api import quantity
 from controller.api.observed import Observation, Reading
@@ -236,7 +236,7 @@ def test_series_order_is_ignored() -> None:
     ],
 )
 def test_lookback_is_longest_window_or_period(autoscaler: Autoscaler, expected_s: int) -> None:
-    assert lookback_ns(autoscaler) == expected_s * NANOSECONDS
+    assert get_lookback_ns(autoscaler) == expected_s * NANOSECONDS
 
 
 def test_failed_scale_write_is_input_difference() -> None:

@@ -54,7 +54,7 @@ def test_resolve_gates_ignores_inapplicable_overrides() -> None:
     ],
 )
 def test_closest_version(server: str, version: str, *, is_newer: bool) -> None:
-    assert gates.closest_version(server) == version
+    assert gates.find_closest_version(server) == version
     assert gates.is_newer_than_supported(server) == is_newer
 
 

@@ -125,7 +125,7 @@ INVALID = (
 
 @pytest.mark.parametrize("text", INVALID, ids=[repr(text[:12]) for text in INVALID])
 def test_invalid_quantity_is_rejected(text: str) -> None:
-    for read in (parse, quantity.milli, quantity.stored_form):
+    for read in (parse, quantity.milli, quantity.to_stored_form):
         with pytest.raises(QuantityError, match="is not a quantity") as raised:
             read(text)
         assert len(str(raised.value)) < 200
@@ -180,7 +180,7 @@ STORED = {
 
 @pytest.mark.parametrize("text", STORED)
 def test_stored_form(text: str) -> None:
-    assert quantity.stored_form(text) == STORED[text]
+    assert quantity.to_stored_form(text) == STORED[text]
     assert parse(STORED[text]) == parse(text)
 
 

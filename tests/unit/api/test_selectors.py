@@ -216,11 +216,11 @@ def test_from_an_object(written: LabelSelector, text: str, debug_text: str) -> N
     assert parsed.text == text
     for labels in (WEB, {"a": "1", "b": "x", "c": ""}, {"a": "y"}, {}):
         assert parsed.matches(labels) == selectors.parse(text).matches(labels)
-    assert selectors.debug_text(written) == f"&LabelSelector{debug_text}"
+    assert selectors.to_go_string(written) == f"&LabelSelector{debug_text}"
 
 
 def test_no_selector_prints_as_nil() -> None:
-    assert selectors.debug_text(None) == "nil"
+    assert selectors.to_go_string(None) == "nil"
 
 
 INVALID_OBJECTS = {

@@ -11,7 +11,7 @@ import pytest
 from controller.cli.main import main
 from controller.cli.output import SafeWriter, write_report
 from tests.support.cli import run_with_broken_pipe
-from tests.support.full_disk import files_no_larger_than
+from tests.support.full_disk import limit_file_size
 
 
 def test_broken_pipe_exits_141(capsys: pytest.CaptureFixture[str]) -> None:
@@ -57,6 +57,6 @@ def test_failed_report_removes_only_new_file(tmp_path: Path) -> None:
     link = tmp_path / "link.html"
     link.symlink_to("/dev/full")
     assert write_report(link, "x") == 2
-    with files_no_larger_than(10_000):
+    with limit_file_size(10_000):
         assert write_report(tmp_path / "new.html", "x" * 20_000) == 2
     assert list(tmp_path.iterdir()) == [link]

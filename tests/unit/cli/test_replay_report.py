@@ -214,7 +214,7 @@ def render_variants(recording: Path, *variants: Variant) -> str:
     drawn.begin("live")
     for frame in open_source().frames((AS_RECORDED, *variants)):
         drawn.add(frame)
-    return drawn.page("all")
+    return drawn.render_html("all")
 
 
 def by_external(name: str) -> Variant:
@@ -267,5 +267,5 @@ def test_chart_length_is_limited(tmp_path: Path) -> None:
     for frame in source.frames((AS_RECORDED,)):
         drawn.add(frame)
     assert "last 3 syncs" in drawn.partial()[0]
-    [lines] = charts(Page(drawn.page("long")))
+    [lines] = charts(Page(drawn.render_html("long")))
     assert lines["Current"] == [2, 2, 2, 4, 4]

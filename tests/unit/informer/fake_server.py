@@ -14,7 +14,7 @@ from tests.support.control_loop.tasks import now_s
 BOOKMARK_PERIOD_S: Final = 60.0
 
 
-class Thing(msgspec.Struct, frozen=True):
+class FakeObject(msgspec.Struct, frozen=True):
     """A minimal API object."""
 
     name: str
@@ -29,7 +29,7 @@ class WatchRequest(msgspec.Struct, frozen=True):
     initial: bool
 
 
-_Sent = WatchEvent[Thing] | Exception | None
+_Sent = WatchEvent[FakeObject] | Exception | None
 """An item of a watch stream. None closes the stream and an exception fails it."""
 
 
@@ -50,18 +50,18 @@ class MemoryServer:
         self.page_s = 0.0
         self.first_event_s = 0.0
         """The delay between accepting a watch and sending its first event."""
-        self.before_initial_end: list[WatchEvent[Thing]] = []
+        self.before_initial_end: list[WatchEvent[FakeObject]] = []
         self._version = 10
         self._expired = 0
-        self._things: dict[str, Thing] = {}
-        self._log: list[tuple[int, WatchEvent[Thing]]] = []
+        self._things: dict[str, FakeObject] = {}
+        self._log: list[tuple[int, WatchEvent[FakeObject]]] = []
         self._streams: list[asyncio.Queue[_Sent]] = []
 
     @property
-    def things(self) -> set[Thing]:
+    def things(self) -> set[FakeObject]:
         return set(self._things.values())
 
-    def put(self, *things: Thing) -> None:
+    def put(self, *things: FakeObject) -> None:
         for thing in things:
             self._things[thing.name] = thing
             self._send(Put(thing, self._next()))
@@ -70,7 +70,7 @@ class MemoryServer:
         del self._things[name]
         self._send(Removed(name, self._next()))
 
-    def swap(self, first: Thing, second: Thing) -> None:
+    def swap(self, first: FakeObject, second: FakeObject) -> None:
         """Update both objects, and send the events in reverse order."""
         earlier, later = Put(first, self._next()), Put(second, self._next())
         self._things |= {first.name: first, second.name: second}
@@ -82,7 +82,7 @@ class MemoryServer:
         self._expired = self._version
         self._log.clear()
 
-    def restore(self, *things: Thing) -> None:
+    def restore(self, *things: FakeObject) -> None:
         """Simulate an etcd restore, which resets the resourceVersion."""
         self._version, self._things = 1, {}
         self._log.clear()
@@ -93,7 +93,7 @@ class MemoryServer:
         for stream in self._streams:
             stream.put_nowait(error)
 
-    async def list(self, limit: int, token: str) -> Page[Thing]:
+    async def list(self, limit: int, token: str) -> Page[FakeObject]:
         self.pages_s.append(now_s())
         await asyncio.sleep(self.page_s)
         if self.list_faults:
@@ -106,7 +106,7 @@ class MemoryServer:
         return Page(things[begin:end], str(self._version), str(end) if end < len(things) else "")
 
     async def watch(
-        self, version: str, timeout_s: float, take: Callable[[WatchEvent[Thing]], None], *, initial: bool
+        self, version: str, timeout_s: float, take: Callable[[WatchEvent[FakeObject]], None], *, initial: bool
     ) -> None:
         self.opened.append(WatchRequest(now_s(), version, initial))
         await self._admit()
@@ -169,7 +169,7 @@ class MemoryServer:
         self._version += 1
         return str(self._version)
 
-    def _send(self, event: Put[Thing] | Removed) -> None:
+    def _send(self, event: Put[FakeObject] | Removed) -> None:
         self._log.append((self._version, event))
         for stream in self._streams:
             stream.put_nowait(event)

@@ -14,24 +14,24 @@ from controller.kube.errors import ApiError, AuthError, ClientError, Expired, Se
 from controller.kube.watch_events import Bookmark, Page, Put, Removed, WatchEvent
 from tests.support.control_loop.fakes import FakeMonitor
 from tests.support.control_loop.tasks import running, settle
-from tests.unit.informer.fake_server import MemoryServer, Thing, WatchRequest
+from tests.unit.informer.fake_server import FakeObject, MemoryServer, WatchRequest
 
 pytestmark = pytest.mark.looptime
 
-A, B, C = Thing("a"), Thing("b"), Thing("c")
+A, B, C = FakeObject("a"), FakeObject("b"), FakeObject("c")
 
 
 class RecordingHandler:
     """Records each event and the store's contents at that time."""
 
-    def __init__(self, store: Store[Thing]) -> None:
+    def __init__(self, store: Store[FakeObject]) -> None:
         self.events: list[tuple[str, str]] = []
-        self.snapshots: list[set[Thing]] = []
+        self.snapshots: list[set[FakeObject]] = []
         self._store = store
 
-    def changed(self, old: Thing | None, new: Thing | None) -> None:
+    def changed(self, old: FakeObject | None, new: FakeObject | None) -> None:
         action = "added" if old is None else "deleted" if new is None else "changed"
-        self.events.append((action, (new or old or Thing("")).name))
+        self.events.append((action, (new or old or FakeObject("")).name))
         self.snapshots.append(set(self._store))
 
     def clear(self) -> None:
@@ -51,7 +51,7 @@ class Harness:
         poll: bool = False,
     ) -> None:
         self.server = server
-        self.store: Store[Thing] = Store(lambda thing: thing.name)
+        self.store: Store[FakeObject] = Store(lambda thing: thing.name)
         self.handler = RecordingHandler(self.store)
         self.store.add_event_handler(self.handler)
         self.monitor = FakeMonitor()
@@ -71,7 +71,7 @@ class Harness:
         return self.reflector.freshness.is_fresh
 
     @property
-    def content(self) -> set[Thing]:
+    def content(self) -> set[FakeObject]:
         return set(self.store)
 
     def watch_requests(self) -> list[tuple[float, str]]:
@@ -80,7 +80,7 @@ class Harness:
 
 
 @asynccontextmanager
-async def run_reflector(server: MemoryServer, *things: Thing) -> AsyncIterator[Harness]:
+async def run_reflector(server: MemoryServer, *things: FakeObject) -> AsyncIterator[Harness]:
     """Run a reflector against a server that holds `things`."""
     server.put(*things)
     harness = Harness(server)
@@ -102,9 +102,9 @@ async def test_streaming_list_continues_as_watch() -> None:
 
 async def test_streaming_list_includes_changes_before_end_bookmark() -> None:
     server = MemoryServer()
-    server.before_initial_end = [Removed("a", "12"), Put(Thing("b", 2), "13"), Removed("c", "14"), Put(C, "15")]
+    server.before_initial_end = [Removed("a", "12"), Put(FakeObject("b", 2), "13"), Removed("c", "14"), Put(C, "15")]
     async with run_reflector(server, A, B, C) as harness:
-        assert harness.content == {Thing("b", 2), C}
+        assert harness.content == {FakeObject("b", 2), C}
 
 
 async def test_unsupported_streaming_list_is_not_retried() -> None:
@@ -167,7 +167,7 @@ async def test_watch_request_times_out() -> None:
 
 async def test_pages_are_committed_atomically() -> None:
     server = MemoryServer(streaming=False, page_items=3)
-    things = [Thing(f"{number:02}") for number in range(10)]
+    things = [FakeObject(f"{number:02}") for number in range(10)]
     async with run_reflector(server, *things) as harness:
         assert harness.content == set(things)
         assert len(server.pages_s) == 4
@@ -179,7 +179,7 @@ async def test_pages_are_committed_atomically() -> None:
 async def test_expired_continue_token_falls_back_to_full_list() -> None:
     server = MemoryServer(streaming=False, page_items=3)
     server.tokens_expire = True
-    things = [Thing(f"{number:02}") for number in range(10)]
+    things = [FakeObject(f"{number:02}") for number in range(10)]
     async with run_reflector(server, *things) as harness:
         assert (harness.content, harness.is_fresh) == (set(things), True)
         assert server.pages_s == [0.0, 0.0, 0.0]
@@ -256,7 +256,7 @@ async def test_busy_watch_catches_up_after_time_limit() -> None:
         for number in range(37):
             assert not harness.is_fresh
             await asyncio.sleep(0.1)
-            harness.server.put(Thing("a", number))
+            harness.server.put(FakeObject("a", number))
         await asyncio.sleep(0.15)
         assert harness.is_fresh
 
@@ -299,10 +299,10 @@ async def test_expired_version_on_resume_relists_atomically() -> None:
         await settle()
         harness.handler.clear()
         harness.server.delete("a")
-        harness.server.put(C, Thing("b", 2))
+        harness.server.put(C, FakeObject("b", 2))
         harness.server.compact()
         await asyncio.sleep(2)
-        assert (harness.content, harness.is_fresh) == ({Thing("b", 2), C}, True)
+        assert (harness.content, harness.is_fresh) == ({FakeObject("b", 2), C}, True)
         assert sorted(harness.handler.events) == [("added", "c"), ("changed", "b"), ("deleted", "a")]
         assert all(snapshots == harness.content for snapshots in harness.handler.snapshots), (
             "a reader saw a part of the list"
@@ -312,7 +312,7 @@ async def test_expired_version_on_resume_relists_atomically() -> None:
 
 async def test_failing_handler_does_not_affect_watch_or_other_handlers() -> None:
     class Broken:
-        def changed(self, old: Thing | None, new: Thing | None) -> None:
+        def changed(self, old: FakeObject | None, new: FakeObject | None) -> None:
             raise LookupError(old, new)
 
     async with run_reflector(MemoryServer(), A) as harness:
@@ -340,7 +340,7 @@ async def test_expired_watch_relists_immediately() -> None:
 async def test_out_of_order_event_causes_relist() -> None:
     async with run_reflector(MemoryServer(), A) as harness:
         await asyncio.sleep(100)
-        harness.server.swap(Thing("a", 2), Thing("a", 3))
+        harness.server.swap(FakeObject("a", 2), FakeObject("a", 3))
         await settle()
         assert not harness.is_fresh
         harness.server.put(B)
@@ -460,7 +460,7 @@ async def test_silent_watch_is_reopened() -> None:
 
 async def test_etcd_restore_causes_relist() -> None:
     """After a restore, the server accepts a future resourceVersion and sends nothing."""
-    async with run_reflector(MemoryServer(), *(Thing(f"thing-{number}") for number in range(100))) as harness:
+    async with run_reflector(MemoryServer(), *(FakeObject(f"thing-{number}") for number in range(100))) as harness:
         harness.server.end(TransportError("connection reset"))
         await settle()
         harness.server.restore(A)
@@ -553,15 +553,15 @@ async def test_other_error_resets_expiry_backoff() -> None:
 async def test_full_list_discards_earlier_pages() -> None:
 
     class DeletingServer(MemoryServer):
-        async def list(self, limit: int, token: str) -> Page[Thing]:
-            if token and Thing("00") in self.things:
+        async def list(self, limit: int, token: str) -> Page[FakeObject]:
+            if token and FakeObject("00") in self.things:
                 self.delete("00")
             return await super().list(limit, token)
 
     server = DeletingServer(streaming=False, page_items=3)
     server.tokens_expire = True
-    async with run_reflector(server, *(Thing(f"{number:02}") for number in range(10))) as harness:
-        assert (harness.content, harness.is_fresh) == ({Thing(f"{number:02}") for number in range(1, 10)}, True)
+    async with run_reflector(server, *(FakeObject(f"{number:02}") for number in range(10))) as harness:
+        assert (harness.content, harness.is_fresh) == ({FakeObject(f"{number:02}") for number in range(1, 10)}, True)
 
 
 async def test_forbidden_is_logged_again_after_successful_watch() -> None:
@@ -597,11 +597,11 @@ class NoEndBookmarkServer:
         self.lists_streamed = 0
         self._duration_s = duration_s
 
-    async def list(self, limit: int, token: str) -> Page[Thing]:  # noqa: ARG002 - there is one page
+    async def list(self, limit: int, token: str) -> Page[FakeObject]:  # noqa: ARG002 - there is one page
         return Page([A, B], "11")
 
     async def watch(
-        self, version: str, timeout_s: float, take: Callable[[WatchEvent[Thing]], None], *, initial: bool
+        self, version: str, timeout_s: float, take: Callable[[WatchEvent[FakeObject]], None], *, initial: bool
     ) -> None:
         self.lists_streamed += initial
         take(Bookmark(version))
@@ -618,7 +618,7 @@ class NoEndBookmarkServer:
 async def count_streaming_lists(duration_s: float) -> int:
     """Count the streaming lists in ten minutes, with a relist every minute."""
     server = NoEndBookmarkServer(duration_s)
-    store: Store[Thing] = Store(lambda thing: thing.name)
+    store: Store[FakeObject] = Store(lambda thing: thing.name)
     watch = Reflector(
         "things",
         server,

@@ -10,7 +10,7 @@ from tests.support.control_loop.objects import relist
 
 
 @dataclass(frozen=True)
-class Thing:
+class FakeObject:
     name: str
     version: int
 
@@ -19,10 +19,10 @@ class Mirror:
     """Rebuilds a store's contents from its events."""
 
     def __init__(self) -> None:
-        self.items: dict[str, Thing] = {}
-        self.events: list[tuple[Thing | None, Thing | None]] = []
+        self.items: dict[str, FakeObject] = {}
+        self.events: list[tuple[FakeObject | None, FakeObject | None]] = []
 
-    def changed(self, old: Thing | None, new: Thing | None) -> None:
+    def changed(self, old: FakeObject | None, new: FakeObject | None) -> None:
         self.events.append((old, new))
         if old is not None:
             assert self.items.pop(old.name) == old
@@ -30,15 +30,15 @@ class Mirror:
             self.items[new.name] = new
 
 
-def build_store() -> tuple[Store[Thing], Mirror]:
-    store, mirror = Store[Thing](lambda thing: thing.name), Mirror()
+def build_store() -> tuple[Store[FakeObject], Mirror]:
+    store, mirror = Store[FakeObject](lambda thing: thing.name), Mirror()
     store.add_event_handler(mirror)
     return store, mirror
 
 
 def test_namespace_replace_leaves_other_namespaces_alone() -> None:
     store, mirror = build_store()
-    old, other, new = Thing("shop/old", 1), Thing("shop-2/old", 1), Thing("shop/new", 1)
+    old, other, new = FakeObject("shop/old", 1), FakeObject("shop-2/old", 1), FakeObject("shop/new", 1)
     relist(store, [old, other])
     relist(NamespaceStore(store, "shop"), [new])
     assert set(store) == {other, new}
@@ -51,9 +51,9 @@ def test_events_reproduce_store_contents(operations: list[tuple[str, str]]) -> N
     store, mirror = build_store()
     for version, (operation, key) in enumerate(operations):
         if operation == "put":
-            store.put(Thing(key, version))
+            store.put(FakeObject(key, version))
         elif operation == "remove":
             store.remove(key)
         else:
-            relist(store, [Thing(key, version)])
+            relist(store, [FakeObject(key, version)])
         assert mirror.items == {thing.name: thing for thing in store}

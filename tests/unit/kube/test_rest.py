@@ -15,7 +15,7 @@ from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_from_resp
 from controller.kube.rest.framing import Lines, LineTooLong
 from controller.kube.rest.urls import path_of
 from controller.kube.retry import ExponentialBackoff
-from tests.support.kube_clients import Recorder, SetLeadership, StubRequest, StubResponse, half, stub_client
+from tests.support.kube_clients import FakeLeadership, Recorder, StubRequest, StubResponse, half, stub_client
 
 pytestmark = pytest.mark.looptime
 
@@ -72,7 +72,7 @@ async def test_may_send_is_checked_before_retry(monkeypatch: pytest.MonkeyPatch)
 
 
 async def test_standby_sends_only_reads_leases_and_reviews(monkeypatch: pytest.MonkeyPatch) -> None:
-    server, leadership = Server(), SetLeadership()
+    server, leadership = Server(), FakeLeadership()
     leadership.leading = False
     client = stub_client(monkeypatch, server, leadership=leadership)
     await client.get("/read", RequestClass.SCALE)

@@ -105,18 +105,18 @@ def test_equivalent_load_scales_metric_targets() -> None:
     assert equivalent.usage(spec, pod(requests={"cpu": "500m"}), 3, 3)["app"]["cpu"] == pytest.approx(0.3)
     spec = {"metrics": [{"resource": {"name": "memory", "target": {"averageValue": "100Mi"}}}]}
     assert equivalent.usage(spec, pod(), 6, 3)["app"]["memory"] == pytest.approx(200 * 2**20)
-    assert equivalent.per_pod(metric(averageValue="10"), 6, 3) == 20
-    assert equivalent.total(metric(averageValue="10"), 6, 3) == 60
-    assert equivalent.total(metric(value="10"), 6, 3) == 20
-    assert equivalent.total(metric(value="10"), 6, 0) == 60, "from zero pods the ratio is the load"
+    assert equivalent.compute_pod_value(metric(averageValue="10"), 6, 3) == 20
+    assert equivalent.compute_total_value(metric(averageValue="10"), 6, 3) == 60
+    assert equivalent.compute_total_value(metric(value="10"), 6, 3) == 20
+    assert equivalent.compute_total_value(metric(value="10"), 6, 0) == 60, "from zero pods the ratio is the load"
 
 
 def test_default_load_spans_replica_range() -> None:
-    curve = equivalent.default_for({"minReplicas": 2, "maxReplicas": 10}).pods
+    curve = equivalent.build_default_load({"minReplicas": 2, "maxReplicas": 10}).pods
     values = [curve.value(at_s) for at_s in range(0, 600, 10)]
     assert min(values) < 2
     assert 8 < max(values) < 10
-    pinned = equivalent.default_for({"maxReplicas": 1}).pods
+    pinned = equivalent.build_default_load({"maxReplicas": 1}).pods
     assert max(pinned.value(at_s) for at_s in range(0, 600, 10)) > 1
 
 
@@ -126,6 +126,6 @@ def test_label_values_satisfy_selector() -> None:
         {"key": "b", "operator": "Exists"},
         {"key": "c", "operator": "DoesNotExist"},
     ]
-    labels = equivalent.label_values({"matchLabels": {"d": "1"}, "matchExpressions": expressions})
+    labels = equivalent.build_matching_labels({"matchLabels": {"d": "1"}, "matchExpressions": expressions})
     assert labels == {"a": "x", "b": "any", "d": "1"}
-    assert equivalent.label_values(None) == {}
+    assert equivalent.build_matching_labels(None) == {}

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from controller.lab.controllers.pod_behavior import TROUBLE
-from controller.lab.controllers.replica_sets import DELETION_COST, deletion_order
+from controller.lab.controllers.replica_sets import DELETION_COST, sort_for_deletion
 from tests.support.lab.objects import rollout_definition
 from tests.unit.lab.simulator import REPLICA_SETS, Simulator, workload
 
@@ -59,8 +59,8 @@ def pod(
     ],
 )
 def test_deletion_order(first: dict[str, Any], later: dict[str, Any]) -> None:
-    assert deletion_order([first, later])[0] is first
-    assert deletion_order([later, first])[0] is first
+    assert sort_for_deletion([first, later])[0] is first
+    assert sort_for_deletion([later, first])[0] is first
 
 
 @pytest.mark.parametrize("resource", [REPLICA_SETS, CONTROLLERS])

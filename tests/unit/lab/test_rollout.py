@@ -5,9 +5,9 @@ from hypothesis import strategies as st
 from controller.lab.controllers.rollout import (
     Bounds,
     ReplicaSetState,
-    new_size,
-    old_sizes,
-    proportional_sizes,
+    compute_new_size,
+    compute_old_sizes,
+    compute_proportional_sizes,
     resolve_bounds,
     resolve_int_or_percent,
 )
@@ -59,7 +59,7 @@ def test_invalid_percentage_is_rejected(text: str) -> None:
 def test_new_replica_set_size(desired: int, surge: int, new: int, old: list[int], expected: int) -> None:
     part = ReplicaSetState("new", new, new, 9)
     parts = [part, *(ReplicaSetState(f"old{index}", size, size, index) for index, size in enumerate(old))]
-    assert new_size(desired, Bounds(surge, 0), part, parts) == expected
+    assert compute_new_size(desired, Bounds(surge, 0), part, parts) == expected
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_old_replica_set_sizes(
     desired: int, unavailable: int, new: tuple[int, int], old: list[tuple[int, int]], expected: dict[str, int]
 ) -> None:
     parts = [ReplicaSetState(f"old{index}", *sizes, index) for index, sizes in enumerate(old)]
-    assert old_sizes(desired, Bounds(3, unavailable), ReplicaSetState("new", *new, 9), parts) == expected
+    assert compute_old_sizes(desired, Bounds(3, unavailable), ReplicaSetState("new", *new, 9), parts) == expected
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_old_replica_set_sizes(
 )
 def test_proportional_sizes(desired: int, surge: int, sizes: list[int], most: int, expected: list[int]) -> None:
     parts = [ReplicaSetState(f"set{index}", size, size, index, most) for index, size in enumerate(sizes)]
-    result = proportional_sizes(desired, Bounds(surge, 0), parts)
+    result = compute_proportional_sizes(desired, Bounds(surge, 0), parts)
     assert [result[part.name] for part in parts] == expected
 
 
@@ -117,8 +117,8 @@ def test_rollout_completes_within_bounds(desired: int, surge: int, unavailable: 
     new = available = 0
     for _ in range(4 * (desired + old) + 4):
         part, before = ReplicaSetState("new", new, available, 1), ReplicaSetState("old", old, old, 0)
-        grown = new_size(desired, limits, part, [part, before])
-        shrunk = old_sizes(desired, limits, part, [before]).get("old", old) if grown == new else old
+        grown = compute_new_size(desired, limits, part, [part, before])
+        shrunk = compute_old_sizes(desired, limits, part, [before]).get("old", old) if grown == new else old
         assert grown + shrunk <= max(desired + limits.surge, start)
         assert available + shrunk >= min(start, desired - limits.unavailable)
         # One new pod becomes available per step.

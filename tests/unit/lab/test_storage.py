@@ -14,7 +14,7 @@ def test_get_returns_copy(cluster: Cluster) -> None:
 
 
 def test_snapshot_restores_past_revisions(cluster: Cluster) -> None:
-    store, resource = cluster.backend.store, cluster.backend.registry.preferred("configmaps").resource
+    store, resource = cluster.backend.store, cluster.backend.registry.get_preferred("configmaps").resource
     states = {}
     for step in range(6):
         if step % 3 == 2:
@@ -32,34 +32,34 @@ def test_history_expires_at_limit(clock: ManualClock) -> None:
     cluster = Cluster(LabClock(clock), history_limit=5)
     for index in range(50):
         cluster.create("configmaps", config_map(f"item-{index}"))
-    history = cluster.backend.store.history(cluster.backend.registry.preferred("configmaps").resource)
-    known = history.after(cluster.revision - 5)
+    history = cluster.backend.store.get_history(cluster.backend.registry.get_preferred("configmaps").resource)
+    known = history.list_after(cluster.revision - 5)
     assert [change.current.name for change in known] == [f"item-{index}" for index in range(45, 50)]
     with pytest.raises(ApiError) as caught:
-        history.after(cluster.revision - 6)
+        history.list_after(cluster.revision - 6)
     assert (caught.value.code, caught.value.reason) == (410, "Expired")
 
 
 def test_compaction_expires_only_earlier_revisions(cluster: Cluster) -> None:
-    resource = cluster.backend.registry.preferred("configmaps").resource
+    resource = cluster.backend.registry.get_preferred("configmaps").resource
     cluster.create("configmaps", config_map("a"))
     before = cluster.revision - 1
     cluster.forget_history()
     with pytest.raises(ApiError):
-        cluster.backend.store.history(resource).after(before)
+        cluster.backend.store.get_history(resource).list_after(before)
     after = cluster.revision
     cluster.create("configmaps", config_map("b"))
-    assert [change.current.name for change in cluster.backend.store.history(resource).after(after)] == ["b"]
-    never_used = cluster.backend.registry.preferred("secrets").resource
+    assert [change.current.name for change in cluster.backend.store.get_history(resource).list_after(after)] == ["b"]
+    never_used = cluster.backend.registry.get_preferred("secrets").resource
     with pytest.raises(ApiError):
-        cluster.backend.store.history(never_used).after(before)
+        cluster.backend.store.get_history(never_used).list_after(before)
 
 
 def test_unused_resource_has_empty_history(cluster: Cluster) -> None:
     first = cluster.revision
     cluster.create("configmaps", config_map("a"))
-    never_used = cluster.backend.registry.preferred("secrets").resource
-    assert cluster.backend.store.history(never_used).after(first) == []
+    never_used = cluster.backend.registry.get_preferred("secrets").resource
+    assert cluster.backend.store.get_history(never_used).list_after(first) == []
 
 
 def test_subscriber_gets_changes_until_unsubscribed(cluster: Cluster) -> None:

@@ -90,7 +90,7 @@ def test_has_labels_if_any_item_has_labels(first: dict[str, str]) -> None:
 
 async def test_successor_contains_only_new_pods() -> None:
     first = add_pods(UsageIndex(), ("a", {"app": "web"}), ("b", {"app": "shop"}))
-    second = add_pods(first.successor(), ("c", {"app": "web"}), ("d", {"app": "bank"}))
+    second = add_pods(first.create_successor(), ("c", {"app": "web"}), ("d", {"app": "bank"}))
     for app, names in (("web", ["c"]), ("shop", []), ("bank", ["d"])):
         assert await select_names(second, f"app={app}") == names
     assert [await select_names(first, f"app={app}") for app in ("web", "shop", "bank")] == [["a"], ["b"], []]
@@ -100,20 +100,24 @@ async def test_successor_contains_only_new_pods() -> None:
 async def test_label_order_is_irrelevant() -> None:
     usages = add_pods(UsageIndex(), ("a", {"app": "web", "tier": "x"}), ("b", {"tier": "x", "app": "web"}))
     assert await select_names(usages, "app=web") == ["a", "b"]
-    assert await select_names(add_pods(usages.successor(), ("c", {"tier": "x", "app": "web"})), "tier=x") == ["c"]
+    assert await select_names(add_pods(usages.create_successor(), ("c", {"tier": "x", "app": "web"})), "tier=x") == [
+        "c"
+    ]
 
 
 def test_successor_resets_has_labels() -> None:
     first = add_pods(UsageIndex(), ("a", {"app": "web"}))
-    assert not first.successor().has_labels
-    assert not add_pods(first.successor(), ("a", {})).has_labels
-    assert add_pods(first.successor(), ("a", {"app": "web"})).has_labels
+    assert not first.create_successor().has_labels
+    assert not add_pods(first.create_successor(), ("a", {})).has_labels
+    assert add_pods(first.create_successor(), ("a", {"app": "web"})).has_labels
 
 
 def test_obsolete_label_sets_are_dropped() -> None:
     usages = UsageIndex()
     for number in range(100):
-        usages = add_pods(usages.successor(), *((f"{number}-{one}", {"run": f"{number}-{one}"}) for one in range(10)))
+        usages = add_pods(
+            usages.create_successor(), *((f"{number}-{one}", {"run": f"{number}-{one}"}) for one in range(10))
+        )
         assert len(usages._label_sets) <= 30
 
 

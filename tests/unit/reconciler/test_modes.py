@@ -28,7 +28,7 @@ from tests.support.control_loop.objects import relist
 )
 def test_mode_for_namespace(data: dict[str, str], shop: str, bank: str) -> None:
     modes = parse_modes(data)
-    assert (modes.mode_for("shop"), modes.mode_for("bank")) == (shop, bank)
+    assert (modes.get_mode("shop"), modes.get_mode("bank")) == (shop, bank)
     assert bool(modes.problems) == any(
         text.strip() not in MODES for key, text in data.items() if key.startswith("mode")
     )
@@ -39,7 +39,7 @@ def test_invalid_namespace_freezes_all_namespaces(name: str) -> None:
     for data in ({f"mode.{name}": "freeze", "mode": "write"}, {"mode": "write", f"mode.{name}": "write"}):
         modes = parse_modes(data)
         assert f"mode.{name}:" in modes.problems[""]
-        assert modes.mode_for("shop") == "freeze"
+        assert modes.get_mode("shop") == "freeze"
         assert modes.frozen == ("all namespaces",)
 
 
@@ -127,7 +127,7 @@ def test_invalid_mode_affects_only_its_namespace() -> None:
 
 def test_malformed_configmap_freezes_all_namespaces() -> None:
     modes, version = decode_modes(b'{"metadata": {"name": "modes", "resourceVersion": "7"}, "data": {"mode": null}}')
-    assert (modes.mode_for("shop"), version) == ("freeze", "7")
+    assert (modes.get_mode("shop"), version) == ("freeze", "7")
     blocked = ModeStore(modes).block_reason("shop")
     assert blocked is not None
     assert "invalid" in blocked.message

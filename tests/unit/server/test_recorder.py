@@ -19,7 +19,7 @@ from controller.api.spec import Settings
 from controller.server.observers.recorder import PENDING_MAX, NotRecordableError, Recorder, RecordingEncoder
 from tests.support.control_loop.fakes import LoopClock
 from tests.support.control_loop.fixture import NO_STABILIZATION, PERIOD_S, record_syncs
-from tests.support.full_disk import files_no_larger_than
+from tests.support.full_disk import limit_file_size
 
 pytestmark = pytest.mark.looptime
 
@@ -101,7 +101,7 @@ async def test_recording_resumes_after_disk_errors(tmp_path: Path, monkeypatch: 
     directory = tmp_path / "records"
     recorder = make_recorder(directory)
     recorder.start(NO_STABILIZATION)
-    with capture_logs() as logs, files_no_larger_than(100):
+    with capture_logs() as logs, limit_file_size(100):
         for _ in range(3):
             recorder(sync)
         wait_for_thread(lambda: recorder.dropped["disk"] == 3)

@@ -60,7 +60,7 @@ def check_metrics(spec: dict[str, Any]) -> Iterator[LintWarning]:
     yield from _check_duplicates(spec["metrics"])
 
 
-def effective_field(metric: dict[str, Any]) -> str | None:
+def get_effective_field(metric: dict[str, Any]) -> str | None:
     """Return the target field that `computeReplicasForMetric` uses, or None if the metric has no usable target."""
     target = metric[SOURCES[metric["type"]]]["target"]
     candidates: tuple[str, ...]
@@ -78,7 +78,7 @@ def effective_field(metric: dict[str, Any]) -> str | None:
 
 
 def _check_target(kind: str, target: dict[str, Any], path: Path) -> Iterator[LintWarning]:
-    field = effective_field({"type": kind, SOURCES[kind]: {"target": target}})
+    field = get_effective_field({"type": kind, SOURCES[kind]: {"target": target}})
     present = [name for name in _TYPES if name in target]
     if field is None:
         set_field = next(name for name in ("value", "averageValue") if name in target)
@@ -207,7 +207,7 @@ def _check_duplicates(metrics: list[dict[str, Any]]) -> Iterator[LintWarning]:
     seen: dict[bytes, int] = {}
     for index, metric in enumerate(metrics):
         source = SOURCES[metric["type"]]
-        field = effective_field(metric)
+        field = get_effective_field(metric)
         if field is None:
             continue
         measured = {name: value for name, value in metric[source].items() if name != "target"}

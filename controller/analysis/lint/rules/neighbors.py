@@ -8,8 +8,8 @@ import msgspec
 from controller.analysis.lint.admission import Admission
 from controller.analysis.lint.findings import LintWarning
 from controller.analysis.lint.load import Document
-from controller.analysis.lint.rules.metrics import effective_field, parse_selector
-from controller.analysis.lint.tree import Path, find, get_string, nearest_line, to_json
+from controller.analysis.lint.rules.metrics import get_effective_field, parse_selector
+from controller.analysis.lint.tree import Path, find, find_nearest_line, get_string, to_json
 from controller.analysis.lint.validate import SOURCES
 from controller.api.selectors import SelectorError
 
@@ -75,7 +75,7 @@ class Neighbors:
                 f"the selector of {target.kind} {target.name} also matches the "
                 f"{pods} of {other.kind} {other.name} ({other.location}), so {effect}; {fix}",
                 target.file,
-                nearest_line(target.root, _SELECTOR),
+                find_nearest_line(target.root, _SELECTOR),
             )
 
     def check_autoscalers(self, admission: Admission) -> Iterator[LintWarning]:
@@ -104,7 +104,9 @@ class Neighbors:
 
 def _get_utilization_resources(spec: dict[str, Any]) -> set[str]:
     return {
-        item[SOURCES[item["type"]]]["name"] for item in spec["metrics"] if effective_field(item) == "averageUtilization"
+        item[SOURCES[item["type"]]]["name"]
+        for item in spec["metrics"]
+        if get_effective_field(item) == "averageUtilization"
     }
 
 

@@ -9,7 +9,7 @@ from controller.analysis.lint import names
 from controller.analysis.lint.admission import Admission, is_autoscaler
 from controller.analysis.lint.findings import LintWarning
 from controller.analysis.lint.load import Document
-from controller.analysis.lint.rules.metrics import effective_field
+from controller.analysis.lint.rules.metrics import get_effective_field
 from controller.analysis.lint.rules.pod_template import PodTemplate, parse_pod_template
 from controller.analysis.lint.tree import Number, Path, find, get_string
 from controller.analysis.lint.validate import SOURCES
@@ -35,7 +35,7 @@ def check_conflicts(admissions: Sequence[Admission]) -> list[list[LintWarning]]:
         warnings: list[LintWarning] = []
         same_name = by_name.setdefault((namespace, name), admission) if name else admission
         same_target = by_target.setdefault((namespace, group, reference["kind"].lower(), reference["name"]), [])
-        conflict = next((other for other in same_target if _same_kind(other, admission)), None)
+        conflict = next((other for other in same_target if _is_same_kind(other, admission)), None)
         if same_name is not admission:
             warnings.append(
                 LintWarning(
@@ -60,7 +60,7 @@ def check_conflicts(admissions: Sequence[Admission]) -> list[list[LintWarning]]:
     return found
 
 
-def _same_kind(first: Admission, other: Admission) -> bool:
+def _is_same_kind(first: Admission, other: Admission) -> bool:
     kinds = [admission.stored["spec"]["scaleTargetRef"]["kind"] for admission in (first, other)]
     return names.matches_kind(*kinds) or names.matches_kind(*reversed(kinds))
 
@@ -107,7 +107,7 @@ def _check_metric(
 ) -> Iterator[LintWarning]:
     """Apply the diagnosis rules to one resource metric, and locate each cause in the manifests."""
     stored = admission.stored["spec"]["metrics"][index]
-    key, field = SOURCES[stored["type"]], effective_field(stored)
+    key, field = SOURCES[stored["type"]], get_effective_field(stored)
     source, path = stored[key], ("spec", "metrics", index, key)
     average = source["target"].get("averageValue")
     target = Target(
@@ -116,7 +116,7 @@ def _check_metric(
     )
     metric = ContainerResourceMetric(source["name"], source.get("container", ""), target)
     spec = Spec(Reference(workload.kind, get_string(workload.root, "metadata", "name")), 1, metrics=(metric,))
-    hpa = Autoscaler("", _get_name(admission), spec, Settings(_tolerance_up(admission, gates), gates=gates))
+    hpa = Autoscaler("", _get_name(admission), spec, Settings(_get_scale_up_tolerance(admission, gates), gates=gates))
     for cause in diagnose_workload(hpa, pods.to_workload()):
         message = f"{cause.text}; {cause.remedy}"
         if cause.code == "request-missing":
@@ -128,7 +128,7 @@ def _check_metric(
             yield LintWarning(cause.code, at, message)
 
 
-def _tolerance_up(admission: Admission, gates: Gates) -> float:
+def _get_scale_up_tolerance(admission: Admission, gates: Gates) -> float:
     rules = admission.stored["spec"].get("behavior", {}).get("scaleUp", {})
     if gates.configurable_tolerance and "tolerance" in rules:
         return quantity.parse(rules["tolerance"]).approximate()

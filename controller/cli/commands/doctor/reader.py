@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.analysis.diagnosis.workload import decode_selected_pod, decode_template
-from controller.analysis.doctor.checks import required_api_versions
+from controller.analysis.doctor.checks import list_required_api_versions
 from controller.analysis.doctor.snapshot import (
     CORE_SCALABLE,
     CheckedHPA,
@@ -71,7 +71,7 @@ class SnapshotReader:
         except DecodeError as error:
             raise ServerFailure(f"cannot decode the HPA list: {error}", HTTPStatus.OK) from error
         served, unavailable = await self._get_served_versions(), {}
-        for version in required_api_versions(hpas) if served is not None else ():
+        for version in list_required_api_versions(hpas) if served is not None else ():
             reason = await self._check_api_service(version)
             if not reason and version in (served or ()):
                 reason = await self._probe_api(version)

@@ -47,7 +47,7 @@ def _print_modes(args: argparse.Namespace, result: ModesResult, namespaces: list
     """Print the effective mode of the given namespaces, or of all configured ones."""
     modes = result.modes
     rows = [
-        {"namespace": name, "mode": modes.mode_for(name), "configured": modes.by_namespace.get(name)}
+        {"namespace": name, "mode": modes.get_mode(name), "configured": modes.by_namespace.get(name)}
         for name in namespaces or sorted(modes.by_namespace)
     ]
     if args.output != "text":

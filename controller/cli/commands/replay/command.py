@@ -127,7 +127,7 @@ def _replay(
         for note in () if source is None else source.notes:
             print_error(note, EXIT_OK)
             if report is not None:
-                report.note(note)
+                report.add_warning(note)
     if args.name and not shown and code == EXIT_OK:
         others = f"; found {format_similar_names(seen, args.name)}" if seen else ""
         return print_error(f"--name: the recordings have no sync of {args.name}{others}", EXIT_USAGE)
@@ -181,7 +181,7 @@ def _format_output(
 def _write(path: Path, report: Report, replayed: list[Path]) -> int:
     names = [item.name for item in replayed[:NAMED_MAX]]
     more = "" if len(replayed) <= NAMED_MAX else ", …"
-    code = write_report(path, report.page(f"Replay of {', '.join(names)}{more}"))
+    code = write_report(path, report.render_html(f"Replay of {', '.join(names)}{more}"))
     for text in report.partial() if code == EXIT_OK else ():
         print_error(f"--report: {path}: {text}", EXIT_OK)
     return code

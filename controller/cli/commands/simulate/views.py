@@ -144,7 +144,7 @@ def _format_time_and_load(step: Step) -> str:
 
 
 def _format_ratio(decision: Decision) -> str:
-    highest = timeline.highest_ratio(decision)
+    highest = timeline.get_highest_ratio(decision)
     return "?" if highest is None else f"{highest:.0%}"
 
 

@@ -132,7 +132,7 @@ _INGRESS = _build_resource(
 )
 
 
-def endpoints() -> list[Endpoint]:
+def build_endpoints() -> list[Endpoint]:
     """Return the built-in endpoints, with each group's preferred version first."""
     core = [
         Endpoint("", "v1", _POD, "pod", pods.POD, ("po",), _ALL, default=defaults.default_pod),
@@ -180,10 +180,10 @@ def endpoints() -> list[Endpoint]:
             "statefulset", workloads.STATEFUL_SET, ("sts",), _ALL, default=defaults.default_stateful_set,
         ),
     ]  # fmt: skip
-    return core + apps + _other_groups()
+    return core + apps + _build_other_groups()
 
 
-def _other_groups() -> list[Endpoint]:
+def _build_other_groups() -> list[Endpoint]:
     singular, short = "horizontalpodautoscaler", ("hpa",)
     review = _build_resource(
         "selfsubjectaccessreviews",

@@ -90,13 +90,13 @@ def build_established_status(definition: Object, timestamp: str) -> Object:
     return {"conditions": conditions, "acceptedNames": spec["names"], "storedVersions": stored}
 
 
-def endpoints(definition: Object) -> list[Endpoint]:
+def build_endpoints(definition: Object) -> list[Endpoint]:
     """Return one endpoint per served version, highest priority first. All versions share their objects."""
     spec = definition["spec"]
     naming = spec["names"]
     served = [version for version in spec["versions"] if version.get("served")]
     result = []
-    for version in sorted(served, key=lambda version: _priority(version["name"]), reverse=True):
+    for version in sorted(served, key=lambda version: _rank_version(version["name"]), reverse=True):
         has_status = get_nested(version, "subresources", "status") is not None
         resource = Resource(
             group=spec["group"],
@@ -111,7 +111,7 @@ def endpoints(definition: Object) -> list[Endpoint]:
                 unconditional_update=False,
             ),
             field_labels=METADATA_FIELDS,
-            scale=_scale_paths(get_nested(version, "subresources", "scale")),
+            scale=_get_scale_paths(get_nested(version, "subresources", "scale")),
             custom=True,
         )
         result.append(
@@ -132,7 +132,7 @@ def _drop_status(obj: Object) -> None:
     obj.pop("status", None)
 
 
-def _scale_paths(scale: Object | None) -> ScalePaths | None:
+def _get_scale_paths(scale: Object | None) -> ScalePaths | None:
     if scale is None:
         return None
     selector = scale.get("labelSelectorPath")
@@ -148,7 +148,7 @@ def _split(path: str) -> tuple[str, ...]:
     return tuple(path.removeprefix(".").split("."))
 
 
-def _priority(version: str) -> tuple[Any, ...]:
+def _rank_version(version: str) -> tuple[Any, ...]:
     """Return a sort key that ranks GA above beta, beta above alpha, and alpha above other version names."""
     stages = {"": 3, "beta": 2, "alpha": 1}
     body = version.removeprefix("v")

@@ -5,11 +5,11 @@ from __future__ import annotations
 METADATA_FIELDS = {"metadata.name": ("metadata", "name"), "metadata.namespace": ("metadata", "namespace")}
 
 
-def _fields(*names: str) -> dict[str, tuple[str, ...]]:
+def _build_fields(*names: str) -> dict[str, tuple[str, ...]]:
     return {**METADATA_FIELDS, **{name: tuple(name.split(".")) for name in names}}
 
 
-POD_FIELDS = _fields(
+POD_FIELDS = _build_fields(
     "spec.nodeName",
     "spec.restartPolicy",
     "spec.schedulerName",
@@ -21,10 +21,10 @@ POD_FIELDS = _fields(
 )
 NAMESPACE_FIELDS = {"metadata.name": ("metadata", "name"), "status.phase": ("status", "phase")}
 NODE_FIELDS = {"metadata.name": ("metadata", "name"), "spec.unschedulable": ("spec", "unschedulable")}
-REPLICA_FIELDS = _fields("status.replicas")
-SECRET_FIELDS = _fields("type")
+REPLICA_FIELDS = _build_fields("status.replicas")
+SECRET_FIELDS = _build_fields("type")
 EVENT_FIELDS = {
-    **_fields(
+    **_build_fields(
         "involvedObject.kind",
         "involvedObject.namespace",
         "involvedObject.name",

@@ -181,7 +181,7 @@ def current_to_hub(metric: Object) -> Object:
             content = _without_none(name=source.get("name", ""), current=current, container=source.get("container"))
         else:
             selector = "metricSelector" if name == "external" else "selector"
-            content = {"metric": _identifier(source, selector), "current": current}
+            content = {"metric": _build_identifier(source, selector), "current": current}
             if name == "object":
                 content["describedObject"] = source.get("target") or {"kind": "", "name": ""}
         converted[name] = content
@@ -231,7 +231,7 @@ def _from_hub(metric: Object, source_from_hub: Callable[[str, Object], Object]) 
     return {"type": metric["type"], **{name: source_from_hub(name, source) for name, source in sources.items()}}
 
 
-def _identifier(source: Object, selector: str = "selector") -> Object:
+def _build_identifier(source: Object, selector: str = "selector") -> Object:
     return _without_none(name=source.get("metricName", ""), selector=source.get(selector))
 
 

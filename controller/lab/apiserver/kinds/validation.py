@@ -56,7 +56,7 @@ def validate_workload(new: Object, old: Object | None, _: Gates) -> list[FieldEr
 
 def _validate_selector(structured: Object | None, template: Object) -> list[FieldError]:
     try:
-        selector = selectors.structured_selector(structured)
+        selector = selectors.convert_label_selector(structured)
     except ValueError as error:
         return [invalid("spec.selector", structured, f"invalid label selector: {error}")]
     if not selector.requirements:
@@ -78,7 +78,7 @@ def validate_replication_controller(new: Object, _: Object | None, __: Gates) ->
 def validate_pod(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
     """Validate a pod. An update may change only container images and a few other spec fields."""
     errors = _validate_containers(new["spec"], "spec")
-    if old is not None and _immutable_fields(new["spec"]) != _immutable_fields(old["spec"]):
+    if old is not None and _get_immutable_fields(new["spec"]) != _get_immutable_fields(old["spec"]):
         reason = (
             "pod updates may not change fields other than `spec.containers[*].image`,"
             "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations`,"
@@ -88,7 +88,7 @@ def validate_pod(new: Object, old: Object | None, _: Gates) -> list[FieldError]:
     return errors
 
 
-def _immutable_fields(spec: Object) -> Object:
+def _get_immutable_fields(spec: Object) -> Object:
     """Return the immutable part of a pod spec. `nodeName` is mutable because the lab has no binding subresource."""
     mutable = ("activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds", "nodeName")
     frozen = {name: value for name, value in spec.items() if name not in mutable}

@@ -112,14 +112,14 @@ def qualify(group: str, plural: str) -> str:
     return f"{plural}.{group}" if group else plural
 
 
-def _details(group: str, kind: str, name: str) -> dict[str, Any]:
+def _build_details(group: str, kind: str, name: str) -> dict[str, Any]:
     return {key: value for key, value in (("name", name), ("group", group), ("kind", kind)) if value}
 
 
 def not_found(group: str, plural: str, name: str) -> ApiError:
     """Build a 404 error for a missing object."""
     text = f'{qualify(group, plural)} "{name}" not found'
-    return ApiError(404, "NotFound", text, details=_details(group, plural, name))
+    return ApiError(404, "NotFound", text, details=_build_details(group, plural, name))
 
 
 def unknown_resource() -> ApiError:
@@ -130,7 +130,7 @@ def unknown_resource() -> ApiError:
 def already_exists(group: str, plural: str, name: str) -> ApiError:
     """Build a 409 error for a duplicate name."""
     text = f'{qualify(group, plural)} "{name}" already exists'
-    return ApiError(409, "AlreadyExists", text, details=_details(group, plural, name))
+    return ApiError(409, "AlreadyExists", text, details=_build_details(group, plural, name))
 
 
 STALE = "the object has been modified; please apply your changes to the latest version and try again"
@@ -140,7 +140,7 @@ STALE = "the object has been modified; please apply your changes to the latest v
 def conflict(group: str, plural: str, name: str, cause: str = STALE) -> ApiError:
     """Build a 409 error for a failed precondition."""
     text = f'Operation cannot be fulfilled on {qualify(group, plural)} "{name}": {cause}'
-    return ApiError(409, "Conflict", text, details=_details(group, plural, name))
+    return ApiError(409, "Conflict", text, details=_build_details(group, plural, name))
 
 
 def bad_request(message: str) -> ApiError:
@@ -151,7 +151,7 @@ def bad_request(message: str) -> ApiError:
 def forbidden_request(group: str, plural: str, name: str, cause: str) -> ApiError:
     """Build a 403 error."""
     subject = f'{qualify(group, plural)} "{name}"' if name else qualify(group, plural)
-    return ApiError(403, "Forbidden", f"{subject} is forbidden: {cause}", details=_details(group, plural, name))
+    return ApiError(403, "Forbidden", f"{subject} is forbidden: {cause}", details=_build_details(group, plural, name))
 
 
 def unauthorized() -> ApiError:
@@ -165,7 +165,7 @@ def unprocessable(group: str, kind: str, name: str, errors: Sequence[FieldError]
     messages = list(dict.fromkeys(str(error) for error in errors))
     listing = messages[0] if len(messages) == 1 else "[" + ", ".join(messages) + "]"
     message = f'{qualify(group, kind)} "{name}" is invalid: {listing}'
-    return ApiError(422, "Invalid", message, details={**_details(group, kind, name), "causes": causes})
+    return ApiError(422, "Invalid", message, details={**_build_details(group, kind, name), "causes": causes})
 
 
 def expired(message: str, *, continue_token: str = "") -> ApiError:

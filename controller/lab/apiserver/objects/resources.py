@@ -26,7 +26,7 @@ def _noop(*_: object) -> None:
     pass
 
 
-def _no_errors(*_: object) -> list[FieldError]:
+def _skip_validation(*_: object) -> list[FieldError]:
     return []
 
 
@@ -52,8 +52,8 @@ class Strategy(msgspec.Struct, frozen=True, eq=False):
 
     canonicalize: Callable[[Object], None] = _noop
     on_create: Callable[[Object], None] = _noop
-    validate: Callable[[Object, Object | None, Gates], list[FieldError]] = _no_errors
-    validate_status: Callable[[Object], list[FieldError]] = _no_errors
+    validate: Callable[[Object, Object | None, Gates], list[FieldError]] = _skip_validation
+    validate_status: Callable[[Object], list[FieldError]] = _skip_validation
     validate_name: Callable[[str], list[str]] | None = None
     generation: GenerationRule = "never"
     on_status: Callable[[Object, Object], None] = _noop
@@ -167,7 +167,7 @@ class Registry:
         """Return an endpoint, or None if it is not served."""
         return self._endpoints.get((group, version), {}).get(plural)
 
-    def preferred(self, key: str) -> Endpoint:
+    def get_preferred(self, key: str) -> Endpoint:
         """Return the preferred version of a resource such as `deployments.apps`. Raise `KeyError` if it is unknown."""
         plural, _, group = key.partition(".")
         for (served_group, _), endpoints in self._endpoints.items():
@@ -175,7 +175,7 @@ class Registry:
                 return endpoints[plural]
         raise KeyError(f"unknown resource {key!r}: expected one of {', '.join(sorted(self.keys()))}")
 
-    def by_kind(self, group: str, kind: str) -> Endpoint | None:
+    def find_by_kind(self, group: str, kind: str) -> Endpoint | None:
         """Return the preferred endpoint of a kind, or None."""
         return next((endpoint for endpoint in self if (endpoint.group, endpoint.kind) == (group, kind)), None)
 

@@ -20,7 +20,7 @@ def read_scale(resource: Resource, stored: StoredObject) -> Object:
     """Return an object's Scale. Raise `ApiError` if the object has no replicas field."""
     scale, found = _build_scale(resource, stored)
     if not found:
-        path = "." + ".".join(_paths(resource, stored).spec_replicas)
+        path = "." + ".".join(_get_paths(resource, stored).spec_replicas)
         raise errors.internal_error(f'the spec replicas field "{path}" does not exist')
     return _omit_empty(scale)
 
@@ -41,7 +41,7 @@ def write_scale(resource: Resource, stored: StoredObject, scale: Object) -> Obje
     """
     metadata = scale.get("metadata") or {}
     replicas = get_nested(scale, "spec", "replicas") or 0
-    path = _paths(resource, stored).spec_replicas
+    path = _get_paths(resource, stored).spec_replicas
     if replicas == _UNSET:
         raise errors.bad_request(f'the spec replicas field ".{".".join(path)}" cannot be empty')
     if replicas < 0:
@@ -62,14 +62,14 @@ def write_scale(resource: Resource, stored: StoredObject, scale: Object) -> Obje
     return changed
 
 
-def _paths(resource: Resource, stored: StoredObject) -> ScalePaths:
+def _get_paths(resource: Resource, stored: StoredObject) -> ScalePaths:
     if resource.scale is None:
         raise errors.not_found(resource.group, f"{resource.plural}/scale", stored.name)
     return resource.scale
 
 
 def _build_scale(resource: Resource, stored: StoredObject) -> tuple[Object, bool]:
-    paths, value = _paths(resource, stored), stored.value
+    paths, value = _get_paths(resource, stored), stored.value
     replicas = get_nested(value, *paths.spec_replicas)
     if replicas is not None and type(replicas) is not int:
         path = ".".join(paths.spec_replicas)
@@ -82,15 +82,15 @@ def _build_scale(resource: Resource, stored: StoredObject) -> tuple[Object, bool
         "spec": {"replicas": replicas or 0},
         "status": {
             "replicas": get_nested(value, *paths.status_replicas) or 0,
-            "selector": selector_text(resource, stored),
+            "selector": format_selector(resource, stored),
         },
     }
     return scale, replicas is not None
 
 
-def selector_text(resource: Resource, stored: StoredObject) -> str:
+def format_selector(resource: Resource, stored: StoredObject) -> str:
     """Return the Scale's `status.selector`, or an empty string if the object has no selector."""
-    paths = _paths(resource, stored)
+    paths = _get_paths(resource, stored)
     if paths.selector is None:
         return ""
     found = get_nested(stored.value, *paths.selector)
@@ -98,9 +98,9 @@ def selector_text(resource: Resource, stored: StoredObject) -> str:
         case "text":
             return found if isinstance(found, str) else ""
         case "map":
-            return selectors.plain_selector(found).text
+            return selectors.convert_label_map(found).text
         case _:
-            return selectors.structured_selector(found).text
+            return selectors.convert_label_selector(found).text
 
 
 def _omit_empty(scale: Object) -> Object:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 
-def structured_selector(selector: Mapping[str, Any] | None) -> Selector:
+def convert_label_selector(selector: Mapping[str, Any] | None) -> Selector:
     """Convert a metav1.LabelSelector; None gives an empty selector. Raise `ValueError` if it is invalid."""
     selector = selector or {}
     labels = sorted((key, str(value)) for key, value in (selector.get("matchLabels") or {}).items())
@@ -24,9 +24,9 @@ def structured_selector(selector: Mapping[str, Any] | None) -> Selector:
     return from_object(LabelSelector(tuple(labels), expressions))
 
 
-def plain_selector(labels: Mapping[str, str] | None) -> Selector:
+def convert_label_map(labels: Mapping[str, str] | None) -> Selector:
     """Convert a label map, such as a ReplicationController's selector."""
-    return structured_selector({"matchLabels": labels})
+    return convert_label_selector({"matchLabels": labels})
 
 
 class FieldRequirement(msgspec.Struct, frozen=True):

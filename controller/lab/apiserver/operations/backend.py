@@ -37,7 +37,7 @@ class Backend:
         self.store = Store(clock.monotonic_s, first_revision, history_limit)
         self.registry = Registry()
         self._rng = random.Random(seed)  # noqa: S311  # seeded for reproducibility
-        for endpoint in builtin.endpoints():
+        for endpoint in builtin.build_endpoints():
             self.registry.add(endpoint)
 
     @property
@@ -49,7 +49,7 @@ class Backend:
         """Generate a UID from the seeded random source."""
         return str(uuid.UUID(int=self._rng.getrandbits(128), version=4))
 
-    def generated_name(self, prefix: str) -> str:
+    def generate_name(self, prefix: str) -> str:
         """Append five random characters to a `generateName` prefix."""
         base = prefix[: _GENERATED_MAX - _SUFFIX_LENGTH]
         return base + "".join(self._rng.choice(_SUFFIX_ALPHABET) for _ in range(_SUFFIX_LENGTH))

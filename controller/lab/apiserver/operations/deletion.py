@@ -48,8 +48,8 @@ def delete(backend: Backend, endpoint: Endpoint, current: StoredObject, options:
     if options.dry_run:
         return DeleteResult(current, gone=True)
     value = deep_copy(current.value)
-    finalizers = _finalizers(value, options.propagation)
-    grace_s = _grace_s(current, options) if endpoint.resource.strategy.graceful else 0
+    finalizers = _compute_finalizers(value, options.propagation)
+    grace_s = _get_grace_period_s(current, options) if endpoint.resource.strategy.graceful else 0
     if endpoint.resource.key == "namespaces":
         return _delete_namespace(backend, current, value)
     pending_s = value["metadata"].get("deletionGracePeriodSeconds", 0)
@@ -64,7 +64,7 @@ def delete(backend: Backend, endpoint: Endpoint, current: StoredObject, options:
     if not finalizers and not grace_s:
         return DeleteResult(_remove(backend, marked), gone=True)
     if FOREGROUND in finalizers:
-        for dependent in backend.store.dependents(current.uid):
+        for dependent in backend.store.list_dependents(current.uid):
             _delete_dependent(backend, dependent, current.uid, "Foreground")
         owner = backend.store.get(current.resource, current.namespace, current.name)
         if owner is not None:
@@ -91,7 +91,7 @@ def _release(backend: Backend, owner: StoredObject) -> None:
     """Remove the foreground deletion finalizer once no dependent blocks the owner."""
     if FOREGROUND not in (owner.value["metadata"].get("finalizers") or ()):
         return
-    if any(_blocks(dependent, owner.uid) for dependent in backend.store.dependents(owner.uid)):
+    if any(_blocks_owner_deletion(dependent, owner.uid) for dependent in backend.store.list_dependents(owner.uid)):
         return
     value = deep_copy(owner.value)
     value["metadata"]["finalizers"].remove(FOREGROUND)
@@ -112,7 +112,7 @@ def _check_preconditions(endpoint: Endpoint, current: StoredObject, options: Del
             raise errors.conflict(endpoint.group, endpoint.kind, current.name, text)
 
 
-def _finalizers(value: Object, propagation: Propagation) -> list[str]:
+def _compute_finalizers(value: Object, propagation: Propagation) -> list[str]:
     finalizers = list(value["metadata"].get("finalizers") or ())
     if propagation == "Foreground" and FOREGROUND not in finalizers:
         finalizers.append(FOREGROUND)
@@ -121,7 +121,7 @@ def _finalizers(value: Object, propagation: Propagation) -> list[str]:
     return finalizers
 
 
-def _grace_s(current: StoredObject, options: DeleteOptions) -> int:
+def _get_grace_period_s(current: StoredObject, options: DeleteOptions) -> int:
     spec, phase = current.value["spec"], get_nested(current.value, "status", "phase")
     if not spec.get("nodeName") or phase in ("Failed", "Succeeded"):
         return 0
@@ -146,7 +146,7 @@ def _remove(backend: Backend, current: StoredObject) -> StoredObject:
     last = backend.store.remove(current)
     if current.resource.key == custom.DEFINITIONS:
         _unregister_crd(backend, current.value)
-    for dependent in backend.store.dependents(current.uid):
+    for dependent in backend.store.list_dependents(current.uid):
         _delete_dependent(backend, dependent, current.uid, "Background")
     for reference in current.value["metadata"].get("ownerReferences") or ():
         owner = _find_owner(backend, reference, current.namespace)
@@ -165,13 +165,13 @@ def _delete_dependent(backend: Backend, dependent: StoredObject, uid: str, propa
     if any(_find_owner(backend, owner, fresh.namespace) for owner in others):
         _write_owners(backend, fresh, others)
         return
-    endpoint = backend.registry.preferred(fresh.resource.key)
+    endpoint = backend.registry.get_preferred(fresh.resource.key)
     delete(backend, endpoint, fresh, DeleteOptions(propagation=propagation))
 
 
 def _find_owner(backend: Backend, reference: Object, namespace: str) -> StoredObject | None:
     group = reference["apiVersion"].rpartition("/")[0]
-    endpoint = backend.registry.by_kind(group, reference["kind"])
+    endpoint = backend.registry.find_by_kind(group, reference["kind"])
     if endpoint is None:
         return None
     scope = namespace if endpoint.resource.namespaced else ""
@@ -180,7 +180,7 @@ def _find_owner(backend: Backend, reference: Object, namespace: str) -> StoredOb
 
 
 def _orphan_dependents(backend: Backend, uid: str) -> None:
-    for dependent in backend.store.dependents(uid):
+    for dependent in backend.store.list_dependents(uid):
         owners = dependent.value["metadata"].get("ownerReferences") or ()
         _write_owners(backend, dependent, [owner for owner in owners if owner["uid"] != uid])
 
@@ -193,7 +193,7 @@ def _write_owners(backend: Backend, stored: StoredObject, owners: list[Object]) 
     backend.store.put(stored.resource, value)
 
 
-def _blocks(dependent: StoredObject, uid: str) -> bool:
+def _blocks_owner_deletion(dependent: StoredObject, uid: str) -> bool:
     owners = dependent.value["metadata"].get("ownerReferences") or ()
     return any(owner["uid"] == uid and owner.get("blockOwnerDeletion") for owner in owners)
 
@@ -207,7 +207,7 @@ def _delete_namespace(backend: Backend, current: StoredObject, value: Object) ->
         for stored in backend.store.items(resource, current.name) if resource.namespaced else ():
             fresh = backend.store.get(resource, stored.namespace, stored.name)
             if fresh is not None:
-                endpoint = backend.registry.preferred(resource.key)
+                endpoint = backend.registry.get_preferred(resource.key)
                 delete(backend, endpoint, fresh, DeleteOptions(propagation="Background"))
     _finish_namespace(backend, current.name)
     gone = backend.store.get(current.resource, "", current.name) is None
@@ -216,7 +216,7 @@ def _delete_namespace(backend: Backend, current: StoredObject, value: Object) ->
 
 def _finish_namespace(backend: Backend, name: str) -> None:
     """Remove a terminating namespace once it is empty."""
-    namespaces = backend.registry.preferred("namespaces").resource
+    namespaces = backend.registry.get_preferred("namespaces").resource
     namespace = backend.store.get(namespaces, "", name) if name else None
     if namespace is None or "deletionTimestamp" not in namespace.value["metadata"]:
         return
@@ -229,7 +229,7 @@ def _finish_namespace(backend: Backend, name: str) -> None:
 
 def _unregister_crd(backend: Backend, definition: Object) -> None:
     """Delete all objects of a custom resource, then stop serving it."""
-    served = custom.endpoints(definition)
+    served = custom.build_endpoints(definition)
     for stored in backend.store.items(served[0].resource) if served else ():
         backend.store.remove(stored)
     backend.registry.remove(definition["spec"]["group"], definition["spec"]["names"]["plural"])

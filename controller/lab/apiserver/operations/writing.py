@@ -40,7 +40,7 @@ def create(backend: Backend, endpoint: Endpoint, value: Object, namespace: str, 
     generated = metadata.get("generateName", "") if not metadata.get("name") else ""
     for attempt in range(1, _GENERATED_ATTEMPTS + 1):
         if generated:
-            metadata["name"] = backend.generated_name(generated)
+            metadata["name"] = backend.generate_name(generated)
         if backend.store.get(resource, metadata.get("namespace", ""), metadata.get("name", "")) is None:
             break
         if not generated or attempt == _GENERATED_ATTEMPTS:
@@ -48,7 +48,7 @@ def create(backend: Backend, endpoint: Endpoint, value: Object, namespace: str, 
     endpoint.default(value)
     metadata["uid"] = backend.new_uid()
     metadata["creationTimestamp"] = backend.clock.timestamp()
-    if _generation_rule(backend, resource) != "never":
+    if _get_generation_rule(backend, resource) != "never":
         metadata["generation"] = 1
     resource.strategy.on_create(value)
     problems = validate_metadata(resource, value) + resource.strategy.validate(value, None, backend.gates)
@@ -86,7 +86,7 @@ def update(
     if problems:
         raise errors.unprocessable(resource.group, endpoint.kind, current.name, problems)
     resource.strategy.canonicalize(new)
-    if options.subresource != "status" and _increments_generation(new, old, _generation_rule(backend, resource)):
+    if options.subresource != "status" and _increments_generation(new, old, _get_generation_rule(backend, resource)):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     _update_managed_fields(backend, endpoint, old, new, options)
     if deletion.is_finished(new):
@@ -102,7 +102,7 @@ def _put(backend: Backend, resource: Resource, value: Object) -> StoredObject:
     # Register the endpoints first, so that subscribers notified of the CRD can use them.
     if resource.key == custom.DEFINITIONS:
         backend.registry.remove(value["spec"]["group"], value["spec"]["names"]["plural"])
-        for served in custom.endpoints(value):
+        for served in custom.build_endpoints(value):
             backend.registry.add(served)
     return backend.store.put(resource, value)
 
@@ -121,7 +121,7 @@ def _check_namespace(backend: Backend, endpoint: Endpoint, metadata: Object) -> 
     if not endpoint.resource.namespaced:
         return
     name = metadata["namespace"]
-    namespace = backend.store.get(backend.registry.preferred("namespaces").resource, "", name)
+    namespace = backend.store.get(backend.registry.get_preferred("namespaces").resource, "", name)
     if namespace is None:
         raise errors.not_found("", "namespaces", name)
     if namespace.value["metadata"].get("deletionTimestamp"):
@@ -179,7 +179,7 @@ def _restore(metadata: Object, before: Object, name: str) -> None:
         del metadata[name]
 
 
-def _generation_rule(backend: Backend, resource: Resource) -> GenerationRule:
+def _get_generation_rule(backend: Backend, resource: Resource) -> GenerationRule:
     return "never" if resource is builtin.HPA and not backend.gates.generation else resource.strategy.generation
 
 

@@ -110,19 +110,19 @@ def _order_elements(items: list[Any], patch_order: list[Any], original: list[Any
     if not key:
         return items
 
-    def identity(item: Any) -> Any:
+    def get_identity(item: Any) -> Any:
         return item.get(key) if isinstance(item, dict) else item
 
-    def position(item: Any) -> int:
-        return before.index(identity(item)) if identity(item) in before else -1
+    def find_position(item: Any) -> int:
+        return before.index(get_identity(item)) if get_identity(item) in before else -1
 
-    order = [identity(item) for item in patch_order]
-    before = [identity(item) for item in original]
-    patched = [item for item in items if identity(item) in order]
-    others = deque(item for item in items if identity(item) not in order)
+    order = [get_identity(item) for item in patch_order]
+    before = [get_identity(item) for item in original]
+    patched = [item for item in items if get_identity(item) in order]
+    others = deque(item for item in items if get_identity(item) not in order)
     result: list[Any] = []
-    for item in sorted(patched, key=lambda item: order.index(identity(item))):
-        while others and position(others[0]) < position(item):
+    for item in sorted(patched, key=lambda item: order.index(get_identity(item))):
+        while others and find_position(others[0]) < find_position(item):
             result.append(others.popleft())
         result.append(item)
     return [*result, *others]

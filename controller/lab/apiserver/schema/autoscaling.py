@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 
-from controller.lab.apiserver.schema.metadata import LABEL_SELECTOR, conditions, top_level
+from controller.lab.apiserver.schema.metadata import LABEL_SELECTOR, define_conditions, define_kind
 from controller.lab.apiserver.schema.types import (
     INT32,
     INT64,
@@ -24,7 +24,7 @@ _V2 = "io.k8s.api.autoscaling.v2"
 
 
 @cache
-def _reference(package: str) -> Message:
+def _define_reference(package: str) -> Message:
     return Message(
         f"{package}.CrossVersionObjectReference",
         {
@@ -63,11 +63,11 @@ _CURRENT = Message(
 )
 
 
-def _sources(measure_name: str, measure: Message, suffix: str) -> dict[str, Type]:
+def _define_sources(measure_name: str, measure: Message, suffix: str) -> dict[str, Type]:
     value_field = always(measure, "Target or current value.", required=True)
     metric = always(_IDENTIFIER, "The metric.", required=True)
     resource_name = always(STRING, "cpu, memory or another resource.", required=True)
-    described = always(_reference(_V2), "The object that the metric describes.", required=True)
+    described = always(_define_reference(_V2), "The object that the metric describes.", required=True)
     container = always(STRING, "Name of the container.", required=True)
     return {
         "object": Message(
@@ -83,7 +83,7 @@ def _sources(measure_name: str, measure: Message, suffix: str) -> dict[str, Type
     }
 
 
-def _metric(name: str, sources: dict[str, Type]) -> Message:
+def _define_metric(name: str, sources: dict[str, Type]) -> Message:
     kinds = "Object, Pods, Resource, ContainerResource or External. The matching field must be set."
     return Message(
         f"{_V2}.{name}",
@@ -121,17 +121,17 @@ BEHAVIOR = Message(
     },
 )
 
-METRIC_SPEC = _metric("MetricSpec", _sources("target", _TARGET, "Source"))
-METRIC_STATUS = _metric("MetricStatus", _sources("current", _CURRENT, "Status"))
+METRIC_SPEC = _define_metric("MetricSpec", _define_sources("target", _TARGET, "Source"))
+METRIC_STATUS = _define_metric("MetricStatus", _define_sources("current", _CURRENT, "Status"))
 
-HPA_V2 = top_level(
+HPA_V2 = define_kind(
     f"{_V2}.HorizontalPodAutoscaler",
     {
         "spec": always(
             Message(
                 f"{_V2}.HorizontalPodAutoscalerSpec",
                 {
-                    "scaleTargetRef": always(_reference(_V2), "The workload to scale.", required=True),
+                    "scaleTargetRef": always(_define_reference(_V2), "The workload to scale.", required=True),
                     "minReplicas": pointer(INT32, "Minimum replica count. Defaults to 1."),
                     "maxReplicas": always(INT32, "Maximum replica count.", required=True),
                     "metrics": plain(
@@ -152,7 +152,9 @@ HPA_V2 = top_level(
                     "currentReplicas": plain(INT32, "Replica count at the last sync."),
                     "desiredReplicas": always(INT32, "Replica count computed by the last sync.", required=True),
                     "currentMetrics": always(ListOf(METRIC_STATUS), "Metric values at the last sync."),
-                    "conditions": conditions(f"{_V2}.HorizontalPodAutoscaler", {"observedGeneration": pointer(INT64)}),
+                    "conditions": define_conditions(
+                        f"{_V2}.HorizontalPodAutoscaler", {"observedGeneration": pointer(INT64)}
+                    ),
                 },
             ),
             "Observed state.",
@@ -160,14 +162,14 @@ HPA_V2 = top_level(
     },
 )
 
-HPA_V1 = top_level(
+HPA_V1 = define_kind(
     f"{_V1}.HorizontalPodAutoscaler",
     {
         "spec": always(
             Message(
                 f"{_V1}.HorizontalPodAutoscalerSpec",
                 {
-                    "scaleTargetRef": always(_reference(_V1), "The workload to scale.", required=True),
+                    "scaleTargetRef": always(_define_reference(_V1), "The workload to scale.", required=True),
                     "minReplicas": pointer(INT32, "Minimum replica count. Defaults to 1."),
                     "maxReplicas": always(INT32, "Maximum replica count.", required=True),
                     "targetCPUUtilizationPercentage": pointer(INT32, "Target CPU usage as a percentage of requests."),

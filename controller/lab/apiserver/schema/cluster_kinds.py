@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from controller.lab.apiserver.schema.metadata import LOCAL_REFERENCE, OBJECT_REFERENCE, conditions, top_level
+from controller.lab.apiserver.schema.metadata import LOCAL_REFERENCE, OBJECT_REFERENCE, define_conditions, define_kind
 from controller.lab.apiserver.schema.types import (
     ANY,
     BOOLEAN,
@@ -23,19 +23,20 @@ from controller.lab.apiserver.schema.types import (
 _CORE = "io.k8s.api.core.v1"
 _NETWORKING = "io.k8s.api.networking.v1"
 
-NAMESPACE = top_level(
+NAMESPACE = define_kind(
     f"{_CORE}.Namespace",
     {
         "spec": always(Message(f"{_CORE}.NamespaceSpec", {"finalizers": plain(STRINGS)})),
         "status": always(
             Message(
-                f"{_CORE}.NamespaceStatus", {"phase": plain(STRING), "conditions": conditions(f"{_CORE}.Namespace")}
+                f"{_CORE}.NamespaceStatus",
+                {"phase": plain(STRING), "conditions": define_conditions(f"{_CORE}.Namespace")},
             )
         ),
     },
 )
 
-NODE = top_level(
+NODE = define_kind(
     f"{_CORE}.Node",
     {
         "spec": always(
@@ -59,7 +60,7 @@ NODE = top_level(
                     "capacity": plain(QUANTITIES),
                     "allocatable": plain(QUANTITIES),
                     "phase": plain(STRING),
-                    "conditions": conditions(f"{_CORE}.Node", {"lastHeartbeatTime": always(TIME)}),
+                    "conditions": define_conditions(f"{_CORE}.Node", {"lastHeartbeatTime": always(TIME)}),
                     "addresses": plain(ListOf(ANY, merge_key="type")),
                     "daemonEndpoints": always(MapOf(ANY)),
                     "nodeInfo": always(MapOf(ANY)),
@@ -70,7 +71,7 @@ NODE = top_level(
     },
 )
 
-SECRET = top_level(
+SECRET = define_kind(
     f"{_CORE}.Secret",
     {
         "immutable": pointer(BOOLEAN),
@@ -80,7 +81,7 @@ SECRET = top_level(
     },
 )
 
-INGRESS = top_level(
+INGRESS = define_kind(
     f"{_NETWORKING}.Ingress",
     {
         "spec": always(
@@ -98,11 +99,11 @@ INGRESS = top_level(
     },
 )
 
-CONFIG_MAP = top_level(
+CONFIG_MAP = define_kind(
     f"{_CORE}.ConfigMap", {"immutable": pointer(BOOLEAN), "data": plain(STRING_MAP), "binaryData": plain(MapOf(BYTES))}
 )
 
-SERVICE_ACCOUNT = top_level(
+SERVICE_ACCOUNT = define_kind(
     f"{_CORE}.ServiceAccount",
     {
         "secrets": plain(ListOf(OBJECT_REFERENCE, merge_key="name")),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from controller.lab.apiserver.schema.metadata import OBJECT_REFERENCE, conditions, top_level
+from controller.lab.apiserver.schema.metadata import OBJECT_REFERENCE, define_conditions, define_kind
 from controller.lab.apiserver.schema.types import (
     ANY,
     BOOLEAN,
@@ -25,7 +25,7 @@ _EXTENSIONS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1"
 
 _EVENT_SOURCE = Message(f"{_CORE}.EventSource", {"component": plain(STRING), "host": plain(STRING)})
 
-EVENT = top_level(
+EVENT = define_kind(
     f"{_CORE}.Event",
     {
         "involvedObject": always(OBJECT_REFERENCE, required=True),
@@ -48,7 +48,7 @@ EVENT = top_level(
 )
 
 
-LEASE = top_level(
+LEASE = define_kind(
     f"{_COORDINATION}.Lease",
     {
         "spec": always(
@@ -68,7 +68,7 @@ LEASE = top_level(
     },
 )
 
-SELF_SUBJECT_ACCESS_REVIEW = top_level(
+SELF_SUBJECT_ACCESS_REVIEW = define_kind(
     f"{_AUTHORIZATION}.SelfSubjectAccessReview",
     {
         "spec": always(
@@ -114,7 +114,7 @@ SELF_SUBJECT_ACCESS_REVIEW = top_level(
     },
 )
 
-CUSTOM_RESOURCE_DEFINITION = top_level(
+CUSTOM_RESOURCE_DEFINITION = define_kind(
     f"{_EXTENSIONS}.CustomResourceDefinition",
     {
         "spec": always(
@@ -135,7 +135,7 @@ CUSTOM_RESOURCE_DEFINITION = top_level(
             Message(
                 f"{_EXTENSIONS}.CustomResourceDefinitionStatus",
                 {
-                    "conditions": conditions(f"{_EXTENSIONS}.CustomResourceDefinition"),
+                    "conditions": define_conditions(f"{_EXTENSIONS}.CustomResourceDefinition"),
                     "acceptedNames": always(MapOf(ANY)),
                     "storedVersions": always(ListOf(STRING)),
                 },

@@ -45,14 +45,14 @@ def decode(message: Message, value: object) -> Decoded:
 
 def _decode_message(message: Message, value: object, path: str, unknown: list[str]) -> dict[str, Any]:
     if not isinstance(value, dict):
-        raise DecodeError(_mismatch(path, "an object", value))
+        raise DecodeError(_describe_mismatch(path, "an object", value))
     result: dict[str, Any] = {}
     for name, field in message.fields.items():
         raw = value.get(name)
         field_path = f"{path}.{name}" if path else name
         if raw is None:
             if field.presence == "always":
-                result[name] = _zero(field.type)
+                result[name] = _get_zero_value(field.type)
             continue
         decoded = _decode_value(field.type, raw, field_path, unknown)
         if field.presence != "plain" or _is_nonzero(field.type, decoded):
@@ -76,23 +76,27 @@ def _decode_value(kind: Type, value: object, path: str, unknown: list[str]) -> o
             return _decode_message(kind, value, path, unknown)
         case ListOf():
             if not isinstance(value, list):
-                raise DecodeError(_mismatch(path, "a list", value))
+                raise DecodeError(_describe_mismatch(path, "a list", value))
             return [
-                _zero(kind.item) if item is None else _decode_value(kind.item, item, f"{path}[{index}]", unknown)
+                _get_zero_value(kind.item)
+                if item is None
+                else _decode_value(kind.item, item, f"{path}[{index}]", unknown)
                 for index, item in enumerate(value)
             ]
         case MapOf():
             if not isinstance(value, dict):
-                raise DecodeError(_mismatch(path, "an object", value))
+                raise DecodeError(_describe_mismatch(path, "an object", value))
             return {
-                key: _zero(kind.item) if item is None else _decode_value(kind.item, item, f"{path}.{key}", unknown)
+                key: _get_zero_value(kind.item)
+                if item is None
+                else _decode_value(kind.item, item, f"{path}.{key}", unknown)
                 for key, item in value.items()
             }
         case _:
             assert_never(kind)
 
 
-def _zero(kind: Type) -> object:
+def _get_zero_value(kind: Type) -> object:
     match kind:
         case Scalar("string" | "bytes"):
             return ""
@@ -122,13 +126,13 @@ def _decode_scalar(kind: Scalar, value: object, path: str) -> object:
 
 def _decode_string(_: Scalar, value: object, path: str) -> str:
     if not isinstance(value, str):
-        raise DecodeError(_mismatch(path, "a string", value))
+        raise DecodeError(_describe_mismatch(path, "a string", value))
     return value
 
 
 def _decode_integer(kind: Scalar, value: object, path: str) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
-        raise DecodeError(_mismatch(path, f"an integer ({kind.kind})", value))
+        raise DecodeError(_describe_mismatch(path, f"an integer ({kind.kind})", value))
     limit = _INT_LIMITS[kind.kind]
     if not -limit <= value < limit:
         raise DecodeError(f"{path}: the number {value} does not fit into {kind.kind}")
@@ -137,16 +141,16 @@ def _decode_integer(kind: Scalar, value: object, path: str) -> int:
 
 def _decode_boolean(_: Scalar, value: object, path: str) -> bool:
     if not isinstance(value, bool):
-        raise DecodeError(_mismatch(path, "true or false", value))
+        raise DecodeError(_describe_mismatch(path, "true or false", value))
     return value
 
 
 def _decode_quantity(_: Scalar, value: object, path: str) -> str:
     if isinstance(value, bool) or not isinstance(value, str | int | float):
-        raise DecodeError(_mismatch(path, "a quantity", value))
+        raise DecodeError(_describe_mismatch(path, "a quantity", value))
     text = value.strip() if isinstance(value, str) else json.dumps(value)
     try:
-        return quantity.stored_form(text)
+        return quantity.to_stored_form(text)
     except ValueError as error:
         raise DecodeError(f"{path}: {error}") from error
 
@@ -166,7 +170,7 @@ def _decode_time(kind: Scalar, value: object, path: str) -> str:
 
 def _decode_int_or_string(_: Scalar, value: object, path: str) -> int | str:
     if isinstance(value, bool) or not isinstance(value, int | str):
-        raise DecodeError(_mismatch(path, "an integer or a string", value))
+        raise DecodeError(_describe_mismatch(path, "an integer or a string", value))
     return value
 
 
@@ -192,7 +196,7 @@ _SCALARS: dict[str, Callable[[Scalar, object, str], object]] = {
 }
 
 
-def _mismatch(path: str, expected: str, value: object) -> str:
+def _describe_mismatch(path: str, expected: str, value: object) -> str:
     type_names = {
         dict: "an object",
         list: "a list",

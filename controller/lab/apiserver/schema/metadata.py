@@ -102,7 +102,7 @@ OBJECT_REFERENCE = Message(
 )
 
 
-def conditions(owner: str, extra: dict[str, Field] | None = None) -> Field:
+def define_conditions(owner: str, extra: dict[str, Field] | None = None) -> Field:
     """Build a `status.conditions` field. `extra` holds the condition fields that are specific to this kind."""
     fields = {
         "type": always(STRING, required=True),
@@ -116,7 +116,7 @@ def conditions(owner: str, extra: dict[str, Field] | None = None) -> Field:
     return plain(ListOf(message, merge_key="type"))
 
 
-def top_level(name: str, fields: dict[str, Field]) -> Message:
+def define_kind(name: str, fields: dict[str, Field]) -> Message:
     """Build the schema of a kind by adding apiVersion, kind and metadata to `fields`."""
     return Message(
         name, {"kind": plain(STRING), "apiVersion": plain(STRING), "metadata": always(OBJECT_META), **fields}
@@ -139,7 +139,7 @@ DELETE_OPTIONS = Message(
     },
 )
 
-SCALE = top_level(
+SCALE = define_kind(
     "io.k8s.api.autoscaling.v1.Scale",
     {
         "spec": always(Message("io.k8s.api.autoscaling.v1.ScaleSpec", {"replicas": plain(INT32)})),

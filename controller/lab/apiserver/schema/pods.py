@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from controller.lab.apiserver.schema.metadata import LOCAL_REFERENCE, OBJECT_META, conditions, top_level
+from controller.lab.apiserver.schema.metadata import LOCAL_REFERENCE, OBJECT_META, define_conditions, define_kind
 from controller.lab.apiserver.schema.types import (
     ANY,
     BOOLEAN,
@@ -26,19 +26,19 @@ from controller.lab.apiserver.schema.types import (
 _CORE = "io.k8s.api.core.v1"
 
 
-def _unchecked(*names: str) -> dict[str, Field]:
+def _define_unchecked(*names: str) -> dict[str, Field]:
     return {name: pointer(ANY) for name in names}
 
 
 _REQUIREMENTS = Message(
     f"{_CORE}.ResourceRequirements",
-    {"limits": plain(QUANTITIES), "requests": plain(QUANTITIES), **_unchecked("claims")},
+    {"limits": plain(QUANTITIES), "requests": plain(QUANTITIES), **_define_unchecked("claims")},
 )
 
 _PROBE = Message(
     f"{_CORE}.Probe",
     {
-        **_unchecked("exec", "httpGet", "tcpSocket", "grpc"),
+        **_define_unchecked("exec", "httpGet", "tcpSocket", "grpc"),
         "initialDelaySeconds": plain(INT32),
         "timeoutSeconds": plain(INT32),
         "periodSeconds": plain(INT32),
@@ -60,7 +60,7 @@ _PORT = Message(
 )
 
 _ENVIRONMENT = Message(
-    f"{_CORE}.EnvVar", {"name": always(STRING, required=True), "value": plain(STRING), **_unchecked("valueFrom")}
+    f"{_CORE}.EnvVar", {"name": always(STRING, required=True), "value": plain(STRING), **_define_unchecked("valueFrom")}
 )
 
 CONTAINER = Message(
@@ -85,7 +85,9 @@ CONTAINER = Message(
         "stdin": plain(BOOLEAN),
         "stdinOnce": plain(BOOLEAN),
         "tty": plain(BOOLEAN),
-        **_unchecked("envFrom", "resizePolicy", "restartPolicyRules", "volumeDevices", "lifecycle", "securityContext"),
+        **_define_unchecked(
+            "envFrom", "resizePolicy", "restartPolicyRules", "volumeDevices", "lifecycle", "securityContext"
+        ),
     },
 )
 
@@ -126,7 +128,7 @@ POD_SPEC = Message(
         "resources": pointer(_REQUIREMENTS),
         "readinessGates": plain(ListOf(ANY)),
         "tolerations": plain(ListOf(ANY)),
-        **_unchecked(
+        **_define_unchecked(
             "affinity", "hostAliases", "dnsConfig", "runtimeClassName", "topologySpreadConstraints",
             "setHostnameAsFQDN", "os", "hostUsers", "schedulingGates", "resourceClaims", "hostnameOverride",
             "schedulingGroup", "evictionResponders",
@@ -150,7 +152,7 @@ _CONTAINER_STATUS = Message(
         "started": pointer(BOOLEAN),
         "allocatedResources": plain(QUANTITIES),
         "resources": pointer(_REQUIREMENTS),
-        **_unchecked("volumeMounts", "user", "allocatedResourcesStatus", "stopSignal"),
+        **_define_unchecked("volumeMounts", "user", "allocatedResourcesStatus", "stopSignal"),
     },
 )
 
@@ -159,7 +161,7 @@ POD_STATUS = Message(
     {
         "observedGeneration": plain(INT64),
         "phase": plain(STRING),
-        "conditions": conditions(
+        "conditions": define_conditions(
             f"{_CORE}.Pod",
             {
                 "observedGeneration": plain(INT64),
@@ -179,16 +181,16 @@ POD_STATUS = Message(
         "qosClass": plain(STRING),
         "allocatedResources": plain(QUANTITIES),
         "resources": pointer(_REQUIREMENTS),
-        **_unchecked(
+        **_define_unchecked(
             "ephemeralContainerStatuses", "resize", "resourceClaimStatuses", "extendedResourceClaimStatus",
             "nodeAllocatableResourceClaimStatuses",
         ),
     },
 )  # fmt: skip
 
-POD = top_level(f"{_CORE}.Pod", {"spec": always(POD_SPEC), "status": always(POD_STATUS)})
+POD = define_kind(f"{_CORE}.Pod", {"spec": always(POD_SPEC), "status": always(POD_STATUS)})
 
-SERVICE = top_level(
+SERVICE = define_kind(
     f"{_CORE}.Service",
     {
         "spec": always(
@@ -218,7 +220,7 @@ SERVICE = top_level(
                     "externalIPs": plain(STRINGS),
                     "sessionAffinity": plain(STRING),
                     "externalName": plain(STRING),
-                    **_unchecked(
+                    **_define_unchecked(
                         "loadBalancerIP", "loadBalancerSourceRanges", "externalTrafficPolicy",
                         "healthCheckNodePort", "publishNotReadyAddresses", "sessionAffinityConfig",
                         "ipFamilies", "ipFamilyPolicy", "allocateLoadBalancerNodePorts", "loadBalancerClass",
@@ -230,7 +232,7 @@ SERVICE = top_level(
         "status": always(
             Message(
                 f"{_CORE}.ServiceStatus",
-                {"loadBalancer": always(MapOf(ANY)), **_unchecked("conditions")},
+                {"loadBalancer": always(MapOf(ANY)), **_define_unchecked("conditions")},
             ),
         ),
     },

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from controller.lab.apiserver.schema.metadata import LABEL_SELECTOR, conditions, top_level
+from controller.lab.apiserver.schema.metadata import LABEL_SELECTOR, define_conditions, define_kind
 from controller.lab.apiserver.schema.pods import POD_TEMPLATE
 from controller.lab.apiserver.schema.types import (
     ANY,
@@ -37,8 +37,8 @@ _UPDATED = plain(INT32)
 _TERMINATING = pointer(INT32)
 
 
-def _kind(package: str, kind: str, spec: dict[str, Field], status: dict[str, Field]) -> Message:
-    return top_level(
+def _define_workload(package: str, kind: str, spec: dict[str, Field], status: dict[str, Field]) -> Message:
+    return define_kind(
         f"{package}.{kind}",
         {
             "spec": always(Message(f"{package}.{kind}Spec", spec)),
@@ -47,14 +47,14 @@ def _kind(package: str, kind: str, spec: dict[str, Field], status: dict[str, Fie
     )
 
 
-def _rolling(owner: str, rolling_update: str, fields: dict[str, Field]) -> Message:
+def _define_update_strategy(owner: str, rolling_update: str, fields: dict[str, Field]) -> Message:
     return Message(
         f"{_APPS}.{owner}",
         {"type": plain(STRING), "rollingUpdate": pointer(Message(f"{_APPS}.{rolling_update}", fields))},
     )
 
 
-DEPLOYMENT = _kind(
+DEPLOYMENT = _define_workload(
     _APPS,
     "Deployment",
     {
@@ -62,7 +62,7 @@ DEPLOYMENT = _kind(
         "selector": _SELECTOR,
         "template": _TEMPLATE,
         "strategy": always(
-            _rolling(
+            _define_update_strategy(
                 "DeploymentStrategy",
                 "RollingUpdateDeployment",
                 {"maxUnavailable": pointer(INT_OR_STRING), "maxSurge": pointer(INT_OR_STRING)},
@@ -81,12 +81,12 @@ DEPLOYMENT = _kind(
         "availableReplicas": _AVAILABLE,
         "unavailableReplicas": plain(INT32),
         "terminatingReplicas": _TERMINATING,
-        "conditions": conditions(f"{_APPS}.Deployment", {"lastUpdateTime": always(TIME)}),
+        "conditions": define_conditions(f"{_APPS}.Deployment", {"lastUpdateTime": always(TIME)}),
         "collisionCount": _COLLISIONS,
     },
 )
 
-REPLICA_SET = _kind(
+REPLICA_SET = _define_workload(
     _APPS,
     "ReplicaSet",
     {"replicas": _REPLICAS, "minReadySeconds": _MIN_READY, "selector": _SELECTOR, "template": _TEMPLATE},
@@ -97,11 +97,11 @@ REPLICA_SET = _kind(
         "availableReplicas": _AVAILABLE,
         "terminatingReplicas": _TERMINATING,
         "observedGeneration": _OBSERVED,
-        "conditions": conditions(f"{_APPS}.ReplicaSet"),
+        "conditions": define_conditions(f"{_APPS}.ReplicaSet"),
     },
 )
 
-STATEFUL_SET = _kind(
+STATEFUL_SET = _define_workload(
     _APPS,
     "StatefulSet",
     {
@@ -112,7 +112,7 @@ STATEFUL_SET = _kind(
         "serviceName": always(STRING),
         "podManagementPolicy": plain(STRING),
         "updateStrategy": always(
-            _rolling(
+            _define_update_strategy(
                 "StatefulSetUpdateStrategy",
                 "RollingUpdateStatefulSetStrategy",
                 {"partition": pointer(INT32), "maxUnavailable": pointer(INT_OR_STRING)},
@@ -132,12 +132,12 @@ STATEFUL_SET = _kind(
         "currentRevision": plain(STRING),
         "updateRevision": plain(STRING),
         "collisionCount": _COLLISIONS,
-        "conditions": conditions(f"{_APPS}.StatefulSet"),
+        "conditions": define_conditions(f"{_APPS}.StatefulSet"),
         "availableReplicas": always(INT32),
     },
 )
 
-REPLICATION_CONTROLLER = _kind(
+REPLICATION_CONTROLLER = _define_workload(
     _CORE,
     "ReplicationController",
     {
@@ -152,6 +152,6 @@ REPLICATION_CONTROLLER = _kind(
         "readyReplicas": _READY,
         "availableReplicas": _AVAILABLE,
         "observedGeneration": _OBSERVED,
-        "conditions": conditions(f"{_CORE}.ReplicationController"),
+        "conditions": define_conditions(f"{_CORE}.ReplicationController"),
     },
 )

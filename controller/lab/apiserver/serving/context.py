@@ -95,7 +95,7 @@ class UnknownPathError(Exception):
     """An unknown path, which gets a plain-text 404."""
 
 
-def object_namespace(route: Route, endpoint: Endpoint) -> str:
+def get_object_namespace(route: Route, endpoint: Endpoint) -> str:
     """Return the namespace, or an empty string if cluster-scoped. Raise a 404 `ApiError` if it is missing."""
     if not endpoint.resource.namespaced:
         return ""

@@ -79,14 +79,14 @@ class RequestHandler:
         try:
             response = await self._respond(request, route, record)
         except errors.ApiError as error:
-            response = _error_response(error)
+            response = _build_error_response(error)
         except UnknownPathError:
             response = web.Response(status=404, text="404 page not found\n")
         except ConnectionError:
             response = web.Response(status=503)
         except Exception:
             _LOGGER.exception("lab request failed: %s %s", request.method, path)
-            response = _error_response(
+            response = _build_error_response(
                 errors.internal_error("unexpected error in the lab; see the log for the traceback")
             )
         record.status = response.status
@@ -100,7 +100,7 @@ class RequestHandler:
         self._authenticate(request, route)
         record.body = await _read_body(request)
         call = ApiCall(request, route, request.query, record.body)
-        faults = self._context.faults.for_request(route)
+        faults = self._context.faults.match_request(route)
         for fault in faults:
             match fault:
                 case Delay():
@@ -109,7 +109,7 @@ class RequestHandler:
                     _abort(request)
                     return web.Response(status=503)
                 case Reject():
-                    raise _injected_error(fault)
+                    raise _build_injected_error(fault)
                 case Garbage() | Truncate():
                     continue
         if route.verb == "watch" and not route.serves_metrics:
@@ -143,12 +143,12 @@ class RequestHandler:
         if path.startswith(_HEALTH):
             return web.Response(text="ok")
         if path == "/version":
-            return json_response(msgspec.json.encode(discovery.version_info(context)))
+            return json_response(msgspec.json.encode(discovery.build_version_info(context)))
         if path.startswith("/openapi/"):
             return self._serve_openapi(call, path)
         document = discovery.get_document(context, path)
         if document is None:
-            raise _unknown_document(context, path)
+            raise _build_not_found_error(context, path)
         return json_response(msgspec.json.encode(document))
 
     def _serve_openapi(self, call: ApiCall, path: str) -> web.Response:
@@ -156,9 +156,9 @@ class RequestHandler:
             raise errors.not_acceptable(("application/json",))
         content = None
         if path == "/openapi/v3":
-            content = openapi.openapi_v3_index(self._context)
+            content = openapi.build_openapi_v3_index(self._context)
         elif path.startswith("/openapi/v3/"):
-            content = openapi.openapi_v3(self._context, path.removeprefix("/openapi/v3/"))
+            content = openapi.build_openapi_v3(self._context, path.removeprefix("/openapi/v3/"))
         if content is None:
             raise UnknownPathError
         return json_response(msgspec.json.encode(content))
@@ -194,7 +194,7 @@ class RequestHandler:
             response.enable_compression(web.ContentCoding.gzip)
 
 
-def _unknown_document(context: ServerContext, path: str) -> Exception:
+def _build_not_found_error(context: ServerContext, path: str) -> Exception:
     """Return the 404 for an unknown path: a Status within built-in groups, plain text elsewhere."""
     match path.split("/"):
         case ["", "apis", group, _] if any(
@@ -249,12 +249,12 @@ def _close(request: web.BaseRequest) -> None:
         request.transport.close()
 
 
-def _injected_error(fault: Reject) -> errors.ApiError:
+def _build_injected_error(fault: Reject) -> errors.ApiError:
     details = {"retryAfterSeconds": fault.retry_after_s} if fault.retry_after_s else {}
     return errors.ApiError(fault.code, _REASONS.get(fault.code, ""), fault.message, details=details)
 
 
-def _error_response(error: errors.ApiError) -> web.Response:
+def _build_error_response(error: errors.ApiError) -> web.Response:
     response = json_response(msgspec.json.encode(error.status()), error.code)
     if error.retry_after_s:
         response.headers["Retry-After"] = str(error.retry_after_s)

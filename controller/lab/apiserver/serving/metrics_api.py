@@ -39,11 +39,11 @@ def read_metrics(context: ServerContext, call: ApiCall) -> web.Response:
         raise errors.method_not_supported()
     body: Object
     if route.group == RESOURCE_METRICS:
-        body = _resource_metrics(context, call)
+        body = _read_resource_metrics(context, call)
     elif route.group == CUSTOM_METRICS:
-        body = _custom_metrics(context, call)
+        body = _read_custom_metrics(context, call)
     else:
-        body = _external_metrics(context, call)
+        body = _read_external_metrics(context, call)
     return json_response(msgspec.json.encode(body))
 
 
@@ -54,14 +54,14 @@ def _parse_selector(call: ApiCall, name: str) -> Selector:
         raise errors.bad_request(f"{name}: {error}") from error
 
 
-def _resource_metrics(context: ServerContext, call: ApiCall) -> Object:
+def _read_resource_metrics(context: ServerContext, call: ApiCall) -> Object:
     route = call.route
     match route.plural:
         case "pods":
-            items = _pod_metrics(context, route.namespace, _parse_selector(call, "labelSelector"))
+            items = _list_pod_metrics(context, route.namespace, _parse_selector(call, "labelSelector"))
             kind, resource = "PodMetrics", "podmetrics"
         case "nodes" if route.namespace is None:
-            items = _node_metrics(context, _parse_selector(call, "labelSelector"))
+            items = _list_node_metrics(context, _parse_selector(call, "labelSelector"))
             kind, resource = "NodeMetrics", "nodemetrics"
         case _:
             raise UnknownPathError
@@ -79,8 +79,8 @@ def _resource_metrics(context: ServerContext, call: ApiCall) -> Object:
     raise errors.not_found(route.group, resource, key)
 
 
-def _pod_metrics(context: ServerContext, namespace: str | None, selector: Selector) -> list[Object]:
-    pods = context.backend.registry.preferred("pods").resource
+def _list_pod_metrics(context: ServerContext, namespace: str | None, selector: Selector) -> list[Object]:
+    pods = context.backend.registry.get_preferred("pods").resource
     items = []
     for (pod_namespace, name), usage in sorted(context.feed.pods.items()):
         if namespace is not None and pod_namespace != namespace:
@@ -92,12 +92,12 @@ def _pod_metrics(context: ServerContext, namespace: str | None, selector: Select
         if labels is None or not selector.matches(labels):
             continue
         containers = [{"name": container, "usage": dict(amounts)} for container, amounts in usage.containers.items()]
-        items.append({**_header(context, name, usage, labels, namespace=pod_namespace), "containers": containers})
+        items.append({**_build_header(context, name, usage, labels, namespace=pod_namespace), "containers": containers})
     return items
 
 
-def _node_metrics(context: ServerContext, selector: Selector) -> list[Object]:
-    nodes = context.backend.registry.preferred("nodes").resource
+def _list_node_metrics(context: ServerContext, selector: Selector) -> list[Object]:
+    nodes = context.backend.registry.get_preferred("nodes").resource
     items = []
     for name, usage in sorted(context.feed.nodes.items()):
         stored = context.backend.store.get(nodes, "", name)
@@ -106,11 +106,11 @@ def _node_metrics(context: ServerContext, selector: Selector) -> list[Object]:
             amounts: dict[str, str] = {}
             for used in usage.containers.values():
                 amounts.update(used)
-            items.append({**_header(context, name, usage, labels), "usage": amounts})
+            items.append({**_build_header(context, name, usage, labels), "usage": amounts})
     return items
 
 
-def _header(
+def _build_header(
     context: ServerContext, name: str, usage: Usage, labels: Mapping[str, str], *, namespace: str = ""
 ) -> Object:
     now = context.backend.clock.timestamp()
@@ -122,20 +122,20 @@ def _header(
     return {"metadata": metadata, "timestamp": usage.timestamp or now, "window": usage.window}
 
 
-def _custom_metrics(context: ServerContext, call: ApiCall) -> Object:
+def _read_custom_metrics(context: ServerContext, call: ApiCall) -> Object:
     """Serve `namespaces/N/RESOURCE/NAME/METRIC` (NAME may be `*`) and `namespaces/N/metrics/METRIC`."""
     route = call.route
     if route.plural == "metrics" and route.name and not route.subresource:
         described = ObjectKey("namespaces", "", route.namespace or "")
-        return _value_list(context, call, route.name, described)
+        return _build_value_list(context, call, route.name, described)
     if route.rest or not route.subresource:
         raise UnknownPathError
     # Paths of cluster-scoped objects, such as /nodes/NAME/METRIC, have no namespace.
     described = ObjectKey(route.plural, route.namespace or "", route.name)
-    return _value_list(context, call, route.subresource, described)
+    return _build_value_list(context, call, route.subresource, described)
 
 
-def _value_list(context: ServerContext, call: ApiCall, metric: str, requested: ObjectKey) -> Object:
+def _build_value_list(context: ServerContext, call: ApiCall, metric: str, requested: ObjectKey) -> Object:
     available = context.feed.custom.get(metric, {})
     objects = {
         described: samples
@@ -158,7 +158,7 @@ def _value_list(context: ServerContext, call: ApiCall, metric: str, requested: O
         candidate = next((sample for sample in samples if series.matches(sample.series)), None)
         if candidate is not None:
             selector = call.query.get("metricLabelSelector", "")
-            items.append(_custom_item(context, call.route.version, (metric, selector), described, candidate))
+            items.append(_build_custom_item(context, call.route.version, (metric, selector), described, candidate))
     version = f"{CUSTOM_METRICS}/{call.route.version}"
     return {"kind": "MetricValueList", "apiVersion": version, "metadata": {}, "items": items}
 
@@ -167,14 +167,14 @@ def _is_selected(context: ServerContext, described: ObjectKey, selector: Selecto
     if not selector.requirements:
         return True
     try:
-        resource = context.backend.registry.preferred(described.resource).resource
+        resource = context.backend.registry.get_preferred(described.resource).resource
     except KeyError:
         return False
     stored = context.backend.store.get(resource, described.namespace, described.name)
     return stored is not None and selector.matches(stored.labels)
 
 
-def _custom_item(
+def _build_custom_item(
     context: ServerContext, version: str, metric: tuple[str, str], described: ObjectKey, sample: Sample
 ) -> Object:
     plural, _, group = described.resource.partition(".")
@@ -215,7 +215,7 @@ def _to_label_selector(text: str) -> Object | None:
     return {"matchLabels": labels} if labels else None
 
 
-def _external_metrics(context: ServerContext, call: ApiCall) -> Object:
+def _read_external_metrics(context: ServerContext, call: ApiCall) -> Object:
     route = call.route
     if route.namespace is None or not route.plural or route.name:
         raise UnknownPathError

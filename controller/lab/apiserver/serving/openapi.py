@@ -31,7 +31,7 @@ _PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
 _KIND_EXTENSION = "x-kubernetes-group-version-kind"
 
 
-def openapi_v3_index(context: ServerContext) -> Object:
+def build_openapi_v3_index(context: ServerContext) -> Object:
     """Return the URL of each API version's document. Its hash is derived from the resource names."""
     paths = {}
     for group, versions in context.backend.registry.group_versions().items():
@@ -43,7 +43,7 @@ def openapi_v3_index(context: ServerContext) -> Object:
     return {"paths": paths}
 
 
-def openapi_v3(context: ServerContext, path: str) -> Object | None:
+def build_openapi_v3(context: ServerContext, path: str) -> Object | None:
     """Return the document for a path such as `apis/apps/v1`, or None."""
     match path.strip("/").split("/"):
         case ["api", version]:
@@ -59,12 +59,12 @@ def openapi_v3(context: ServerContext, path: str) -> Object | None:
     paths: Object = {}
     for endpoint in endpoints:
         _define(endpoint, schemas)
-        paths.update(_paths(endpoint))
+        paths.update(_build_paths(endpoint))
     info = {"title": "Kubernetes", "version": context.backend.git_version}
     return {"openapi": "3.0.0", "info": info, "paths": paths, "components": {"schemas": schemas}}
 
 
-def _kind_of(endpoint: Endpoint) -> Object:
+def _build_gvk(endpoint: Endpoint) -> Object:
     return {"group": endpoint.group, "version": endpoint.version, "kind": endpoint.kind}
 
 
@@ -84,7 +84,7 @@ def _define(endpoint: Endpoint, schemas: dict[str, Object]) -> None:
             "metadata": {"allOf": [{"$ref": _REF_PREFIX + OBJECT_META.name}]},
         }
         schemas[name] = {**published, "properties": properties}
-    schemas[name] = {**schemas[name], _KIND_EXTENSION: [_kind_of(endpoint)]}
+    schemas[name] = {**schemas[name], _KIND_EXTENSION: [_build_gvk(endpoint)]}
 
 
 def _define_message(message: Message, schemas: dict[str, Object]) -> None:
@@ -92,7 +92,7 @@ def _define_message(message: Message, schemas: dict[str, Object]) -> None:
         return
     schema: Object = {"type": "object"}
     schemas[message.name] = schema
-    schema["properties"] = {name: _field(field, schemas) for name, field in message.fields.items()}
+    schema["properties"] = {name: _convert_field(field, schemas) for name, field in message.fields.items()}
     required = [name for name, field in message.fields.items() if field.required]
     if required:
         schema["required"] = required
@@ -100,8 +100,8 @@ def _define_message(message: Message, schemas: dict[str, Object]) -> None:
         schema["x-kubernetes-preserve-unknown-fields"] = True
 
 
-def _field(field: Field, schemas: dict[str, Object]) -> Object:
-    schema = _type(field.type, schemas)
+def _convert_field(field: Field, schemas: dict[str, Object]) -> Object:
+    schema = _convert_type(field.type, schemas)
     if "$ref" in schema:
         schema = {"allOf": [schema]}
     extensions: Object = {}
@@ -113,14 +113,14 @@ def _field(field: Field, schemas: dict[str, Object]) -> Object:
     return {"description": field.description, **schema, **extensions}
 
 
-def _type(kind: Type, schemas: dict[str, Object]) -> Object:
+def _convert_type(kind: Type, schemas: dict[str, Object]) -> Object:
     match kind:
         case Scalar():
             return dict(_SCALARS[kind.kind])
         case ListOf():
-            return {"type": "array", "items": _type(kind.item, schemas)}
+            return {"type": "array", "items": _convert_type(kind.item, schemas)}
         case MapOf():
-            return {"type": "object", "additionalProperties": _type(kind.item, schemas)}
+            return {"type": "object", "additionalProperties": _convert_type(kind.item, schemas)}
         case Message():
             _define_message(kind, schemas)
             return {"$ref": _REF_PREFIX + kind.name}
@@ -128,7 +128,7 @@ def _type(kind: Type, schemas: dict[str, Object]) -> Object:
             assert_never(kind)
 
 
-def _paths(endpoint: Endpoint) -> Object:
+def _build_paths(endpoint: Endpoint) -> Object:
     """Return a resource's paths, with the query parameters that kubectl checks for."""
     root = f"/apis/{endpoint.group}/{endpoint.version}" if endpoint.group else f"/api/{endpoint.version}"
     scope = "/namespaces/{namespace}" if endpoint.resource.namespaced else ""
@@ -136,20 +136,20 @@ def _paths(endpoint: Endpoint) -> Object:
     item = f"{collection}/{{name}}"
     paths: Object = {collection: {}}
     if "list" in endpoint.verbs:
-        paths[collection]["get"] = _operation(endpoint, "list")
+        paths[collection]["get"] = _build_operation(endpoint, "list")
     if "create" in endpoint.verbs:
-        paths[collection]["post"] = _operation(endpoint, "post", _PARAMETERS)
+        paths[collection]["post"] = _build_operation(endpoint, "post", _PARAMETERS)
     if "get" in endpoint.verbs:
         paths[item] = {
-            "get": _operation(endpoint, "get"),
-            "put": _operation(endpoint, "put", _PARAMETERS),
+            "get": _build_operation(endpoint, "get"),
+            "put": _build_operation(endpoint, "put", _PARAMETERS),
             "patch": _patch_operation(endpoint),
-            "delete": _operation(endpoint, "delete", ("dryRun",)),
+            "delete": _build_operation(endpoint, "delete", ("dryRun",)),
         }
     return paths
 
 
-def _operation(endpoint: Endpoint, action: str, parameters: tuple[str, ...] = ()) -> dict[str, Any]:
+def _build_operation(endpoint: Endpoint, action: str, parameters: tuple[str, ...] = ()) -> dict[str, Any]:
     return {
         "operationId": f"{action}{endpoint.group.replace('.', '')}{endpoint.version}{endpoint.kind}",
         "parameters": [
@@ -157,12 +157,12 @@ def _operation(endpoint: Endpoint, action: str, parameters: tuple[str, ...] = ()
         ],
         "responses": {"200": {"description": "OK"}},
         "x-kubernetes-action": action,
-        _KIND_EXTENSION: _kind_of(endpoint),
+        _KIND_EXTENSION: _build_gvk(endpoint),
     }
 
 
 def _patch_operation(endpoint: Endpoint) -> Object:
-    operation = _operation(endpoint, "patch", _PARAMETERS)
+    operation = _build_operation(endpoint, "patch", _PARAMETERS)
     accepted = patch_types(custom=endpoint.resource.custom)
     content = {media_type: {"schema": {"type": "object"}} for media_type in accepted}
     return {**operation, "requestBody": {"content": content, "required": True}}

@@ -9,7 +9,7 @@ from controller.lab.apiserver.operations import bodies, writing
 from controller.lab.apiserver.patching.json_patch import apply_json_patch, apply_merge_patch
 from controller.lab.apiserver.patching.strategic import apply_strategic_patch
 from controller.lab.apiserver.schema.metadata import SCALE
-from controller.lab.apiserver.serving.context import object_namespace
+from controller.lab.apiserver.serving.context import get_object_namespace
 from controller.lab.apiserver.serving.negotiation import parse_json
 from controller.lab.apiserver.serving.writes import build_write_response, check_parameters, write_options, write_scale
 
@@ -40,7 +40,7 @@ def patch(context: ServerContext, call: ApiCall, endpoint: Endpoint) -> web.Resp
     accepted = patch_types(custom=endpoint.resource.custom)
     if media_type not in accepted:
         raise errors.unsupported_media_type(accepted, None if endpoint.resource.custom else {})
-    namespace = object_namespace(route, endpoint)
+    namespace = get_object_namespace(route, endpoint)
     check_parameters(call)
     current = context.backend.store.get(endpoint.resource, namespace, route.name)
     if current is None:

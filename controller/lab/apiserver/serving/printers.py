@@ -42,101 +42,101 @@ NAME = Column("Name", format="name", description="Name of the object.")
 AGE = Column("Age", description="Time since the object was created.")
 
 
-def _numbers(*names: str) -> tuple[Column, ...]:
+def _define_number_columns(*names: str) -> tuple[Column, ...]:
     return tuple(Column(name, "integer") for name in names)
 
 
-def _wide(*names: str) -> tuple[Column, ...]:
+def _define_wide_columns(*names: str) -> tuple[Column, ...]:
     return tuple(Column(name, wide=True) for name in names)
 
 
-def _age(obj: Object, now: datetime) -> str:
+def _format_age(obj: Object, now: datetime) -> str:
     return format_age(obj["metadata"].get("creationTimestamp"), now)
 
 
-def _name(obj: Object) -> str:
+def _get_name(obj: Object) -> str:
     name: str = obj["metadata"]["name"]
     return name
 
 
-def _containers(spec: Object | None) -> tuple[str, str]:
+def _format_containers(spec: Object | None) -> tuple[str, str]:
     containers = get_nested(spec, "containers") or []
     names = ",".join(container["name"] for container in containers)
     return names, ",".join(container.get("image", "") for container in containers)
 
 
-def _selector(structured: Object | None) -> str:
-    return selectors.structured_selector(structured).text or _NONE
+def _format_selector(structured: Object | None) -> str:
+    return selectors.convert_label_selector(structured).text or _NONE
 
 
-def _labels(labels: dict[str, str] | None) -> str:
+def _format_labels(labels: dict[str, str] | None) -> str:
     return ",".join(f"{key}={value}" for key, value in sorted((labels or {}).items())) or _NONE
 
 
-def _hpa(obj: Object, now: datetime) -> list[Any]:
+def _print_hpa(obj: Object, now: datetime) -> list[Any]:
     spec, status = obj["spec"], obj["status"]
     reference = spec["scaleTargetRef"]
     min_replicas = spec.get("minReplicas")
     return [
-        _name(obj),
+        _get_name(obj),
         f"{reference['kind']}/{reference['name']}",
         format_targets(spec.get("metrics") or [], status.get("currentMetrics") or []),
         _UNSET if min_replicas is None else str(min_replicas),
         spec["maxReplicas"],
         status.get("currentReplicas", 0),
-        _age(obj, now),
+        _format_age(obj, now),
     ]
 
 
-def _deployment(obj: Object, now: datetime) -> list[Any]:
+def _print_deployment(obj: Object, now: datetime) -> list[Any]:
     spec, status = obj["spec"], obj["status"]
     return [
-        _name(obj),
+        _get_name(obj),
         f"{status.get('readyReplicas', 0)}/{spec['replicas']}",
         status.get("updatedReplicas", 0),
         status.get("availableReplicas", 0),
-        _age(obj, now),
-        *_containers(spec["template"]["spec"]),
-        _selector(spec.get("selector")),
+        _format_age(obj, now),
+        *_format_containers(spec["template"]["spec"]),
+        _format_selector(spec.get("selector")),
     ]
 
 
-def _scale(obj: Object, now: datetime) -> list[Any]:
+def _print_scale(obj: Object, now: datetime) -> list[Any]:
     replicas = get_nested(obj, "spec", "replicas") or 0, get_nested(obj, "status", "replicas") or 0
-    return [_name(obj), *replicas, _age(obj, now)]
+    return [_get_name(obj), *replicas, _format_age(obj, now)]
 
 
-def _replica_set(obj: Object, now: datetime) -> list[Any]:
+def _print_replica_set(obj: Object, now: datetime) -> list[Any]:
     spec, status = obj["spec"], obj["status"]
     selector = spec.get("selector")
     structured = selector is None or "matchLabels" in selector or "matchExpressions" in selector
     return [
-        _name(obj),
+        _get_name(obj),
         spec["replicas"],
         status.get("replicas", 0),
         status.get("readyReplicas", 0),
-        _age(obj, now),
-        *_containers(get_nested(spec, "template", "spec")),
-        _selector(selector) if structured else _labels(selector),
+        _format_age(obj, now),
+        *_format_containers(get_nested(spec, "template", "spec")),
+        _format_selector(selector) if structured else _format_labels(selector),
     ]
 
 
-def _stateful_set(obj: Object, now: datetime) -> list[Any]:
+def _print_stateful_set(obj: Object, now: datetime) -> list[Any]:
     spec, status = obj["spec"], obj["status"]
     ready = f"{status.get('readyReplicas', 0)}/{spec['replicas']}"
-    return [_name(obj), ready, _age(obj, now), *_containers(spec["template"]["spec"])]
+    return [_get_name(obj), ready, _format_age(obj, now), *_format_containers(spec["template"]["spec"])]
 
 
-def _pod(obj: Object, now: datetime) -> list[Any]:
+def _print_pod(obj: Object, now: datetime) -> list[Any]:
     state = describe_pod(obj, now)
-    return [_name(obj), state.ready, state.reason, state.restarts, _age(obj, now), *state.wide]
+    return [_get_name(obj), state.ready, state.reason, state.restarts, _format_age(obj, now), *state.wide]
 
 
-def _namespace(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), obj["status"].get("phase", ""), _age(obj, now)]
+def _print_namespace(obj: Object, now: datetime) -> list[Any]:
+    return [_get_name(obj), obj["status"].get("phase", ""), _format_age(obj, now)]
 
 
-def _event(obj: Object, now: datetime) -> list[Any]:
+def _print_event(obj: Object, now: datetime) -> list[Any]:
     first = format_age(obj.get("firstTimestamp") or obj.get("eventTime"), now)
     last = format_age(obj["lastTimestamp"], now) if obj.get("lastTimestamp") else first
     series = obj.get("series")
@@ -157,11 +157,11 @@ def _event(obj: Object, now: datetime) -> list[Any]:
         obj.get("message", "").strip(),
         first,
         series.get("count", 0) if series else obj.get("count") or 1,
-        _name(obj),
+        _get_name(obj),
     ]
 
 
-def _node(obj: Object, now: datetime) -> list[Any]:
+def _print_node(obj: Object, now: datetime) -> list[Any]:
     status = obj["status"]
     ready = [item for item in status.get("conditions") or () if item["type"] == "Ready"]
     states = [("" if item["status"] == "True" else "Not") + "Ready" for item in ready] or ["Unknown"]
@@ -173,10 +173,10 @@ def _node(obj: Object, now: datetime) -> list[Any]:
     information = status.get("nodeInfo") or {}
     addresses = {item["type"]: item["address"] for item in reversed(status.get("addresses") or ())}
     return [
-        _name(obj),
+        _get_name(obj),
         ",".join(states),
         ",".join(roles) or _NONE,
-        _age(obj, now),
+        _format_age(obj, now),
         information.get("kubeletVersion", ""),
         addresses.get("InternalIP", _NONE),
         addresses.get("ExternalIP", _NONE),
@@ -184,94 +184,108 @@ def _node(obj: Object, now: datetime) -> list[Any]:
     ]
 
 
-def _service(obj: Object, now: datetime) -> list[Any]:
+def _print_service(obj: Object, now: datetime) -> list[Any]:
     spec = obj["spec"]
     ports = ",".join(f"{port['port']}/{port.get('protocol', 'TCP')}" for port in spec.get("ports") or ())
     external = spec.get("externalName") or ",".join(spec.get("externalIPs") or ())
     return [
-        _name(obj),
+        _get_name(obj),
         spec.get("type", ""),
         spec.get("clusterIP") or _NONE,
         external or _NONE,
         ports or _NONE,
-        _age(obj, now),
-        _labels(spec.get("selector")),
+        _format_age(obj, now),
+        _format_labels(spec.get("selector")),
     ]
 
 
-def _secret(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), obj.get("type", ""), len(obj.get("data") or {}), _age(obj, now)]
+def _print_secret(obj: Object, now: datetime) -> list[Any]:
+    return [_get_name(obj), obj.get("type", ""), len(obj.get("data") or {}), _format_age(obj, now)]
 
 
-def _config_map(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), len(obj.get("data") or {}) + len(obj.get("binaryData") or {}), _age(obj, now)]
+def _print_config_map(obj: Object, now: datetime) -> list[Any]:
+    return [_get_name(obj), len(obj.get("data") or {}) + len(obj.get("binaryData") or {}), _format_age(obj, now)]
 
 
-def _lease(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), obj["spec"].get("holderIdentity", ""), _age(obj, now)]
+def _print_lease(obj: Object, now: datetime) -> list[Any]:
+    return [_get_name(obj), obj["spec"].get("holderIdentity", ""), _format_age(obj, now)]
 
 
-def _name_and_age(obj: Object, now: datetime) -> list[Any]:
-    return [_name(obj), _age(obj, now)]
+def _print_name_and_age(obj: Object, now: datetime) -> list[Any]:
+    return [_get_name(obj), _format_age(obj, now)]
 
 
-def _created_at(obj: Object, _: datetime) -> list[Any]:
-    return [_name(obj), obj["metadata"].get("creationTimestamp", "")]
+def _print_created_at(obj: Object, _: datetime) -> list[Any]:
+    return [_get_name(obj), obj["metadata"].get("creationTimestamp", "")]
 
 
-def _strings(*names: str) -> tuple[Column, ...]:
+def _define_string_columns(*names: str) -> tuple[Column, ...]:
     return tuple(Column(name) for name in names)
 
 
-_REPLICAS = _numbers("Desired", "Current", "Ready")
-_TEMPLATE = _wide("Containers", "Images", "Selector")
+_REPLICAS = _define_number_columns("Desired", "Current", "Ready")
+_TEMPLATE = _define_wide_columns("Containers", "Images", "Selector")
 
-FALLBACK = Printer((NAME, Column("Created At", "date")), _created_at)
+FALLBACK = Printer((NAME, Column("Created At", "date")), _print_created_at)
 """The printer for built-in kinds that are not in `PRINTERS`."""
 
 PRINTERS: dict[str, Printer] = {
     "horizontalpodautoscalers.autoscaling": Printer(
-        (NAME, *_strings("Reference", "Targets", "MinPods", "MaxPods", "Replicas"), AGE), _hpa
+        (NAME, *_define_string_columns("Reference", "Targets", "MinPods", "MaxPods", "Replicas"), AGE), _print_hpa
     ),
-    "deployments.apps": Printer((NAME, *_strings("Ready", "Up-to-date", "Available"), AGE, *_TEMPLATE), _deployment),
-    "replicasets.apps": Printer((NAME, *_REPLICAS, AGE, *_TEMPLATE), _replica_set),
-    "replicationcontrollers": Printer((NAME, *_REPLICAS, AGE, *_TEMPLATE), _replica_set),
-    "statefulsets.apps": Printer((NAME, *_strings("Ready"), AGE, *_wide("Containers", "Images")), _stateful_set),
-    "pods": Printer((NAME, *_strings("Ready", "Status", "Restarts"), AGE, *_wide(*READINESS_COLUMNS)), _pod),
-    "namespaces": Printer((NAME, *_strings("Status"), AGE), _namespace),
+    "deployments.apps": Printer(
+        (NAME, *_define_string_columns("Ready", "Up-to-date", "Available"), AGE, *_TEMPLATE), _print_deployment
+    ),
+    "replicasets.apps": Printer((NAME, *_REPLICAS, AGE, *_TEMPLATE), _print_replica_set),
+    "replicationcontrollers": Printer((NAME, *_REPLICAS, AGE, *_TEMPLATE), _print_replica_set),
+    "statefulsets.apps": Printer(
+        (NAME, *_define_string_columns("Ready"), AGE, *_define_wide_columns("Containers", "Images")),
+        _print_stateful_set,
+    ),
+    "pods": Printer(
+        (NAME, *_define_string_columns("Ready", "Status", "Restarts"), AGE, *_define_wide_columns(*READINESS_COLUMNS)),
+        _print_pod,
+    ),
+    "namespaces": Printer((NAME, *_define_string_columns("Status"), AGE), _print_namespace),
     "events": Printer(
         (
-            *_strings("Last Seen", "Type", "Reason", "Object"),
-            *_wide("Subobject", "Source"),
-            *_strings("Message"),
-            *_wide("First Seen", "Count"),
+            *_define_string_columns("Last Seen", "Type", "Reason", "Object"),
+            *_define_wide_columns("Subobject", "Source"),
+            *_define_string_columns("Message"),
+            *_define_wide_columns("First Seen", "Count"),
             Column("Name", wide=True, format="name"),
         ),
-        _event,
+        _print_event,
     ),
     "nodes": Printer(
         (
             NAME,
-            *_strings("Status", "Roles"),
+            *_define_string_columns("Status", "Roles"),
             AGE,
-            *_strings("Version"),
-            *_wide("Internal-IP", "External-IP", "OS-Image", "Kernel-Version", "Container-Runtime"),
+            *_define_string_columns("Version"),
+            *_define_wide_columns("Internal-IP", "External-IP", "OS-Image", "Kernel-Version", "Container-Runtime"),
         ),
-        _node,
+        _print_node,
     ),
     "services": Printer(
-        (NAME, *_strings("Type", "Cluster-IP", "External-IP", "Port(s)"), AGE, *_wide("Selector")), _service
+        (
+            NAME,
+            *_define_string_columns("Type", "Cluster-IP", "External-IP", "Port(s)"),
+            AGE,
+            *_define_wide_columns("Selector"),
+        ),
+        _print_service,
     ),
-    "secrets": Printer((NAME, *_strings("Type", "Data"), AGE), _secret),
-    "configmaps": Printer((NAME, *_strings("Data"), AGE), _config_map),
-    "serviceaccounts": Printer((NAME, AGE), _name_and_age),
-    "leases.coordination.k8s.io": Printer((NAME, *_strings("Holder"), AGE), _lease),
+    "secrets": Printer((NAME, *_define_string_columns("Type", "Data"), AGE), _print_secret),
+    "configmaps": Printer((NAME, *_define_string_columns("Data"), AGE), _print_config_map),
+    "serviceaccounts": Printer((NAME, AGE), _print_name_and_age),
+    "leases.coordination.k8s.io": Printer((NAME, *_define_string_columns("Holder"), AGE), _print_lease),
 }
 
-SCALE = Printer((NAME, *_numbers("Desired", "Available"), AGE), _scale)
+SCALE = Printer((NAME, *_define_number_columns("Desired", "Available"), AGE), _print_scale)
 """The printer for the scale subresource."""
 
-CUSTOM = Printer((NAME, Column("Age", "date")), _name_and_age)
+CUSTOM = Printer((NAME, Column("Age", "date")), _print_name_and_age)
 """The printer for custom resources."""
 
 

@@ -39,15 +39,15 @@ def parse_protobuf(body: bytes, schema: Message | None, kind: str) -> Object:
     if not body.startswith(_MAGIC):
         raise errors.bad_request("the protobuf body is missing the k8s prefix")
     try:
-        envelope = {number: value for number, value in _fields(body[len(_MAGIC) :]) if isinstance(value, bytes)}
-        types = {number: value for number, value in _fields(envelope.get(1, b"")) if isinstance(value, bytes)}
-        content = _message(envelope.get(2, b""), schema, "")
+        envelope = {number: value for number, value in _read_fields(body[len(_MAGIC) :]) if isinstance(value, bytes)}
+        types = {number: value for number, value in _read_fields(envelope.get(1, b"")) if isinstance(value, bytes)}
+        content = _decode_message(envelope.get(2, b""), schema, "")
     except (_WireError, UnicodeDecodeError) as error:
         raise errors.bad_request(f"cannot decode the protobuf body as {kind}: {error}") from error
     return {**content, "apiVersion": types.get(1, b"").decode(), "kind": types.get(2, b"").decode()}
 
 
-def _varint(data: bytes, position: int) -> tuple[int, int]:
+def _read_varint(data: bytes, position: int) -> tuple[int, int]:
     value, shift = 0, 0
     while position < len(data) and shift < _VARINT_BITS_MAX:
         byte = data[position]
@@ -58,17 +58,17 @@ def _varint(data: bytes, position: int) -> tuple[int, int]:
     raise _WireError("unterminated varint")
 
 
-def _fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
+def _read_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     """Yield the number and raw value of each field of a message."""
     position = 0
     while position < len(data):
-        key, position = _varint(data, position)
+        key, position = _read_varint(data, position)
         match key & 7:
             case 0:
-                value, position = _varint(data, position)
+                value, position = _read_varint(data, position)
                 yield key >> 3, value
             case 2:
-                length, position = _varint(data, position)
+                length, position = _read_varint(data, position)
                 if position + length > len(data):
                     raise _WireError("the body is too short")
                 yield key >> 3, data[position : position + length]
@@ -77,12 +77,12 @@ def _fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
                 raise _WireError(f"field {key >> 3} has unsupported wire type {other}")
 
 
-def _message(data: bytes, schema: Message, path: str) -> Object:
+def _decode_message(data: bytes, schema: Message, path: str) -> Object:
     names = FIELD_NAMES.get(schema.name)
     if names is None:
         raise _WireError(f"{path or schema.name}: the lab does not support this message in protobuf; send JSON")
     result: Object = {}
-    for number, value in _fields(data):
+    for number, value in _read_fields(data):
         name = names.get(number)
         field = schema.fields.get(name) if name else None
         field_path = f"{path}.{name or number}"
@@ -90,36 +90,36 @@ def _message(data: bytes, schema: Message, path: str) -> Object:
             if value:
                 raise _WireError(f"{field_path}: the lab does not support this field in protobuf; send JSON")
         elif isinstance(field.type, ListOf):
-            result.setdefault(name, []).append(_value(value, field.type.item, field_path))
+            result.setdefault(name, []).append(_decode_value(value, field.type.item, field_path))
         elif isinstance(field.type, MapOf) and isinstance(value, bytes):
-            result.setdefault(name, {}).update(_entry(value, field.type.item, field_path))
+            result.setdefault(name, {}).update(_decode_entry(value, field.type.item, field_path))
         else:
-            result[name] = _value(value, field.type, field_path)
+            result[name] = _decode_value(value, field.type, field_path)
     return result
 
 
-def _entry(data: bytes, item: Type, path: str) -> Object:
+def _decode_entry(data: bytes, item: Type, path: str) -> Object:
     """Decode one map entry. An empty message gives an empty map."""
     if not data:
         return {}
-    pair = dict(_fields(data))
+    pair = dict(_read_fields(data))
     key = pair.get(1, b"")
-    return {key.decode() if isinstance(key, bytes) else str(key): _value(pair.get(2, b""), item, path)}
+    return {key.decode() if isinstance(key, bytes) else str(key): _decode_value(pair.get(2, b""), item, path)}
 
 
-def _value(value: int | bytes, kind: Type, path: str) -> Any:
+def _decode_value(value: int | bytes, kind: Type, path: str) -> Any:
     match kind:
         case Message():
-            return _message(_as_bytes(value, path), kind, path)
+            return _decode_message(_as_bytes(value, path), kind, path)
         case Scalar():
-            return _scalar(value, kind.kind, path)
+            return _decode_scalar(value, kind.kind, path)
         case ListOf() | MapOf():
             raise _WireError(f"{path}: the lab does not support this field in protobuf; send JSON")
         case _:
             assert_never(kind)
 
 
-def _scalar(value: int | bytes, kind: str, path: str) -> Any:
+def _decode_scalar(value: int | bytes, kind: str, path: str) -> Any:
     if isinstance(value, int):
         if kind == "boolean":
             return bool(value)
@@ -130,23 +130,23 @@ def _scalar(value: int | bytes, kind: str, path: str) -> Any:
         case "bytes":
             return base64.b64encode(value).decode()
         case "quantity":
-            inner = dict(_fields(value)).get(1, b"0")
+            inner = dict(_read_fields(value)).get(1, b"0")
             return _as_bytes(inner, path).decode()
         case "time" | "microtime":
-            return _time(value)
+            return _decode_time(value)
         case "int-or-string":
-            return _int_or_string(value, path)
+            return _decode_int_or_string(value, path)
         case _ if not value:
             return {}
         case _:
             raise _WireError(f"{path}: the lab does not support this field in protobuf; send JSON")
 
 
-def _time(value: bytes) -> str | None:
+def _decode_time(value: bytes) -> str | None:
     """Decode a timestamp to RFC 3339, or None for the zero time."""
     if not value:
         return None
-    parts = dict(_fields(value))
+    parts = dict(_read_fields(value))
     seconds, nanoseconds = parts.get(1, 0), parts.get(2, 0)
     if not isinstance(seconds, int) or not isinstance(nanoseconds, int):
         raise _WireError("invalid timestamp")
@@ -154,8 +154,8 @@ def _time(value: bytes) -> str | None:
     return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def _int_or_string(value: bytes, path: str) -> int | str:
-    parts = dict(_fields(value))
+def _decode_int_or_string(value: bytes, path: str) -> int | str:
+    parts = dict(_read_fields(value))
     if parts.get(1, 0) == _INT_OR_STRING_IS_STRING:
         return _as_bytes(parts.get(3, b""), path).decode()
     number = parts.get(2, 0)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from controller.lab.apiserver.objects import errors, scale
 from controller.lab.apiserver.operations import reading
-from controller.lab.apiserver.serving.context import json_response, object_namespace, parse_int_param
+from controller.lab.apiserver.serving.context import get_object_namespace, json_response, parse_int_param
 from controller.lab.apiserver.serving.negotiation import negotiate_format
 from controller.lab.apiserver.serving.rendering import render_list, render_object, render_scale
 
@@ -23,7 +23,7 @@ def read_object(context: ServerContext, call: ApiCall, endpoint: Endpoint) -> we
     output = negotiate_format(call.accept, call.query)
     revision = reading.parse_revision(call.query.get("resourceVersion", ""))
     context.backend.store.check_reached(revision)
-    stored = reading.get(context.backend, endpoint, object_namespace(route, endpoint), route.name)
+    stored = reading.get(context.backend, endpoint, get_object_namespace(route, endpoint), route.name)
     if route.subresource == "scale":
         result = scale.read_scale(endpoint.resource, stored)
         return json_response(render_scale(result, output, context.backend.clock.now()))

@@ -30,7 +30,7 @@ def render_object(endpoint: Endpoint, stored: StoredObject, output: ResponseForm
         case "object":
             return stored.encode(endpoint)
         case "metadata":
-            return msgspec.json.encode(_metadata_only(stored))
+            return msgspec.json.encode(_to_partial_metadata(stored))
         case "table":
             metadata = {"resourceVersion": str(stored.revision)}
             return render_table(endpoint, [stored], metadata, output, now)
@@ -46,7 +46,7 @@ def render_scale(scale: Object, output: ResponseFormat, now: datetime) -> bytes:
         "kind": "Table",
         "apiVersion": _META,
         "metadata": {"resourceVersion": scale["metadata"]["resourceVersion"]},
-        "columnDefinitions": _columns(SCALE),
+        "columnDefinitions": _render_columns(SCALE),
         "rows": [{"cells": SCALE.cells(scale, now), "object": included}],
     }
     return msgspec.json.encode(table)
@@ -63,7 +63,7 @@ def render_list(endpoint: Endpoint, page: Page, output: ResponseFormat, now: dat
         return render_table(endpoint, page.items, metadata, output, now)
     if output.form == "metadata":
         kind, version = "PartialObjectMetadataList", _META
-        items = [msgspec.json.encode(_metadata_only(item)) for item in page.items]
+        items = [msgspec.json.encode(_to_partial_metadata(item)) for item in page.items]
     else:
         kind, version = f"{endpoint.kind}List", endpoint.api_version
         if endpoint.resource.custom:
@@ -89,8 +89,8 @@ def render_table(
         "kind": "Table",
         "apiVersion": _META,
         "metadata": metadata,
-        "columnDefinitions": _columns(printer) if headers else None,
-        "rows": [_row(endpoint, printer, item, output, now) for item in items],
+        "columnDefinitions": _render_columns(printer) if headers else None,
+        "rows": [_render_row(endpoint, printer, item, output, now) for item in items],
     }
     return msgspec.json.encode(table)
 
@@ -100,7 +100,7 @@ def get_printer(endpoint: Endpoint) -> Printer:
     return PRINTERS.get(endpoint.resource.key, CUSTOM if endpoint.resource.custom else FALLBACK)
 
 
-def _columns(printer: Printer) -> list[Object]:
+def _render_columns(printer: Printer) -> list[Object]:
     return [
         {
             "name": column.name,
@@ -113,14 +113,16 @@ def _columns(printer: Printer) -> list[Object]:
     ]
 
 
-def _row(endpoint: Endpoint, printer: Printer, stored: StoredObject, output: ResponseFormat, now: datetime) -> Object:
+def _render_row(
+    endpoint: Endpoint, printer: Printer, stored: StoredObject, output: ResponseFormat, now: datetime
+) -> Object:
     row: dict[str, Any] = {"cells": printer.cells(stored.value, now)}
     phase = _COMPLETED.get((stored.value.get("status") or {}).get("phase", ""))
     if phase and stored.resource.key == "pods":
         reason, message = phase
         row["conditions"] = [{"type": "Completed", "status": "True", "reason": reason, "message": message}]
     if output.include == "Metadata":
-        row["object"] = _metadata_only(stored)
+        row["object"] = _to_partial_metadata(stored)
     elif output.include == "Object":
         row["object"] = msgspec.Raw(stored.encode(endpoint))
     else:
@@ -128,5 +130,5 @@ def _row(endpoint: Endpoint, printer: Printer, stored: StoredObject, output: Res
     return row
 
 
-def _metadata_only(stored: StoredObject) -> Object:
+def _to_partial_metadata(stored: StoredObject) -> Object:
     return {"kind": "PartialObjectMetadata", "apiVersion": _META, "metadata": stored.value["metadata"]}

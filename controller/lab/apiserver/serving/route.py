@@ -52,14 +52,16 @@ def parse_route(method: str, path: str, query: Mapping[str, str]) -> Route:
     segments = [unquote(segment) for segment in path.strip("/").split("/")]
     match segments:
         case ["api", version, *rest] if rest:
-            return _resource_route(method, path, query, ("", version), rest)
+            return _parse_resource_route(method, path, query, ("", version), rest)
         case ["apis", group, version, *rest] if rest:
-            return _resource_route(method, path, query, (group, version), rest)
+            return _parse_resource_route(method, path, query, (group, version), rest)
         case _:
             return Route(verb=method.lower(), path=path)
 
 
-def _resource_route(method: str, path: str, query: Mapping[str, str], api: tuple[str, str], rest: list[str]) -> Route:
+def _parse_resource_route(
+    method: str, path: str, query: Mapping[str, str], api: tuple[str, str], rest: list[str]
+) -> Route:
     group, version = api
     namespace: str | None = None
     match rest:

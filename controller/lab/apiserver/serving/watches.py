@@ -78,7 +78,7 @@ class WatchStream:
         self._route = call.route
         self._endpoint = endpoint
         self._options = options
-        self._history = context.backend.store.history(endpoint.resource)
+        self._history = context.backend.store.get_history(endpoint.resource)
         self._wake = asyncio.Event()
         self._headers_pending = True
         self._buffered: bytes | None = None
@@ -98,7 +98,7 @@ class WatchStream:
                 events.append(self._encode_bookmark({INITIAL_EVENTS_END: "true"}))
         else:
             self._after, events = revision or store.revision, []
-        self._position = self._history.position_after(self._after)
+        self._position = self._history.find_position_after(self._after)
         return events
 
     async def run(self, response: web.StreamResponse, first: list[bytes]) -> None:
@@ -173,7 +173,7 @@ class WatchStream:
 
     async def _write(self, response: web.StreamResponse, events: list[bytes]) -> bool:
         """Send events, applying the active faults. Return False if the watch must end."""
-        for injection in self._context.faults.for_watch(self._route):
+        for injection in self._context.faults.match_watch(self._route):
             match injection.fault:
                 case Silence():
                     injection.record_hit()

@@ -13,7 +13,12 @@ from controller.lab.apiserver.operations.deletion import DeleteOptions, Propagat
 from controller.lab.apiserver.operations.writing import WriteOptions
 from controller.lab.apiserver.schema.decode import DecodeError, decode
 from controller.lab.apiserver.schema.metadata import DELETE_OPTIONS, SCALE
-from controller.lab.apiserver.serving.context import json_response, object_namespace, parse_bool_param, parse_int_param
+from controller.lab.apiserver.serving.context import (
+    get_object_namespace,
+    json_response,
+    parse_bool_param,
+    parse_int_param,
+)
 from controller.lab.apiserver.serving.negotiation import negotiate_format, read_object
 from controller.lab.apiserver.serving.reads import parse_selection
 from controller.lab.apiserver.serving.rendering import render_list, render_object, render_scale
@@ -50,7 +55,7 @@ def create(context: ServerContext, call: ApiCall, endpoint: Endpoint) -> web.Res
 def replace(context: ServerContext, call: ApiCall, endpoint: Endpoint) -> web.Response:
     """Replace an object or its status or scale subresource. Some kinds are created if missing."""
     route = call.route
-    namespace = object_namespace(route, endpoint)
+    namespace = get_object_namespace(route, endpoint)
     check_parameters(call)
     is_scale = route.subresource == "scale"
     schema, kind = (SCALE, "Scale") if is_scale else (endpoint.schema, endpoint.kind)
@@ -127,7 +132,7 @@ def remove(context: ServerContext, call: ApiCall, endpoint: Endpoint) -> web.Res
     """Delete an object. Respond with the object or a Success status, depending on the kind."""
     route = call.route
     options = delete_options(call)
-    current = reading.get(context.backend, endpoint, object_namespace(route, endpoint), route.name)
+    current = reading.get(context.backend, endpoint, get_object_namespace(route, endpoint), route.name)
     deleted = deletion.delete(context.backend, endpoint, current, options)
     if endpoint.resource.strategy.returns_deleted or not deleted.gone:
         return build_write_response(context, call, endpoint, deleted.stored, ())

@@ -59,9 +59,9 @@ class History:
         self._drop(len(self._changes))
         self._floor = revision
 
-    def position_after(self, revision: int) -> int:
+    def find_position_after(self, revision: int) -> int:
         """Return the position of the first change after `revision`. Raise a 410 `ApiError` if it was dropped."""
-        floor = self._floor_within_limit()
+        floor = self._find_floor_within_limit()
         if revision < floor:
             raise errors.expired(f"too old resource version: {revision} ({floor})")
         index = bisect.bisect_right(self._changes, revision, key=lambda change: change.revision)
@@ -73,9 +73,9 @@ class History:
             raise errors.expired("the watch fell behind: changes it had not read were dropped")
         return self._changes[position - self._dropped :]
 
-    def after(self, revision: int) -> list[Change]:
+    def list_after(self, revision: int) -> list[Change]:
         """Return the changes after `revision`, oldest first. Raise a 410 `ApiError` if any were dropped."""
-        return self.read(self.position_after(revision))
+        return self.read(self.find_position_after(revision))
 
     def subscribe(self, listener: Callable[[Change], None]) -> Callable[[], None]:
         """Call `listener` synchronously on every change. Return a function that unsubscribes."""
@@ -87,7 +87,7 @@ class History:
         self._waiting.add(event)
         return lambda: self._waiting.discard(event)
 
-    def _floor_within_limit(self) -> int:
+    def _find_floor_within_limit(self) -> int:
         excess = len(self._changes) - self._limit
         return self._changes[excess - 1].revision if excess > 0 else self._floor
 

@@ -49,12 +49,12 @@ class Store:
 
     def get(self, resource: Resource, namespace: str, name: str) -> StoredObject | None:
         """Return an object, or None."""
-        return self._table(resource).namespaces.get(namespace, {}).get(name)
+        return self._get_table(resource).namespaces.get(namespace, {}).get(name)
 
     def items(self, resource: Resource, namespace: str | None = None) -> list[StoredObject]:
         """Return the objects in a namespace (None for all), sorted by `namespace/name`."""
         self._expire()
-        table = self._table(resource)
+        table = self._get_table(resource)
         objects = table.list_all() if namespace is None else list(table.namespaces.get(namespace, {}).values())
         objects.sort(key=_sort_key)
         return objects
@@ -62,7 +62,7 @@ class Store:
     def put(self, resource: Resource, value: Object) -> StoredObject:
         """Create or replace an object, taking ownership of `value` and setting its resourceVersion."""
         self._expire()
-        table = self._table(resource)
+        table = self._get_table(resource)
         self.revision += 1
         value["metadata"]["resourceVersion"] = str(self.revision)
         stored = StoredObject(resource, value, self.revision)
@@ -78,7 +78,7 @@ class Store:
 
     def remove(self, stored: StoredObject) -> StoredObject:
         """Remove an object and return its final state, at the revision of the removal."""
-        table = self._table(stored.resource)
+        table = self._get_table(stored.resource)
         objects = table.namespaces[stored.namespace]
         del objects[stored.name]
         if not objects:
@@ -89,13 +89,13 @@ class Store:
         table.history.append(Change("DELETED", self.revision, last, stored))
         return last
 
-    def dependents(self, uid: str) -> list[StoredObject]:
+    def list_dependents(self, uid: str) -> list[StoredObject]:
         """Return the objects with an owner reference to `uid`."""
         return list(self._owners.get(uid, {}).values())
 
-    def history(self, resource: Resource) -> History:
+    def get_history(self, resource: Resource) -> History:
         """Return the change log of a resource."""
-        return self._table(resource).history
+        return self._get_table(resource).history
 
     def forget_history(self, resource: Resource | None = None) -> None:
         """Compact the history of one resource, or of all if None. Reads at earlier revisions then fail with 410."""
@@ -112,7 +112,7 @@ class Store:
         if cached is not None:
             return cached
         state = {item.path: item for item in self.items(resource)}
-        for change in reversed(self._table(resource).history.after(revision)):
+        for change in reversed(self._get_table(resource).history.list_after(revision)):
             if change.previous is None:
                 state.pop(change.current.path, None)
             else:
@@ -128,21 +128,21 @@ class Store:
         if revision > self.revision:
             raise errors.too_large_resource_version(revision, self.revision)
 
-    def _table(self, resource: Resource) -> _Table:
+    def _get_table(self, resource: Resource) -> _Table:
         table = self._tables.get(resource.key)
         if table is None:
             table = self._tables[resource.key] = _Table(History(self._history_limit, self._floor))
         return table
 
     def _index_owners(self, previous: StoredObject | None, current: StoredObject | None) -> None:
-        for uid in _owner_uids(previous):
+        for uid in _list_owner_uids(previous):
             owned = self._owners.get(uid, {})
-            owned.pop(_identity(previous), None)
+            owned.pop(_get_identity(previous), None)
             if not owned:
                 self._owners.pop(uid, None)
-        for uid in _owner_uids(current):
+        for uid in _list_owner_uids(current):
             if current is not None:
-                self._owners.setdefault(uid, {})[_identity(current)] = current
+                self._owners.setdefault(uid, {})[_get_identity(current)] = current
 
     def _expire(self) -> None:
         while self._expiry and self._expiry[0][0] <= self._now_s():
@@ -152,11 +152,11 @@ class Store:
                 self.remove(stored)
 
 
-def _identity(stored: StoredObject | None) -> tuple[str, str]:
+def _get_identity(stored: StoredObject | None) -> tuple[str, str]:
     return (stored.resource.key, stored.path) if stored else ("", "")
 
 
-def _owner_uids(stored: StoredObject | None) -> list[str]:
+def _list_owner_uids(stored: StoredObject | None) -> list[str]:
     references = stored.value["metadata"].get("ownerReferences") if stored else None
     return [reference.get("uid", "") for reference in references or ()]
 

@@ -170,7 +170,7 @@ def test_probability_is_reproducible() -> None:
         faults = FaultInjector(random.Random(1))  # noqa: S311  # seeded for reproducibility
         faults.inject(Reject(500), probability=0.3)
         route = parse_route("GET", "/api/v1/pods", {})
-        return [len(faults.for_request(route)) for _ in range(200)]
+        return [len(faults.match_request(route)) for _ in range(200)]
 
     assert hits() == hits()
     assert 30 < sum(hits()) < 90
@@ -182,4 +182,4 @@ def test_clear_deactivates_all_faults() -> None:
     injection = faults.inject(Reject(500))
     faults.clear()
     injection.remove()
-    assert faults.for_request(route) == []
+    assert faults.match_request(route) == []

@@ -202,7 +202,7 @@ async def test_delete_options_from_body_or_query(lab: LabServer, client: Client)
 
 async def test_handler_exception_becomes_500(lab: LabServer, client: Client, caplog: pytest.LogCaptureFixture) -> None:
     # Bypass validation to store an object that the table printer cannot handle.
-    resource = lab.cluster.backend.registry.preferred(HPAS).resource
+    resource = lab.cluster.backend.registry.get_preferred(HPAS).resource
     lab.cluster.backend.store.put(resource, {"metadata": {"name": "broken", "namespace": "default"}})
     accept = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
     response = await client.request("GET", HPA_PATH, headers=accept)

@@ -131,7 +131,7 @@ async def test_watch_without_initial_events_starts_now(lab: LabServer, client: C
 
 
 async def test_disconnected_watch_is_unsubscribed(lab: LabServer, client: Client) -> None:
-    history = lab.cluster.backend.store.history(lab.cluster.backend.registry.preferred("configmaps").resource)
+    history = lab.cluster.backend.store.get_history(lab.cluster.backend.registry.get_preferred("configmaps").resource)
     async with client.watch(CONFIG_MAP_PATH) as events:
         lab.cluster.create("configmaps", config_map("a"))
         await events.next()

@@ -143,7 +143,7 @@ spec:
     assert isinstance(document, Document)
     result = admit(document, Gates())
     assert isinstance(result, Admission)
-    assert {(format_path(problem.path), result.line(problem.path)) for problem in result.errors} == {
+    assert {(format_path(problem.path), result.find_line(problem.path)) for problem in result.errors} == {
         ("spec.maxReplicas", 11),
         ("spec.metrics[0].pods", 7),
         ("spec.metrics[1].resource.target.averageUtilization", 7),

@@ -15,7 +15,7 @@ from controller.analysis.lint.load import (
     load,
     parse_documents,
 )
-from controller.analysis.lint.tree import find, nearest_line
+from controller.analysis.lint.tree import find, find_nearest_line
 
 
 def _parse(text: str | bytes) -> list[tuple[str, int]]:
@@ -285,14 +285,14 @@ def test_nodes_have_line_numbers() -> None:
     (document,) = parse_documents("file", text.encode())
     assert isinstance(document, Document)
     lines = {
-        path: nearest_line(document.root, path)
+        path: find_nearest_line(document.root, path)
         for path in (("spec", "list", 0, "b"), ("spec", "list", 1), ("spec", "x", 3))
     }
     assert list(lines.values()) == [6, 8, 2]
     (document,) = parse_documents("file", b'{"kind":\n"A", "spec": {\n"list": [{\n"a": 1},\n2]}}')
     assert isinstance(document, Document)
     assert [
-        nearest_line(document.root, path) for path in (("kind",), ("spec", "list", 0, "a"), ("spec", "list", 1))
+        find_nearest_line(document.root, path) for path in (("kind",), ("spec", "list", 0, "a"), ("spec", "list", 1))
     ] == [1, 4, 5]
 
 

@@ -54,7 +54,7 @@ NORMALIZED = {
 
 @pytest.mark.parametrize("text", NORMALIZED, ids=lambda text: text[:30])
 def test_json_numbers_are_normalized_except_in_annotations(text: str) -> None:
-    assert _plain(json_reader.Reader(text).value()) == Number(NORMALIZED[text])
+    assert _plain(json_reader.Reader(text).parse_value()) == Number(NORMALIZED[text])
     assert _plain(json_reader.read(text)) == Number(text)
 
 

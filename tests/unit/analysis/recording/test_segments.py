@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from controller.analysis.recording.segments import FILE_BYTES_MAX, SegmentWriter
-from tests.support.full_disk import files_no_larger_than
+from tests.support.full_disk import limit_file_size
 
 STEM = "hpa-20260131T120000Z-c0ffee00"
 MIB = 1024 * 1024
@@ -105,7 +105,7 @@ def test_failed_append_is_rolled_back(tmp_path: Path) -> None:
     writer = build_writer(tmp_path, bytes_max=64 * MIB)
     first, lost, last = [random_line(random)], [random_line(random, 60_000)], [random_line(random)]
     writer.append(first)
-    with files_no_larger_than(8_000), pytest.raises(OSError, match="File too large"):
+    with limit_file_size(8_000), pytest.raises(OSError, match="File too large"):
         writer.append(lost)
     writer.append(last)
     writer.close()
@@ -115,7 +115,7 @@ def test_failed_append_is_rolled_back(tmp_path: Path) -> None:
 
 def test_failed_header_leaves_no_file(tmp_path: Path) -> None:
     writer = build_writer(tmp_path)
-    with files_no_larger_than(4), pytest.raises(OSError, match="File too large"):
+    with limit_file_size(4), pytest.raises(OSError, match="File too large"):
         writer.append([b"one\n"])
     assert list(tmp_path.iterdir()) == []
     writer.append([b"two\n"])

@@ -11,10 +11,10 @@ from controller.api.codec.objects import (
     STATUS_MESSAGE_CHARACTERS_MAX,
     Status,
     decode_bookmark,
+    decode_git_version,
     decode_list,
     decode_status,
     decode_watch_line,
-    git_version,
 )
 
 
@@ -92,7 +92,7 @@ def test_decode_status_accepts_any_body(body: bytes, expected: Status) -> None:
     ],
 )
 def test_git_version(body: bytes, version: str) -> None:
-    assert git_version(body) == version
+    assert decode_git_version(body) == version
 
 
 def test_metadata_is_preserved_except_managed_fields() -> None:

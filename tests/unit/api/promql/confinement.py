@@ -41,7 +41,8 @@ def is_confined(query: str, namespace: str) -> bool:
     masked = mask(query)
     return all(
         any(
-            (matcher.name, str(matcher.op), masked.string(matcher.value)) == ("namespace", "MatchOp.Equal", namespace)
+            (matcher.name, str(matcher.op), masked.get_string(matcher.value))
+            == ("namespace", "MatchOp.Equal", namespace)
             for matcher in selector.matchers.matchers
         )
         and not selector.matchers.or_matchers

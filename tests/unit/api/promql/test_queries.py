@@ -52,9 +52,9 @@ def test_quoted_string_cannot_inject_selectors(text: str) -> None:
 @pytest.mark.parametrize("found", ["", "=", "0", "a", "=a", "=2", "=-1", "=0 "])
 def test_unknown_placeholder_is_rejected(found: str) -> None:
     masked = mask('up{a="0"} + up{a="=a"}')
-    assert [masked.string("=0"), masked.string("=1")] == ["0", "=a"]
+    assert [masked.get_string("=0"), masked.get_string("=1")] == ["0", "=a"]
     with pytest.raises(PromqlError, match="unexpected string"):
-        masked.string(found)
+        masked.get_string(found)
 
 
 def test_mask_removes_comments() -> None:

@@ -8,7 +8,14 @@ from controller.algorithm.history import History, Recommendation
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import Behavior, ExternalMetric, MetricIdentifier, Policy, Rules, Target
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
-from controller.reconciler.checkpoint.chunks import BYTES_MAX, Chunk, chunk_number, decode_chunk, digest, encode_chunk
+from controller.reconciler.checkpoint.chunks import (
+    BYTES_MAX,
+    Chunk,
+    decode_chunk,
+    encode_chunk,
+    get_chunk_number,
+    hash_uid,
+)
 from controller.reconciler.checkpoint.records import Record
 from tests.support.control_loop.fakes import WALL_NS
 from tests.support.control_loop.fixture import PERIOD_S
@@ -81,8 +88,8 @@ async def build_four_chunks() -> RestartFixture:
     for number in range(700):
         hpa = web(uid=f"uid-{number}", name=f"web-{number}")
         cluster.add(hpa, 5, lambda _: 5)
-        key = digest(hpa.uid)
-        chunks[chunk_number(key, 4)][key] = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
+        key = hash_uid(hpa.uid)
+        chunks[get_chunk_number(key, 4)][key] = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     for number, records in enumerate(chunks):
         cluster.histories.put(number, encode(Chunk(WALL_NS, "run", 0, complete=True, chunk_count=4, records=records)))
     return cluster

@@ -8,7 +8,7 @@ import pytest
 
 from controller.algorithm.history import History, Recommendation
 from controller.kube.errors import ServerFailure
-from controller.reconciler.checkpoint.chunks import Chunk, chunk_number, digest
+from controller.reconciler.checkpoint.chunks import Chunk, get_chunk_number, hash_uid
 from controller.reconciler.checkpoint.loader import LOAD_TIMEOUT_S
 from controller.reconciler.checkpoint.records import Record
 from tests.support.control_loop.fakes import WALL_NS
@@ -56,7 +56,7 @@ async def test_recreated_hpa_starts_without_history() -> None:
     await asyncio.sleep(PERIOD_S)
     assert replicas(cluster) == 13
     await cluster.stop()
-    assert set(decode(cluster.histories.objects[0][0]).records) == {digest("another")}
+    assert set(decode(cluster.histories.objects[0][0]).records) == {hash_uid("another")}
 
 
 @pytest.mark.parametrize(
@@ -143,8 +143,8 @@ async def test_all_chunks_are_found_without_chunk_zero_after_hpas_are_deleted() 
     cluster = await build_four_chunks()
     for hpa in list(cluster.fixture.autoscalers)[400:]:
         cluster.fixture.autoscalers.remove(hpa.key)
-    existing = {digest(hpa.uid) for hpa in cluster.fixture.autoscalers}
-    stay = {key for key in existing if chunk_number(key, 4) == 3}
+    existing = {hash_uid(hpa.uid) for hpa in cluster.fixture.autoscalers}
+    stay = {key for key in existing if get_chunk_number(key, 4) == 3}
     del cluster.histories.objects[0]
     before = cluster.histories.objects[3][1]
     cluster.start(first_s=1_000)
@@ -162,7 +162,7 @@ async def test_late_records_stay_stored_while_chunks_are_redistributed(then: str
     for number in (1, 2, 3):
         del histories.objects[number]
     for hpa in list(cluster.fixture.autoscalers)[:200]:
-        retained.add(digest(hpa.uid))
+        retained.add(hash_uid(hpa.uid))
     record = Record(WALL_NS, 3, History((Recommendation(3, WALL_NS),)), partial=False)
     histories.put(
         0, encode(Chunk(WALL_NS, "run", 0, complete=True, chunk_count=1, records=dict.fromkeys(retained, record)))

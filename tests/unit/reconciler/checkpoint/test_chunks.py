@@ -15,9 +15,9 @@ from controller.reconciler.checkpoint import chunks
 from controller.reconciler.checkpoint.chunks import (
     Chunk,
     CorruptChunkError,
-    chunk_number,
-    chunks_needed,
-    digest,
+    count_chunks_needed,
+    get_chunk_number,
+    hash_uid,
 )
 from controller.reconciler.checkpoint.records import Record
 from tests.support.builders import wall_ns
@@ -32,7 +32,7 @@ CHUNKS = st.builds(
     lease_epoch=st.none() | st.integers(0, 2**62 - 1),
     complete=st.booleans(),
     chunk_count=st.sampled_from([1, 2, 4, 8, 16, 32]),
-    records=st.dictionaries(st.text(max_size=40).map(digest), RECORDS, max_size=5),
+    records=st.dictionaries(st.text(max_size=40).map(hash_uid), RECORDS, max_size=5),
 )
 
 
@@ -59,7 +59,7 @@ def test_chunk_written_by_version_0_1_is_readable() -> None:
     )
     history = History((Recommendation(7, 6_000_000),), (ScaleEvent(2, 4_000_000, outdated=True),))
     assert decode(body) == Chunk(
-        9_000_000, "run", 3, complete=True, chunk_count=2, records={digest("a"): Record(8_000_000, 5, history)}
+        9_000_000, "run", 3, complete=True, chunk_count=2, records={hash_uid("a"): Record(8_000_000, 5, history)}
     )
 
 
@@ -75,7 +75,7 @@ def test_timestamps_are_rounded_up_to_milliseconds(record: Record, odd_ns: int) 
     entries = record.history.recommendations or ()
     moved = tuple(Recommendation(entry.replicas, entry.at_ns - odd_ns) for entry in entries)
     written = Record(record.synced_ns, record.replicas, History(moved))
-    read = decode(encode(make_chunk({digest("a"): written}))).records[digest("a")]
+    read = decode(encode(make_chunk({hash_uid("a"): written}))).records[hash_uid("a")]
     assert [entry.at_ns for entry in read.history.recommendations or ()] == [entry.at_ns for entry in entries]
 
 
@@ -110,7 +110,7 @@ def test_decompression_bomb_is_rejected() -> None:
 
 def test_encoder_respects_uncompressed_size_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chunks, "UNCOMPRESSED_BYTES_MAX", 10_000)
-    chunk = make_chunk({digest(f"uid-{number}"): falling_record(241) for number in range(10)})
+    chunk = make_chunk({hash_uid(f"uid-{number}"): falling_record(241) for number in range(10)})
     packed = encode(chunk)
     found = decode(packed)
     assert len(zlib.decompress(packed)) <= chunks.UNCOMPRESSED_BYTES_MAX
@@ -128,7 +128,7 @@ def test_oversized_entry_list_is_rejected(field: str) -> None:
 def test_too_many_records_are_rejected() -> None:
     def records(count: int) -> bytes:
         return zlib.compress(
-            msgspec.msgpack.encode([1, 0, "", None, True, 1, [[digest("a"), 0, 5, False, [], [], []]] * count])
+            msgspec.msgpack.encode([1, 0, "", None, True, 1, [[hash_uid("a"), 0, 5, False, [], [], []]] * count])
         )
 
     with pytest.raises(CorruptChunkError, match="length <= 75000"):
@@ -136,13 +136,13 @@ def test_too_many_records_are_rejected() -> None:
 
 
 def test_worst_case_for_ten_thousand_hpas_fits_without_loss() -> None:
-    keys = [digest(f"uid-{number}") for number in range(10_000)]
-    count = chunks_needed(len(keys))
+    keys = [hash_uid(f"uid-{number}") for number in range(10_000)]
+    count = count_chunks_needed(len(keys))
     assert count == 32
     states: list[dict[bytes, Record]] = [{} for _ in range(count)]
     longest = falling_record(241)
     for key in keys:
-        states[chunk_number(key, count)][key] = longest
+        states[get_chunk_number(key, count)][key] = longest
     fullest = make_chunk(max(states, key=len))
     packed = encode(fullest)
     assert len(packed) <= chunks.BYTES_MAX
@@ -153,7 +153,7 @@ def test_worst_case_for_ten_thousand_hpas_fits_without_loss() -> None:
 
 @pytest.mark.parametrize("bytes_max", [20_000, 4_000, 300])
 def test_merged_entries_never_expire_earlier(bytes_max: int) -> None:
-    records = {digest(f"uid-{number}"): falling_record(241 + number) for number in range(20)}
+    records = {hash_uid(f"uid-{number}"): falling_record(241 + number) for number in range(20)}
     packed = encode(make_chunk(records), bytes_max)
     assert len(packed) <= bytes_max
     found = decode(packed).records
@@ -182,13 +182,13 @@ def removed(history: History, cutoff_ns: int) -> int:
 
 @pytest.mark.parametrize(("hpas", "expected"), [(0, 1), (320, 1), (321, 2), (641, 4), (1_000_000, 32)])
 def test_chunk_count_is_a_bounded_power_of_two(hpas: int, expected: int) -> None:
-    assert chunks_needed(hpas) == expected
+    assert count_chunks_needed(hpas) == expected
 
 
 def encode_raw(**fields: object) -> bytes:
     """Serialize a one-record chunk with the given raw fields, without validation."""
     record = {"ago": 0, "replicas": 5, "partial": False, "recommendations": [], "ups": [], "downs": []} | fields
-    return zlib.compress(msgspec.msgpack.encode([1, 0, "run", None, True, 1, [[digest("a"), *record.values()]]]))
+    return zlib.compress(msgspec.msgpack.encode([1, 0, "run", None, True, 1, [[hash_uid("a"), *record.values()]]]))
 
 
 @pytest.mark.parametrize(
@@ -225,7 +225,7 @@ def test_entries_beyond_limit_are_merged_at_latest_timestamp() -> None:
         tuple(map(ScaleEvent, counts, at_ns)),
         tuple(ScaleEvent(REPLICAS_MAX, each_ns) for each_ns in at_ns),
     )
-    merged = decode(encode(make_chunk({digest("a"): Record(wall_ns(3_600), 5, long)}))).records[digest("a")].history
+    merged = decode(encode(make_chunk({hash_uid("a"): Record(wall_ns(3_600), 5, long)}))).records[hash_uid("a")].history
     fours, pairs = range(0, len(at_ns), 4), range(0, len(at_ns), 2)
     highest_and_lowest = [
         {(min(counts[start : start + 4]), at_ns[start + 3]), (max(counts[start : start + 4]), at_ns[start + 3])}
@@ -237,17 +237,17 @@ def test_entries_beyond_limit_are_merged_at_latest_timestamp() -> None:
 
 
 def test_entries_are_merged_before_hpas_are_dropped() -> None:
-    records = {digest(f"uid-{number}"): falling_record(241 + number) for number in range(20)}
+    records = {hash_uid(f"uid-{number}"): falling_record(241 + number) for number in range(20)}
     found = decode(encode(make_chunk(records), 4_000)).records
     assert found.keys() == records.keys()
 
 
 def test_least_recently_synced_hpas_are_dropped_first() -> None:
     numbers = [*range(0, 20, 2), *range(1, 20, 2)]
-    records = {digest(f"uid-{number}"): falling_record(241 + number) for number in numbers}
+    records = {hash_uid(f"uid-{number}"): falling_record(241 + number) for number in numbers}
     found = decode(encode(make_chunk(records), 300)).records
     assert 0 < len(found) < len(records)
-    assert found.keys() == {digest(f"uid-{number}") for number in range(20 - len(found), 20)}
+    assert found.keys() == {hash_uid(f"uid-{number}") for number in range(20 - len(found), 20)}
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
@@ -259,7 +259,7 @@ def test_merging_handles_unordered_entries(seed: int) -> None:
         (),
         tuple(rng.sample(original.scale_downs, len(original.scale_downs))),
     )
-    merged = decode(encode(make_chunk({digest("a"): Record(wall_ns(3_600), 5, mixed)}), 400)).records[digest("a")]
+    merged = decode(encode(make_chunk({hash_uid("a"): Record(wall_ns(3_600), 5, mixed)}), 400)).records[hash_uid("a")]
     assert len(merged.history.recommendations or ()) < len(original.recommendations)
     for window_s in range(0, 3_600, 100):
         cutoff_ns = wall_ns(3_600 - window_s)
@@ -273,8 +273,8 @@ def test_merged_event_is_outdated_only_if_all_parts_are() -> None:
         ScaleEvent(event.change, event.at_ns, outdated=number < 60 or number % 2 == 0)
         for number, event in enumerate(falling_record(241).history.scale_downs)
     )
-    chunk = make_chunk({digest("a"): Record(wall_ns(3_600), 5, History((), (), events))})
-    merged = decode(encode(chunk, len(encode(chunk)) - 1)).records[digest("a")].history.scale_downs
+    chunk = make_chunk({hash_uid("a"): Record(wall_ns(3_600), 5, History((), (), events))})
+    merged = decode(encode(chunk, len(encode(chunk)) - 1)).records[hash_uid("a")].history.scale_downs
     assert len(merged) < len(events)
     assert {merged_event.outdated for merged_event in merged} == {True, False}
     since_ns = 0

@@ -10,7 +10,7 @@ from controller.algorithm.history import History, Recommendation
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.kube.errors import ServerFailure
 from controller.reconciler.checkpoint.checkpointer import REFRESH_INTERVAL_S
-from controller.reconciler.checkpoint.chunks import Chunk, digest
+from controller.reconciler.checkpoint.chunks import Chunk, hash_uid
 from controller.reconciler.checkpoint.records import WINDOW_MAX_NS, Record
 from controller.util.timestamps import NANOSECONDS
 from tests.support.control_loop.fakes import WALL_NS
@@ -128,7 +128,7 @@ async def test_deletion_during_save_is_included_in_next_save() -> None:
 
     cluster.histories.before_save.append(delete)
     await asyncio.wait_for(being_saved.wait(), 2 * REFRESH_INTERVAL_S)
-    assert stored_keys(cluster.histories) == {digest(web().uid)}
+    assert stored_keys(cluster.histories) == {hash_uid(web().uid)}
     await asyncio.sleep(2 * CHECKPOINT_INTERVAL_S)
     assert stored_keys(cluster.histories) == set()
     await cluster.kill()
@@ -138,7 +138,7 @@ async def test_expired_record_is_removed() -> None:
     cluster = await scale_up_and_stop()
     cluster.start(first_s=10_000)
     await asyncio.sleep(WINDOW_MAX_NS / NANOSECONDS - REFRESH_INTERVAL_S)
-    assert stored_keys(cluster.histories) == {digest(web().uid)}
+    assert stored_keys(cluster.histories) == {hash_uid(web().uid)}
     await asyncio.sleep(3 * REFRESH_INTERVAL_S)
     assert stored_keys(cluster.histories) == set()
     await cluster.kill()
@@ -148,7 +148,7 @@ async def test_expired_record_is_removed() -> None:
 async def test_chunk_zero_is_saved_only_after_all_other_chunks_exist(failing: str) -> None:
     cluster = await build_four_chunks()
     histories = cluster.histories
-    retained = {digest(hpa.uid) for hpa in cluster.fixture.autoscalers}
+    retained = {hash_uid(hpa.uid) for hpa in cluster.fixture.autoscalers}
     record = Record(WALL_NS, 5, History((Recommendation(5, WALL_NS),)))
     histories.objects.clear()
     histories.put(

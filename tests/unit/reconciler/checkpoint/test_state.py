@@ -3,14 +3,14 @@
 import pytest
 
 from controller.algorithm.history import History, Recommendation
-from controller.reconciler.checkpoint.chunks import HPAS_PER_CHUNK, Chunk, chunk_number, digest
+from controller.reconciler.checkpoint.chunks import HPAS_PER_CHUNK, Chunk, get_chunk_number, hash_uid
 from controller.reconciler.checkpoint.records import Record
 from controller.reconciler.checkpoint.state import ChunkState, ChunkStates, LastSync
 from controller.util.timestamps import NANOSECONDS
 from tests.support.builders import monotonic_ns, now, wall_ns
 
 WINDOW_S = 3_600
-KEY = digest("a")
+KEY = hash_uid("a")
 
 
 def record(ago_s: float = 10, replicas: int = 5, *, partial: bool = False) -> Record:
@@ -27,7 +27,7 @@ def merge_all(*records: Record, known: set[bytes] | None = None, states: ChunkSt
     states = states or ChunkStates()
     for item in records:
         merge(states, item, known)
-    return states.for_key(KEY).inherited.get(KEY)
+    return states.get_chunk(KEY).inherited.get(KEY)
 
 
 def merge(
@@ -64,7 +64,7 @@ def test_expired_record_is_dropped() -> None:
 
 def test_record_is_ignored_after_first_sync() -> None:
     states = ChunkStates()
-    states.for_key(KEY).put(KEY, latest())
+    states.get_chunk(KEY).put(KEY, latest())
     assert merge_all(record(), states=states) is None
 
 
@@ -93,20 +93,20 @@ def test_record_is_complete_only_after_clean_shutdown_of_direct_predecessor(
 ) -> None:
     states = ChunkStates()
     merge(states, record(), complete=complete, epochs=epochs)
-    assert states.for_key(KEY).inherited[KEY].partial == partial
+    assert states.get_chunk(KEY).inherited[KEY].partial == partial
 
 
 def test_extend_redistributes_histories() -> None:
-    states, keys = ChunkStates(), [digest(str(number)) for number in range(8)]
+    states, keys = ChunkStates(), [hash_uid(str(number)) for number in range(8)]
     for key in keys[:4]:
-        states.for_key(key).inherited[key] = record()
+        states.get_chunk(key).inherited[key] = record()
     for key in keys[4:]:
-        states.for_key(key).put(key, latest())
+        states.get_chunk(key).put(key, latest())
     states[0].dirty = False
     states.extend(4)
     assert states[0].dirty
     for number in range(4):
-        here = {key for key in keys if chunk_number(key, 4) == number}
+        here = {key for key in keys if get_chunk_number(key, 4) == number}
         assert states[number].inherited.keys() == here & set(keys[:4])
         assert states[number].latest.keys() == here & set(keys[4:])
 
@@ -122,12 +122,12 @@ def test_chunk_count_never_shrinks() -> None:
 
 def test_new_term_marks_own_records_partial() -> None:
     states = ChunkStates()
-    states.for_key(KEY).put(KEY, latest())
-    states.for_key(KEY).dirty = False
+    states.get_chunk(KEY).put(KEY, latest())
+    states.get_chunk(KEY).dirty = False
     states.begin_term(now(), WINDOW_S * NANOSECONDS)
-    assert states.for_key(KEY).dirty
-    assert states.for_key(KEY).latest == {}
-    assert states.for_key(KEY).inherited[KEY].partial
+    assert states.get_chunk(KEY).dirty
+    assert states.get_chunk(KEY).latest == {}
+    assert states.get_chunk(KEY).inherited[KEY].partial
 
 
 def test_repeated_recommendation_does_not_mark_chunk_dirty() -> None:
