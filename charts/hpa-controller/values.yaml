@@ -118,7 +118,7 @@ metricsSourceOptions: {}
 maxSampleAge: null
 
 prometheus:
-  # -- URL of the Prometheus server to query, such as `http://prometheus-operated.monitoring:9090`.
+  # -- URL of the Prometheus server to query, such as `http://prometheus-operated.monitoring:9090`. Also used by the predictive floor.
   url: ""
   # -- Allow PromQL in an HPA's `hpa-controller.io/queries` annotation. Queries are restricted to the HPA's namespace.
   queryAnnotations: false

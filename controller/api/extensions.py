@@ -92,6 +92,7 @@ class Extensions(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, 
     warm_up_ns: int = 0
     pause: Pause | None = None
     fallback: Fallback | None = None
+    predictive: Literal["observe", "enforce"] | None = None
     schedule: tuple[Window, ...] = ()
     sync_period_ns: int = 0
 
@@ -127,6 +128,12 @@ def _parse_sync_period(text: str) -> int:
     return period_ns
 
 
+def _parse_predictive(text: str) -> str:
+    if text not in ("observe", "enforce"):
+        raise ValueError(f"expected observe or enforce, got {text!r}")
+    return text
+
+
 def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
     def parse(text: str) -> _T:
         try:
@@ -141,6 +148,7 @@ def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
 ANNOTATIONS: Final = {
     "safeguards": Annotation("safeguards", parse_safeguards, "rollout,outage"),
     "sync-period": Annotation("sync_period_ns", _parse_sync_period, "3s"),
+    "predictive": Annotation("predictive", _parse_predictive, "observe"),
     "warm-up": Annotation("warm_up_ns", _parse_delay, "90s"),
     "pause": Annotation("pause", _build_yaml_parser(Pause), '{direction: down, until: "2030-01-31T12:00:00Z"}'),
     "fallback": Annotation("fallback", _build_yaml_parser(Fallback), "{replicas: 10, after: 5m}"),

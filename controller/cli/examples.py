@@ -26,6 +26,11 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     "simulate": {
         "Triple the load after five minutes": "-f web.yaml --load 4@0s,4@5m,12@5m",
         "Compare two configurations": "-f web.yaml --variant maxReplicas=10 --report web.html",
+        "Try another target on last week's load": "hpa/web --prometheus-url http://localhost:9090 --variant target=50",
+    },
+    "tune": {
+        "Serve more load at the same cost": "hpa/web --prometheus-url http://localhost:9090 --since 14d",
+        "Save pods, using a CSV file": "-f web.yaml --load @cpu.csv --objective cost --report web.html",
     },
     "dashboard": {"Open the dashboard for the current cluster": "", "Browse a recording": "web.jsonl.gz"},
     "explain": {

@@ -9,14 +9,15 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.analysis.lint import lint
-from controller.analysis.lint.load import STDIN, drop_replaced, load
+from controller.analysis.lint.load import STDIN, Document, Loaded, drop_replaced, load
+from controller.analysis.lint.tree import find, get_string, to_json
 from controller.analysis.recording.lines import RecordingError
 from controller.analysis.recording.source import ReplaySource
 from controller.analysis.recording.variants import Variant, override_settings
 from controller.api.codec.errors import printable
 from controller.api.extensions import SAFEGUARDS, Extensions, parse_extensions
 from controller.api.gates import parse_gates
-from controller.api.spec import Gates
+from controller.api.spec import Gates, Reference
 from controller.cli.output import EXIT_OK, print_error
 
 _HPA: Final = "hpa="
@@ -30,16 +31,23 @@ class ManifestError(ValueError):
 class Manifest:
     """The HPAs in a file or directory. A single HPA matches any name; several are matched by name."""
 
-    def __init__(self, file: str, gates_hint: str = "use --set to override the recorded feature gates") -> None:
+    def __init__(
+        self,
+        file: str,
+        gates_hint: str = "use --set to override the recorded feature gates",
+        *,
+        loaded: Sequence[Loaded] = (),
+    ) -> None:
         """Load the manifest. `gates_hint` is appended to errors caused by a disabled feature gate.
 
         Raises:
             LoadError: The file cannot be read.
             ManifestError: It has no HPA, or its only HPA is invalid.
         """
-        self._file = file
+        self.file = file
         self._gates_hint = gates_hint
-        self._loaded, notes = drop_replaced(lint.drop_non_manifests(loaded := load([file], sys.stdin.buffer)) or loaded)
+        loaded = loaded or load([file], sys.stdin.buffer)
+        self._loaded, notes = drop_replaced(lint.drop_non_manifests(loaded) or loaded)
         for note in notes:
             print_error(f"note: {note}", EXIT_OK)
         # The actual gates are not known yet, so start with the most permissive ones.
@@ -69,11 +77,26 @@ class Manifest:
 
     def extensions(self, hpa: str) -> Extensions:
         """Return the parsed annotations of the key `hpa`. Raises `ManifestError` if one is invalid."""
-        metadata = (self._select(hpa).defaulted or {}).get("metadata", {})
-        extensions = parse_extensions(metadata.get("annotations") or {})
+        extensions = parse_extensions(self.annotations(hpa))
         for key, problem in extensions.problems:
-            raise ManifestError(f"{self._file}: {key}: {problem}")
+            raise ManifestError(f"{self.file}: {key}: {problem}")
         return extensions
+
+    def annotations(self, hpa: str) -> dict[str, str]:
+        """Return the annotations of the key `hpa`."""
+        return (self._select(hpa).defaulted or {}).get("metadata", {}).get("annotations") or {}
+
+    def pod_spec(self, namespace: str, target: Reference) -> dict[str, Any]:
+        """Return the spec of a workload's pod template, which is empty if the manifest does not have it."""
+        for item in self._loaded:
+            if (
+                isinstance(item, Document)
+                and (item.kind, get_string(item.root, "metadata", "name")) == (target.kind, target.name)
+                and get_string(item.root, "metadata", "namespace") in ("", namespace)
+            ):
+                node = find(item.root, ("spec", "template", "spec"))
+                return {} if node is None else to_json(node) or {}
+        return {}
 
     def _select(self, hpa: str) -> lint.LintResult:
         if len(self._results) == 1:
@@ -87,7 +110,7 @@ class Manifest:
             if not result.name:
                 _require_spec(result)  # The undecodable document may be the requested HPA.
         names = format_similar_names(set(self.names), hpa)
-        raise ManifestError(f"{self._file}: no HorizontalPodAutoscaler named {hpa}; found {names}")
+        raise ManifestError(f"{self.file}: no HorizontalPodAutoscaler named {hpa}; found {names}")
 
 
 class VariantRequest(msgspec.Struct, frozen=True):

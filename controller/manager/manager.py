@@ -92,6 +92,8 @@ class Manager:
         spawn(components.preflight.run(components.informers.wait_for_cache_sync))
         spawn(components.modes.warn_periodically())
         spawn(components.server.follow_certificate())
+        if components.forecaster is not None:
+            spawn(components.forecaster.run())
         spawn(LoopLag(components.monitor.registry).run())
         if components.elector is not None:
             spawn(components.elector.run(components.client))

@@ -34,6 +34,7 @@ from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.reconciler.checkpoint.store import ConfigMapStore
 from controller.reconciler.controller import HorizontalController, SyncSteps
 from controller.reconciler.fetch import Fetcher, MetricsReader
+from controller.reconciler.forecaster import Forecaster
 from controller.reconciler.foreign_writers import ForeignWriterDetector
 from controller.reconciler.freeze_events import FreezeEventEmitter
 from controller.reconciler.handlers import EnqueueHandler
@@ -65,6 +66,7 @@ class Components:
     Attributes:
         elector: None with `--leader-elect=false` or `--shadow`.
         checkpointer: None without `--keep-history`.
+        forecaster: None without `--prometheus-url`.
     """
 
     def __init__(
@@ -92,6 +94,8 @@ class Components:
         self._init_api_client()
         self._init_informers()
         self.metrics = self._build_metrics_client()
+        history, annotated = self.metrics.history, options.sources.query_annotations
+        self.forecaster = None if history is None else Forecaster(history, self._clock, query_annotations=annotated)
         self.foreign_writers = self._build_foreign_writer_detector()
         self.observers = SyncObservers(
             options, self.autoscalers, self.foreign_writers, self._clock, self.versions.get_settings
@@ -178,7 +182,9 @@ class Components:
             observers += (FreezeEventEmitter(self.modes, self.event_recorder, self._loop.time),)
         return SyncSteps(
             gate=gate,
-            fetcher=Fetcher(self.autoscalers, scales, self.histories, reader, self._clock, options.sync_period_s),
+            fetcher=Fetcher(
+                self.autoscalers, scales, self.histories, reader, self._clock, options.sync_period_s, self.forecaster
+            ),
             writer=Writer(scales, KubeStatusWriter(self.client), self.event_recorder, gate, self._status_throttle),
             histories=self.histories,
             reporter=Reporter(

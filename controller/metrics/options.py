@@ -101,7 +101,8 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
         "0s",
         "treat samples as missing if they are older than this or have no timestamp; 0 disables the limit",
     )
-    _add_server_flags(group)
+    add_server_flags(group)
+    add_flag(group, "--prometheus-rules", str, "", "rules file in prometheus-adapter format", "FILE")
     add_flag(group, "--metrics-relist-interval", seconds, "1m0s", "interval of Prometheus series discovery")
     add_flag(
         group,
@@ -112,10 +113,10 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_server_flags(group: argparse._ArgumentGroup) -> None:
+def add_server_flags(group: argparse._ArgumentGroup) -> None:
+    """Add the flags for the connection to Prometheus."""
     for name, metavar, text in (
         ("--prometheus-url", "URL", "URL of Prometheus or a compatible server"),
-        ("--prometheus-rules", "FILE", "rules file in prometheus-adapter format"),
         ("--prometheus-token-file", "FILE", "file containing a bearer token for Prometheus"),
         ("--prometheus-username", "NAME", "username for Prometheus basic authentication"),
         ("--prometheus-password-file", "FILE", "file containing the password for Prometheus basic authentication"),
@@ -167,7 +168,7 @@ def source_settings(flags: Mapping[str, Any]) -> SourceSettings:
         options[name][key] = value
     settings = SourceSettings(
         chains,
-        _build_server_settings(flags),
+        build_server_settings(flags),
         flags["prometheus_rules"],
         flags["metrics_relist_interval"],
         flags["metrics_max_age"],
@@ -193,10 +194,6 @@ def _check_prometheus(settings: SourceSettings) -> None:
             raise ValueError("--prometheus-rules is required for the prometheus metrics source")
     elif settings.rules_file:
         raise ValueError("--prometheus-rules needs a --metrics-source such as custom=prometheus")
-    elif settings.prometheus is not None and not annotated:
-        raise ValueError(
-            "--prometheus-url needs a --metrics-source such as custom=prometheus, or --allow-query-annotations"
-        )
     if annotated and settings.prometheus is None:
         raise ValueError("--allow-query-annotations needs --prometheus-url")
     if settings.sample_age_max_s and settings.prometheus is not None and not settings.sample_times:
@@ -213,7 +210,8 @@ def _reject_unused_flags(flags: Mapping[str, Any]) -> None:
             raise ValueError(f"--{name.replace('_', '-')} needs --prometheus-url")
 
 
-def _build_server_settings(flags: Mapping[str, Any]) -> ServerSettings | None:
+def build_server_settings(flags: Mapping[str, Any]) -> ServerSettings | None:
+    """Return the Prometheus connection, or None without a URL. Raise ValueError if the flags are invalid."""
     if not flags["prometheus_url"]:
         return None
     server = ServerSettings(

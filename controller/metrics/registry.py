@@ -17,6 +17,7 @@ from controller.metrics.plugins import load_plugin
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient, PodLister
 from controller.metrics.prometheus.catalog import Catalog
 from controller.metrics.prometheus.client import PrometheusMetricsClient
+from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.mapper import ResourceMapper
 from controller.metrics.prometheus.responses import Vector
 from controller.metrics.prometheus.rules import read_rules
@@ -92,6 +93,7 @@ def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> Metric
         logger=ThrottledLogger("all", deps.time_s),
         ages=SampleAgeFilter(lambda: deps.clock.now().wall_ns, deps.monitor, settings.sample_age_max_s),
         annotated=_require(prometheus).build_annotation_client() if settings.query_annotations else None,
+        history=None if prometheus is None else prometheus.build_history(shared.get(PROMETHEUS)),
     )
 
 
@@ -151,6 +153,10 @@ class PrometheusFactory:
             self._times,
             self._logger,
         )
+
+    def build_history(self, rules: MetricsClient | None) -> LoadHistory:
+        """Build the reader for the predictive floor. `rules` is the client for the rules file, if there is one."""
+        return LoadHistory(self._server, rules.render_rule if isinstance(rules, PrometheusMetricsClient) else None)
 
     def build_annotation_client(self) -> AnnotationMetricsClient:
         """Build the client for PromQL in HPA annotations."""

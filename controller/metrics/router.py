@@ -9,6 +9,7 @@ from controller.api.observed import ReadFailure, Reading
 from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricsClient, ResourceQuery
 from controller.metrics.options import API, Family
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient
+from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.sample_age import SampleAgeFilter
 from controller.metrics.throttled_log import READ_FAILED, ThrottledLogger
 
@@ -29,8 +30,10 @@ class MetricsRouter:
         logger: ThrottledLogger,
         ages: SampleAgeFilter,
         annotated: AnnotationMetricsClient | None = None,
+        history: LoadHistory | None = None,
     ) -> None:
         """Create a router. Queries with PromQL go to `annotated`, and fail if it is None."""
+        self.history = history
         self._ages = ages
         self._annotated = annotated
         self._chains = chains
@@ -62,6 +65,8 @@ class MetricsRouter:
             await source.close()
         if self._annotated is not None:
             await self._annotated.close()
+        if self.history is not None:
+            await self.history.close()
 
     def _postprocess(self, family: Family, source: str, namespace: str, reading: Reading) -> Reading:
         """Set the reading's origin and drop old samples."""

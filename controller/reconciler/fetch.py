@@ -27,6 +27,7 @@ from controller.informer.pods import PodStore
 from controller.informer.store import Store
 from controller.metrics.cache import MAX_AGE_S, cache_ttl_s
 from controller.metrics.client import ExternalQuery, MetricQuery, MetricsReader, ObjectQuery, PodsQuery, ResourceQuery
+from controller.reconciler.forecaster import Forecaster
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.ownership import OwnershipReader
 from controller.reconciler.sync import Inputs, Sync
@@ -55,6 +56,7 @@ class Fetcher:
         metrics: "MetricsReader",
         clock: Clock,
         period_s: float,
+        forecaster: Forecaster | None = None,
     ) -> None:
         """Create the fetcher. A result expires if it waits for a worker longer than the default `period_s`."""
         self._autoscalers = autoscalers
@@ -63,6 +65,7 @@ class Fetcher:
         self._metrics = metrics
         self._clock = clock
         self._period_s = period_s
+        self._forecaster = forecaster
         self._tasks: set[asyncio.Task[Inputs]] = set()
 
     async def fetch(self, sync: Sync) -> Inputs | None:
@@ -112,6 +115,9 @@ class Fetcher:
         history = await self._histories.load(sync, reading.scale)
         scale_read_ns = self._clock.now().monotonic_ns
         observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale)
+        if self._forecaster is not None and hpa.spec.extensions.predictive:
+            forecast = self._forecaster.get(sync.autoscaler, hpa.metadata, observation.pods)
+            observation = replace(observation, extensions=replace(observation.extensions, forecast=forecast))
         if history.value.recommendations is None:
             # Upstream's recordInitialRecommendation runs before the metrics are read. This matters for a 0 s window.
             observation = replace(observation, scale_read_ns=scale_read_ns)

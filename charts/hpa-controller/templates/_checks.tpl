@@ -62,9 +62,6 @@
 {{- if and $prometheus.queryAnnotations (not $prometheus.url) -}}
 {{- fail "prometheus.queryAnnotations requires prometheus.url. Example: http://prometheus-operated.monitoring:9090." -}}
 {{- end -}}
-{{- if and $prometheus.url (not $prometheus.queryAnnotations) (not (has "prometheus" $sources)) -}}
-{{- fail "prometheus.url is set but unused. Set metricsSources, for example to {custom: [prometheus]}, or enable prometheus.queryAnnotations." -}}
-{{- end -}}
 {{- if and $prometheus.rules $prometheus.existingRulesConfigMap -}}
 {{- fail "prometheus.rules and prometheus.existingRulesConfigMap are mutually exclusive. Remove one of them." -}}
 {{- end -}}

@@ -5,7 +5,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from controller.algorithm.extensions import fallback, outage, owned_pods, pause, schedule
+from controller.algorithm.extensions import fallback, outage, owned_pods, pause, predictive, schedule
 from controller.algorithm.history import History
 from controller.algorithm.result import Decision, Effect, Path
 from controller.api.conditions import (
@@ -65,7 +65,10 @@ def decide_with_extensions(
         effects += _get_floors(autoscaler, counted, decision, now)
     effects.append(pause.get_effect(extensions.pause, decision.replicas or 0, now))
     if active := tuple(effect for effect in effects if effect is not None):
-        builtin = decide(autoscaler.without_extensions(), observation, history, now)
+        plain = autoscaler.without_extensions()
+        # The predictive floor reports in every sync but does not affect `decide`, so avoid deciding twice.
+        is_plain = plain.settings == autoscaler.settings and replace(extensions, predictive=None) == NO_EXTENSIONS
+        builtin = decision if is_plain else decide(plain, observation, history, now)
         decision = _apply_bounds(autoscaler, replace(decision, effects=active, builtin_desired=builtin.desired))
     return _report(autoscaler, decision, observation.status, now)
 
@@ -79,6 +82,7 @@ def _get_floors(
         yield outage.get_effect(decision, observation.pods)
     yield fallback.get_effect(extensions.fallback, decision.history.extensions.failing_since_ns, now)
     yield schedule.get_effect(extensions.schedule, now)
+    yield predictive.get_effect(extensions.predictive, observation.extensions.forecast)
 
 
 def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:

@@ -1,13 +1,16 @@
-"""Load curves and their parsers. Load is measured in pods: a load of 4 keeps four pods exactly at the target."""
+"""Load curves and their parsers. Load is the total over all pods, in the unit of its metric."""
 
 import bisect
 import math
 import re
+import statistics
+from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
 import msgspec
 
+from controller.api import quantity
 from controller.util.duration import parse_duration
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
@@ -17,10 +20,9 @@ WAVE_PERIODS: Final = 2
 SETTLE_NS: Final = 15 * 60 * NANOSECONDS
 """The time simulated after the last point by default, so that the replica count can settle."""
 
-VALUE_MAX: Final = 10_000
-"""The maximum load, in pods."""
-
-FORMS: Final = "4, 2~10/30m or 4@0s,4@5m,12@5m"
+VALUE_MAX: Final = 1e15
+MINUTE_NS: Final = 60 * NANOSECONDS
+DAY_NS: Final = 24 * 60 * MINUTE_NS
 
 _CELLS: Final = re.compile(r"\s*,\s*|\s+")
 _DATE: Final = re.compile(r"[0-9]{4}-")
@@ -90,7 +92,57 @@ class Line(msgspec.Struct, frozen=True, gc=False):
         return self.points[-1][0] + SETTLE_NS
 
 
-Curve = Wave | Line
+class Samples(msgspec.Struct, frozen=True, gc=False):
+    """Measured load. Each value holds until the next sample, because interpolation would reveal that sample early.
+
+    Attributes:
+        times_ns: The sorted sample times, relative to `start_ns`.
+        step_ns: The usual interval between samples.
+    """
+
+    times_ns: Sequence[int]
+    values: Sequence[float]
+    step_ns: int
+    start_ns: int = 0
+
+    @classmethod
+    def from_points(cls, points: Sequence[tuple[int, float]]) -> "Samples":
+        """Build a curve from at least one sorted (time in nanoseconds, value) pair."""
+        times_ns = [time_ns - points[0][0] for time_ns, _ in points]
+        steps_ns = [after - before for before, after in pairwise(times_ns) if after > before]
+        return cls(
+            times_ns, [value for _, value in points], statistics.median_low(steps_ns or [SETTLE_NS]), points[0][0]
+        )
+
+    def at(self, t_ns: int) -> float:
+        """Return the load at `t_ns`."""
+        return self.values[bisect.bisect_right(self.times_ns, t_ns, 1) - 1]
+
+    def changes(self, begin_ns: int, end_ns: int) -> Sequence[int]:
+        """Return the sample times strictly inside an interval."""
+        return self.times_ns[bisect.bisect_right(self.times_ns, begin_ns) : bisect.bisect_left(self.times_ns, end_ns)]
+
+    def mean(self, begin_ns: int, end_ns: int) -> float:
+        """Return the mean load over a non-empty interval."""
+        parts = pairwise((begin_ns, *self.changes(begin_ns, end_ns), end_ns))
+        return sum(self.at(from_ns) * ((to_ns - from_ns) / (end_ns - begin_ns)) for from_ns, to_ns in parts)
+
+    def gaps(self, end_ns: int) -> list[tuple[int, int]]:
+        """Return the start and length of each interval with missing samples, from time 0 to `end_ns`."""
+        times_ns = (-self.step_ns, *self.changes(-1, end_ns), end_ns)
+        return [
+            (before + self.step_ns, after - before - self.step_ns)
+            for before, after in pairwise(times_ns)
+            if after - before > 1.5 * self.step_ns
+        ]
+
+    @property
+    def end_ns(self) -> int:
+        """The end of the last sample."""
+        return self.times_ns[-1] + self.step_ns
+
+
+Curve = Wave | Line | Samples
 
 
 def _time_ns(point: tuple[int, float]) -> int:
@@ -103,13 +155,14 @@ def parse_curve(text: str) -> Curve:
         return _parse_wave(text)
     if "@" in text:
         return _parse_line(text)
-    return Line(((0, _parse_value(text)),))
+    return Line(((0, parse_amount(text)),))
 
 
-def parse_history(text: str) -> Line:
+def parse_history(text: str) -> Samples:
     """Parse lines of `TIME,VALUE` or `TIME VALUE` into a curve that starts at time 0.
 
-    Times are seconds or RFC 3339. Blank lines, `#` comments and a header line are skipped.
+    Times are seconds or RFC 3339. Blank lines, `#` comments and a header line are skipped. An empty value or NaN is
+    a missing sample.
 
     Raises:
         ValueError: A line is malformed or out of order, or there is no data.
@@ -123,6 +176,8 @@ def parse_history(text: str) -> Line:
         if not points and not has_header and not _looks_like_time(cells[0]):
             has_header = True
             continue
+        if cells[1:] in ([""], ["NaN"], ["nan"]):
+            continue
         try:
             points.append(_parse_point(cells))
         except ValueError as error:
@@ -131,7 +186,7 @@ def parse_history(text: str) -> Line:
             raise ValueError(f"line {number}: time {cells[0]} is out of order; sort the lines by time")
     if not points:
         raise ValueError("no data: expected lines of TIME,VALUE")
-    return Line(tuple((time_ns - points[0][0], value) for time_ns, value in points))
+    return Samples.from_points(points)
 
 
 def _looks_like_time(cell: str) -> bool:
@@ -150,11 +205,10 @@ def _parse_point(cells: list[str]) -> tuple[int, float]:
     try:
         time_s = float(time)
     except ValueError:
-        return parse_rfc3339(time), _parse_value(value)
-    # The difference between any two times must also be finite.
-    if not math.isfinite(2 * time_s * NANOSECONDS):
-        raise ValueError(f"invalid time {time!r}")
-    return round(time_s * NANOSECONDS), _parse_value(value)
+        return parse_rfc3339(time), parse_amount(value)
+    if not 0 <= time_s * NANOSECONDS < 2**63:
+        raise ValueError(f"invalid time {time!r}: expected seconds (not milliseconds) or RFC 3339")
+    return round(time_s * NANOSECONDS), parse_amount(value)
 
 
 def _parse_wave(text: str) -> Wave:
@@ -165,7 +219,7 @@ def _parse_wave(text: str) -> Wave:
     period_ns = _duration_ns(period)
     if period_ns == 0:
         raise ValueError("the period of a wave must be longer than 0s")
-    return Wave(_parse_value(low), _parse_value(high), period_ns)
+    return Wave(parse_amount(low), parse_amount(high), period_ns)
 
 
 def _parse_line(text: str) -> Line:
@@ -174,7 +228,7 @@ def _parse_line(text: str) -> Line:
         value, at, time = part.strip().partition("@")
         if not at:
             raise ValueError(f"{part.strip()!r} has no time: expected VALUE@TIME, such as 12@5m")
-        points.append((_duration_ns(time), _parse_value(value)))
+        points.append((_duration_ns(time), parse_amount(value)))
     times_ns = [time_ns for time_ns, _ in points]
     if times_ns != sorted(times_ns):
         raise ValueError("points must be sorted by time")
@@ -188,11 +242,12 @@ def _duration_ns(text: str) -> int:
     return time_ns
 
 
-def _parse_value(text: str) -> float:
+def parse_amount(text: str) -> float:
+    """Parse a non-negative number or a quantity such as `500m`, or raise `ValueError`."""
     try:
-        value = float(text)
+        value = quantity.milli(text.strip()) / 1000 if text.strip()[-1:].isalpha() else float(text)
     except ValueError:
         value = math.nan
     if not 0 <= value <= VALUE_MAX:
-        raise ValueError(f"invalid load {text.strip()!r}: expected 0 to {VALUE_MAX} pods, such as {FORMS}")
+        raise ValueError(f"invalid amount {text.strip()!r}: expected 0 to {VALUE_MAX:g}, such as 4, 500m or 2Gi")
     return value

@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from controller.algorithm.result import Effect
 from controller.analysis.simulation.loop import Step
 
 _HOUR_S: Final = 3_600.0
@@ -19,6 +20,8 @@ class Summary(msgspec.Struct, frozen=True, rename="camel"):
         short_s: The time during which the load per ready pod was more than 10% above the target.
         lost: The fraction of the load that pods could not serve.
         worst: The peak load per ready pod relative to the target. None if there was load but no ready pod.
+        raised_s: The time during which extensions raised the replica count.
+        extensions: The messages of the extensions in the last sync.
     """
 
     replicas_least: int
@@ -32,6 +35,8 @@ class Summary(msgspec.Struct, frozen=True, rename="camel"):
     lost: float
     worst: float | None
     duration_s: float
+    raised_s: float
+    extensions: tuple[str, ...]
 
 
 class SummaryBuilder:
@@ -40,6 +45,8 @@ class SummaryBuilder:
     def __init__(self) -> None:
         self._least, self._most = math.inf, 0
         self._ups = self._downs = self._reversals = 0
+        self._raised_s = 0.0
+        self._effects: tuple[Effect, ...] = ()
         self._upwards: bool | None = None
         self._duration_s = self._replica_s = self._short_s = self._load_s = self._lost_s = self._worst = 0.0
 
@@ -50,6 +57,9 @@ class SummaryBuilder:
         self._least, self._most = min(self._least, before, after), max(self._most, before, after)
         if after != before:
             self._count_rescale(upwards=after > before)
+        self._effects, builtin = step.decision.effects, step.decision.builtin_desired
+        if builtin is not None and after > builtin:
+            self._raised_s += interval.length_s
         self._duration_s += interval.length_s
         self._replica_s += interval.replica_s
         self._short_s += interval.overloaded_s
@@ -71,6 +81,8 @@ class SummaryBuilder:
             lost=self._lost_s / self._load_s if self._load_s else 0.0,
             worst=None if self._worst == math.inf else self._worst,
             duration_s=self._duration_s,
+            raised_s=self._raised_s,
+            extensions=tuple(effect.message for effect in self._effects),
         )
 
     def _count_rescale(self, *, upwards: bool) -> None:

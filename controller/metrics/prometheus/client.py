@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
 from controller.api.selectors import Selector
-from controller.api.spec import MetricIdentifier, Reference
+from controller.api.spec import ExternalMetric, MetricIdentifier, ObjectMetric, PodsMetric, Reference
 from controller.kube.discovery import Discovery, NoMatch
 from controller.kube.errors import ApiError
 from controller.kube.scale import group_of
@@ -90,6 +90,32 @@ class PrometheusMetricsClient:
         """
         discovered = await self._catalog.get_metrics()
         return frozenset((str(resource), name) for resource, name in discovered.custom), frozenset(discovered.external)
+
+    async def render_rule(
+        self, namespace: str, metric: PodsMetric | ObjectMetric | ExternalMetric, pod_pattern: str
+    ) -> str | None:
+        """Return the query for a metric's history, or None if no rule provides it. Raise PrometheusError on failure."""
+        try:
+            discovered, matchers = await self._catalog.get_metrics(), Matchers(_parse_selector(metric.metric))
+            resource, name = PODS, ""
+            if isinstance(metric, ObjectMetric):
+                resource, name = await self._resolve_object(ObjectQuery(namespace, metric.metric, metric.described))
+            is_external, key = isinstance(metric, ExternalMetric), metric.metric.name
+            definition = discovered.external.get(key) if is_external else discovered.custom.get((resource, key))
+            if definition is None:
+                return None
+            with attribute_to_rule(definition.rule.line):
+                if not is_external or definition.rule.mapping.namespaced:
+                    matchers.add_equal(definition.mapping.label_of(NAMESPACES), namespace)
+                labels = () if is_external else (definition.mapping.label_of(resource),)
+                for label in labels:
+                    if name:
+                        matchers.add_objects(label, [name])
+                    else:
+                        matchers.add_pattern(label, pod_pattern)
+                return matchers.render(definition.rule.template, definition.series, labels)
+        except (QueryError, ApiError, NoMatch, selectors.SelectorError) as error:
+            raise PrometheusError(str(error), "query") from error
 
     async def close(self) -> None:
         """Stop discovery and close the connections."""

@@ -72,6 +72,10 @@ class _VectorElement(msgspec.Struct):
     histogram: Any = None
 
 
+class _MatrixElement(msgspec.Struct):
+    values: list[tuple[float, str]]
+
+
 class _Result(msgspec.Struct, rename="camel"):
     result_type: str
     result: msgspec.Raw
@@ -117,6 +121,23 @@ def decode_vector(status: int, body: bytes) -> Vector:
                 )
     except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
         raise PrometheusError(f"invalid response: {sanitize(str(error))}", "response") from error
+
+
+def decode_totals(status: int, body: bytes) -> dict[int, float]:
+    """Sum the series of a /api/v1/query_range response by Unix time, in order. Raise PrometheusError on failure.
+
+    Times with a NaN, infinite or negative sum are omitted.
+    """
+    totals: dict[int, float] = {}
+    try:
+        for series in msgspec.json.decode(
+            _RESULT.decode(_extract_data(status, body)).result, type=list[_MatrixElement]
+        ):
+            for at_s, text in series.values:
+                totals[round(at_s)] = totals.get(round(at_s), 0) + float(text)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise PrometheusError(f"invalid response: {sanitize(str(error))}", "response") from error
+    return {at_s: total for at_s, total in sorted(totals.items()) if 0 <= total <= INT64_MAX}
 
 
 def decode_families(status: int, body: bytes) -> tuple[SeriesFamily, ...]:

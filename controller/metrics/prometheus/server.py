@@ -19,6 +19,7 @@ from controller.metrics.prometheus.responses import (
     SeriesFamily,
     Vector,
     decode_families,
+    decode_totals,
     decode_vector,
     is_error,
     sanitize,
@@ -73,6 +74,12 @@ class PrometheusServer:
         if len(body) > _DECODED_ON_LOOP_MAX:
             return await asyncio.to_thread(decode_vector, status, body)
         return decode_vector(status, body)
+
+    async def query_range(self, text: str, start_s: int, end_s: int, step_s: int) -> dict[int, float]:
+        """Run a range query and return the sum of its series by Unix time. Raise PrometheusError on failure."""
+        params = {"query": text, "start": str(start_s), "end": str(end_s), "step": str(step_s)}
+        status, body = await self._request("api/v1/query_range", params, QUERY_BYTES_MAX, self._listings.permit(text))
+        return await asyncio.to_thread(decode_totals, status, body)
 
     async def list_families(self, selector: str, start_s: float) -> tuple[SeriesFamily, ...]:
         """List the series that matched `selector` since `start_s` (Unix time). Raise PrometheusError on failure."""

@@ -288,7 +288,6 @@ INVALID_SETTINGS = {
     "metricsSources.custom={prometheus},prometheus.url=http://p": "prometheus.rules",
     "metricsSourceOptions.queue.key=value": "queue is unused",
     "prometheus.queryAnnotations=true": "prometheus.url",
-    "prometheus.url=http://p": "unused",
     "prometheus.existingRulesConfigMap=x": "unused",
     "prometheus.existingRulesConfigMap=x,prometheus.rules.rules[0].seriesQuery=up": "mutually exclusive",
     "prometheus.auth.existingSecret=x": "prometheus.url",

@@ -32,6 +32,7 @@ async def make_blocks(text: str, directory: Path) -> None:
         str(find_program("promtool")),
         "tsdb",
         "create-blocks-from",
+        "--max-block-duration=200h",
         "openmetrics",
         str(source),
         str(directory / "data"),

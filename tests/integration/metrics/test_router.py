@@ -214,7 +214,6 @@ def test_annotations_and_age_limit_are_opt_in() -> None:
     [
         (("--metrics-source=custom=prometheus",), "--prometheus-url is required"),
         (("--metrics-source=custom=prometheus", URL), "--prometheus-rules is required"),
-        ((URL,), "needs a --metrics-source"),
         (("--allow-query-annotations",), "--allow-query-annotations needs --prometheus-url"),
         (("--max-sample-age=-1s",), "--max-sample-age"),
         (

@@ -18,10 +18,10 @@ spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}
   minReplicas: 2
   maxReplicas: 20
-  metrics: [{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 60}}}]
+  metrics: [{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 100}}}]
 """
-QUEUE = "{type: External, external: {metric: {name: queue}, target: {type: AverageValue, averageValue: 30}}}"
-BACKLOG = "{type: External, external: {metric: {name: backlog}, target: {type: Value, value: 30}}}"
+QUEUE = "{type: External, external: {metric: {name: queue}, target: {type: AverageValue, averageValue: 1}}}"
+BACKLOG = "{type: External, external: {metric: {name: backlog}, target: {type: Value, value: 1}}}"
 JUMP = "--load=4@0s,4@5m,12@5m,12@20m,3@20m"
 
 
@@ -41,7 +41,7 @@ def test_timeline_shows_changes_and_summary(web: Path) -> None:
         "5m30s 12.0 4 300% 8 → 12",
         "25m15s 3.0 12 25% 12 → 3",
     ]
-    assert "20 syncs without a change" in result.lines[3]
+    assert "20 syncs without a change" in result.output
     assert result.output.count("ScaleDownStabilized") == 1
     assert result.lines[-2].startswith("3 to 12 replicas, 8.3 on average, 4.8 pod-hours")
     assert "1m0s of 35m0s" in result.lines[-1]
@@ -51,13 +51,55 @@ def test_variants_are_simulated_independently(web: Path, tmp_path: Path) -> None
     other = tmp_path / "other.yaml"
     other.write_text(HPA.replace("maxReplicas: 20", "maxReplicas: 6"))
     variants = ("--variant=downscaleStabilization=1m", f"--variant=tolerance=0.2, hpa={other}")
-    lines = [" ".join(line.split()) for line in run_cli("simulate", "-f", web, JUMP, *variants).lines]
+    lines = [" ".join(line.split()) for line in run_cli("simulate", "-f", web, JUMP, "--capacity=9", *variants).lines]
     assert "5m15s 12.0 4 → 8 4 → 8 4 → 6" in lines
     assert lines[-3:] == [
-        "A: 3 to 12 8.3 4.8 2 1 1 1m0s 300% 0.0%",
-        "B: 3 to 12 7.2 4.2 2 1 1 1m0s 300% 0.0%",
-        "C: 3 to 6 4.9 2.8 1 1 1 15m0s 300% 0.0%",
+        "A: 3 to 12 8.3 4.8 2 1 1 1m0s 300% 0.000%",
+        "B: 3 to 12 7.2 4.2 2 1 1 1m0s 300% 0.000%",
+        "C: 3 to 6 4.9 2.8 1 1 1 15m0s 300% 0.000%",
     ]
+
+
+@pytest.mark.parametrize(
+    ("variant", "replicas", "lost"),
+    [
+        ("target=50%", 20, 0),
+        ("minReplicas=15", 15, 0),
+        ("maxReplicas=4", 4, 0.4),
+        ("target=50,scaleUp.policies=10%/1m+2/1m", 12, 0),
+        ("target=50,behavior.scaleUp.selectPolicy=Disabled", 10, 0),
+    ],
+)
+def test_variant_uses_workload_resources(web: Path, variant: str, replicas: int, lost: float) -> None:
+    pod = {
+        "containers": [{"name": "app", "resources": {"requests": {"cpu": "400m"}, "limits": {"cpu": "650m"}}}],
+        "initContainers": [{"name": "proxy", "restartPolicy": "Always", "resources": {"limits": {"cpu": 0.1}}}],
+    }
+    workload = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}}
+    web.write_text(f"{HPA}---\n{json.dumps(workload | {'spec': {'template': {'spec': pod}}})}")
+    result = run_cli(
+        "simulate", "-f", web, "--load=5", "--duration=1m", "--no-timeline", "-o=json", "--variant", variant
+    )
+    baseline, changed = (json.loads(line)["summary"] for line in result.lines)
+    assert (baseline["replicasMost"], changed["replicasMost"], changed["lost"]) == pytest.approx((10, replicas, lost))
+
+
+def test_value_metric_assumption_is_stated_and_can_be_changed(web: Path) -> None:
+    web.write_text(HPA.replace("metrics: [", f"metrics: [{BACKLOG}] #"))
+    shared = run_cli("simulate", "-f", web, "--load=2")
+    assert "falls as pods are added" in shared.output
+    assert shared.lines[-2].startswith("2 to 2 ")
+    assert run_cli("simulate", "-f", web, "--load=2", "--value-metrics=fixed").lines[-2].startswith("2 to 20 ")
+
+
+def test_long_history_shows_gaps_progress_and_summary(web: Path, tmp_path: Path) -> None:
+    history = tmp_path / "history.csv"
+    history.write_text("0,4\n3600,4\n7200,NaN\n169200,4\n")
+    result = run_cli("simulate", "-f", web, "--load", history, "--horizontal-pod-autoscaler-sync-period=1h")
+    assert "1 gap in the history (45h0m0s in all" in result.output
+    assert "192.0 pod-hours" in result.output
+    assert "REASON" not in result.output
+    assert result.errors == "simulated 1 of 2 days\n"
 
 
 def test_variant_inherits_set(web: Path) -> None:
@@ -83,7 +125,7 @@ def test_variant_inherits_set(web: Path) -> None:
 def test_json_has_every_sync_and_a_summary(web: Path) -> None:
     result = run_cli("simulate", "-f", web, "--load", "8", "--replicas", "4", "--duration", "1m", "-o", "json")
     *syncs, last = map(json.loads, result.lines)
-    assert [(sync["t"], sync["load"], sync["ready"], sync["replicas"], sync["desired"]) for sync in syncs] == [
+    assert [(sync["t"], sync["podsNeeded"], sync["ready"], sync["replicas"], sync["desired"]) for sync in syncs] == [
         (0, 8, 4, 4, 8),
         (15, 8, 4, 8, 8),
         (30, 8, 8, 8, 8),
@@ -102,7 +144,7 @@ def test_json_has_every_sync_and_a_summary(web: Path) -> None:
 def test_default_load_spans_replica_range(web: Path) -> None:
     result = run_cli("simulate", "-f", web)
     assert result.code == 0
-    assert "1h0m0s of load 2~18/30m" in result.lines[0]
+    assert "2~18/30m" in result.output
     assert result.lines[-2].startswith("2 to 17 replicas")
 
 
@@ -121,15 +163,15 @@ def test_name_selects_hpa_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(both.encode())))
         return run_cli("simulate", "-f", "-", "--duration", "15s", *arguments)
 
-    assert simulate("--name", "shop/web").lines[0].startswith("shop/web: ")
+    assert simulate("shop/web").lines[0].startswith("shop/web: ")
     simulate("--variant", "hpa=-").assert_error(2, "only once")
-    assert simulate("--name", "default/api").lines[0].startswith("default/api: ")
-    simulate().assert_error(2, "--name: api, shop/web")
+    assert simulate("default/api").lines[0].startswith("default/api: ")
+    simulate().assert_error(2, "one of: api, shop/web")
 
 
 def test_undecodable_document_is_skipped_if_an_hpa_exists(web: Path) -> None:
     web.write_text(f"{HPA}---\nkind: [\n")
-    for name in ((), ("--name=web",)):
+    for name in ((), ("web",)):
         result = run_cli("simulate", "-f", web, "--duration=15s", *name)
         assert (result.code, result.errors, result.lines[0][:12]) == (0, "", "default/web:")
     for text in ("kind: [\n---\na: {\n", "a: 1\n---\nkind: [\n"):
@@ -143,14 +185,14 @@ def test_model_flags_take_effect(web: Path) -> None:
     web.write_text(HPA.replace("name: cpu", "name: memory"))
 
     def lines(*flags: str) -> list[str]:
-        jump = ("--load=4@0s,4@20s,8@20s", "--duration=3m")
+        jump = ("--load=4@0s,4@20s,8@20s", "--request=1", "--duration=3m")
         return run_cli("simulate", "-f", web, "-o", "json", *jump, *flags).lines
 
     plain = json.loads(lines()[-1])["summary"]
     assert lines("--noise=0.4") == lines("--noise=0.4") != lines("--noise=0.4", "--seed=2")
     assert lines("--noise=0.4") != lines()
     assert json.loads(lines("--start-up-usage=5")[-1])["summary"]["replicasMost"] > plain["replicasMost"]
-    assert json.loads(lines("--capacity=1.5")[-1])["summary"]["lost"] > plain["lost"] == 0
+    assert json.loads(lines("--capacity=2")[-1])["summary"]["lost"] == 0 < plain["lost"]
     assert json.loads(lines("--start-up=2m")[-1])["summary"]["shortS"] > plain["shortS"]
     assert [json.loads(line)["t"] for line in lines("--metric-resolution=1m") if '"scaledTo":8' in line] == [60]
     assert len(lines("--horizontal-pod-autoscaler-sync-period=1m")) == 4
@@ -176,15 +218,15 @@ def test_scale_to_zero_follows_emulated_version(web: Path) -> None:
 def test_highest_ratio_is_shown(web: Path) -> None:
     memory = "{type: Resource, resource: {name: memory, target: {type: Utilization, averageUtilization: 50}}}"
     web.write_text(HPA.replace("metrics: [", f"metrics: [{memory}, "))
-    result = run_cli("simulate", "-f", web, "--load", "4", "--load", "memory=8", "--replicas", "4")
-    assert result.lines[2].split()[:5] == ["0s", "8.0", "4", "200%", "4"]
+    result = run_cli("simulate", "-f", web, "--load", "cpu=4", "--load", "memory=4Gi", "--replicas", "4")
+    assert next(line for line in result.lines if "→" in line).split()[:5] == ["0s", "8.0", "4", "200%", "4"]
 
 
 def test_noise_is_unaffected_by_other_metrics(web: Path, tmp_path: Path) -> None:
     memory = "{type: Resource, resource: {name: memory, target: {type: Utilization, averageUtilization: 50}}}"
     both = tmp_path / "both.yaml"
     both.write_text(HPA.replace("metrics: [", f"metrics: [{memory}, "))
-    flags = ("--load=8", "--noise=0.1", "--duration=15s", "-o=json", f"--variant=hpa={both}")
+    flags = ("--load=cpu=8", "--load=memory=0", "--noise=0.1", "--duration=15s", "-o=json", f"--variant=hpa={both}")
     result = run_cli("simulate", "-f", web, *flags)
     first, second = (json.loads(line)["outcome"]["status"]["currentMetrics"] for line in result.lines[:2])
     assert first[0] == second[1]
@@ -225,7 +267,7 @@ def test_undefined_ratios_at_zero_replicas_are_skipped(
     idle = HPA.replace("minReplicas: 2", "minReplicas: 0")
     web.write_text(idle.replace("metrics: [", f"metrics: [{', '.join(metrics)}]\n#"))
     page = tmp_path / "page.html"
-    load = ("--set=HPAScaleToZero=true", "--load=1@0s,1@1m,0@1m,0@10m,1@10m")
+    load = [f"--load={name}=1@1m,0@1m,0@10m,1@10m" for name in ("queue", "backlog")[: len(metrics)]]
     result = run_cli("simulate", "-f", web, *load, "--report", page)
     [of_target] = [line.split()[3] for line in result.lines if "  0 → 1  " in line]
     found = parse_traces(page.read_text())["Metric"]
@@ -249,23 +291,28 @@ def test_report_is_self_contained(web: Path, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "error"),
     [
-        (["--load=rps=3"], "no metric rps; found cpu"),
-        (["--load=cpu=x"], "--load cpu=x: invalid load"),
+        (["--load=rps=3"], "METRIC is cpu"),
+        (["--load=cpu=x"], "--load x: invalid amount"),
         (["--load=1", "--load=2"], "twice"),
-        (["--load==3"], "metric name"),
-        (["--load=4", "--load=cpu=2"], "unused"),
+        (["--load==3"], "METRIC is cpu"),
+        (["--load=4", "--load=cpu=2"], "twice"),
         (["--load=@/dev/zero"], "16 MiB"),
         (["--load=cpu=@/nowhere"], "no such file"),
-        (["--duration=100000h"], "at most 277h46m40s"),
-        (["--metric-resolution=1ms", "--duration=20m"], "at most 16m40s"),
+        (["--duration=30d"], "at most 555h"),
+        (["--variant=minReplicas=30"], "spec.maxReplicas"),
+        (["--variant=target=high"], "whole number"),
+        (["--variant=target.rps=1"], "one of cpu"),
+        (["--variant=scaleDown.policies=5"], "10%/1m"),
+        (["--variant=predictive=yes"], "enforce"),
+        (["--since=1d"], "--prometheus-url"),
         (["--variant=foo=1"], "foo=1"),
         (["--variant=hpa="], "hpa=FILE"),
         (["--set=tolerance=0.2", "--variant=tolerance=0.2"], "twice"),
         ([f"--variant=tolerance=0.{number}" for number in range(1, 27)], "at most 26"),
-        (["--name=a/b"], "found web"),
+        (["a/b"], "one of: web"),
         (["--noise=1"], "--noise"),
         (["--capacity=0"], "--capacity"),
-        (["--start-up-usage=1e308"], "10,000"),
+        (["--start-up-usage=1e308"], "--start-up-usage"),
         (["--replicas=10001"], "10,000"),
         (["-f", "other.yaml"], "--filename"),
         *(([f"--report={path}"], "--report") for path in ("/", "-", "/dev/full")),

@@ -1,79 +1,73 @@
 """`hpa-controller simulate`: run an HPA manifest against a load curve in virtual time."""
 
 import argparse
-import random
+import sys
 from collections.abc import Iterator, Sequence
 from itertools import chain
+from typing import Final
 
-from controller.analysis.lint.load import LoadError
-from controller.analysis.recording.variants import NAMES, VariantError
-from controller.analysis.simulation.curve import VALUE_MAX
+from msgspec.structs import replace
+from rich.console import Console
+from rich.progress import Progress
+
+from controller.analysis.simulation.curve import DAY_NS
 from controller.analysis.simulation.loop import Simulation, Step
-from controller.analysis.simulation.meter import WorkloadModel
+from controller.analysis.simulation.model import START_NS, WorkloadModel, has_value_target, load_key
 from controller.analysis.simulation.summary import SummaryBuilder
 from controller.api.codec.errors import escape_controls
+from controller.cli.commands.simulate.inputs import build_model, load_subject, uses_prometheus
 from controller.cli.commands.simulate.options import (
+    INPUT_ERRORS,
+    OVERRIDES,
     PODS_MAX,
     Configuration,
-    UsageError,
     build_configurations,
-    build_model,
     duration_ns,
-    initial_replicas,
 )
 from controller.cli.commands.simulate.report import Report
+from controller.cli.commands.simulate.shared_flags import add_shared_flags, parse_factor, parse_period
 from controller.cli.commands.simulate.views import (
     Syncs,
     comparison_lines,
-    format_heading,
+    format_assumptions,
+    format_labels,
     json_lines,
     summary_lines,
     timeline_lines,
 )
-from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import EXIT_OK, EXIT_USAGE, print_error, print_lines, write_report
-from controller.cli.variants import ManifestError
+from controller.cli.output import (
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    format_json_lines,
+    print_error,
+    print_lines,
+    write_report,
+)
+from controller.cli.remote.location import UnreachableError
+from controller.util.duration import format_duration
 from controller.util.flags import (
-    StoreOnce,
     add_flag,
     count,
-    duration,
-    file_name,
     fraction,
-    non_negative_number,
-    output_file,
-    positive_duration,
 )
 
-USAGE = "-f FILE [--load CURVE] [FLAGS]"
+USAGE = "(NAME | -f FILE) [--load CURVE | --prometheus-url URL] [FLAGS]"
+
+_TIMELINE_MAX_NS: Final = DAY_NS // 4
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `simulate`."""
-    parser.add_argument(
-        "-f",
-        "--filename",
-        action=StoreOnce,
-        type=file_name,
-        required=True,
-        metavar="FILE",
-        help="HPA manifest, or - for standard input",
-    )
-    parser.add_argument("--name", default="", metavar="NAMESPACE/NAME", help="HPA to simulate, if the file has several")
-    add_output_flag(parser)
-    parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
-    add_emulated_version_flag(parser)
-    _add_load_flags(parser)
-    _add_pod_flags(parser)
+    _add_simulation_flags(parser.add_argument_group("simulation"))
     configs = parser.add_argument_group("what-if", "Each configuration is simulated separately under the same load.")
-    add_flag(configs, "--horizontal-pod-autoscaler-sync-period", positive_duration, "15s", "interval between syncs")
     configs.add_argument(
         "--set",
         action="append",
         default=[],
         dest="assignments",
         metavar="NAME=VALUE",
-        help=f"override a setting, such as tolerance=0.05 (repeatable); NAME is one of {', '.join(NAMES)}",
+        help=f"override a setting, such as target=50 (repeatable); NAME is one of {', '.join(OVERRIDES)}",
     )
     configs.add_argument(
         "--variant",
@@ -81,79 +75,46 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         dest="variants",
         metavar="NAME=VALUE,…",
-        help="add a configuration to compare, such as tolerance=0.2,hpa=FILE (repeatable); it inherits --set",
+        help="add a configuration to compare, such as target=50,maxReplicas=10 or hpa=FILE (repeatable); "
+        "it inherits --set",
     )
+    add_shared_flags(parser, since="7d")
 
 
-def _add_load_flags(parser: argparse.ArgumentParser) -> None:
-    load = parser.add_argument_group(
-        "load",
-        "Load is measured in pods: a load of 4 keeps four pods exactly at the target. CURVE is a constant (4), "
-        "a wave (2~10/30m: from 2 to 10 and back every 30 minutes), linearly interpolated points "
-        "(4@0s,4@5m,12@5m: 4 for five minutes, then 12), or @FILE with lines of TIME,LOAD.",
-    )
-    load.add_argument(
-        "--load",
-        action="append",
-        default=[],
-        dest="loads",
-        metavar="[METRIC=]CURVE",
-        help="load on all metrics, or on METRIC (repeatable; default: a wave from minReplicas to near maxReplicas)",
-    )
-    add_flag(load, "--noise", fraction, "0", "maximum relative measurement error, such as 0.1")
-    add_flag(load, "--seed", count, "1", "random seed for --noise")
-    load.add_argument(
+def _add_simulation_flags(group: argparse._ArgumentGroup) -> None:
+    group.add_argument(
         "--duration",
-        type=positive_duration,
+        type=parse_period,
         metavar="DURATION",
-        help="time to simulate (default: two wave periods, or until 15m after the last point)",
+        help="time to simulate (default: all history, two wave periods, or until 15m after the last point)",
     )
-
-
-def _add_pod_flags(parser: argparse.ArgumentParser) -> None:
-    pods = parser.add_argument_group("pods")
-    pods.add_argument(
+    group.add_argument(
+        "--timeline",
+        action=argparse.BooleanOptionalAction,
+        help="print the syncs before the summary (default: for simulations of up to 6h)",
+    )
+    group.add_argument(
         "--replicas",
         type=_parse_replicas,
         metavar="NUMBER",
         help="initial replicas (default: enough for the initial load, and at least 1)",
     )
-    add_flag(pods, "--start-up", duration, "30s", "time until a new pod is ready")
+    group.add_argument(
+        "--value-metrics",
+        choices=("per-pod", "fixed"),
+        help="whether a metric with a Value target is the load divided by the ready pods, or the load itself "
+        "(default: fixed for history from Prometheus, otherwise per-pod)",
+    )
     add_flag(
-        pods,
+        group,
         "--start-up-usage",
-        _parse_multiple,
+        parse_factor,
         "0",
         "CPU and memory usage of an unready pod, as a multiple of the target",
         "NUMBER",
     )
-    pods.add_argument(
-        "--capacity",
-        type=_parse_capacity,
-        metavar="NUMBER",
-        help="maximum load per pod, as a multiple of the target; models a CPU limit (default: unlimited)",
-    )
-    add_flag(
-        pods,
-        "--metric-resolution",
-        positive_duration,
-        "15s",
-        "interval between measurements; CPU is averaged over this interval",
-    )
-
-
-def _parse_multiple(text: str) -> float:
-    multiple = non_negative_number(text)
-    if multiple > VALUE_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is more than {VALUE_MAX:,}")
-    return multiple
-
-
-def _parse_capacity(text: str) -> float:
-    multiple = _parse_multiple(text)
-    if multiple == 0:
-        raise argparse.ArgumentTypeError(f"{text!r} must be greater than 0")
-    return multiple
+    add_flag(group, "--noise", fraction, "0", "maximum relative measurement error, such as 0.1")
+    add_flag(group, "--seed", count, "1", "random seed for --noise")
 
 
 def _parse_replicas(text: str) -> int:
@@ -166,34 +127,59 @@ def _parse_replicas(text: str) -> int:
 def run(args: argparse.Namespace) -> int:
     """Simulate every variant and print the results."""
     try:
-        configs = build_configurations(args.filename, args.name, args.assignments, args.variants, args.emulated_version)
-        model, loads = build_model(args, configs)
-        length_ns = duration_ns(args, model)
-    except (UsageError, ManifestError, LoadError, VariantError) as error:
+        subject = load_subject(args)
+        configs = build_configurations(subject, args.assignments, args.variants, args.emulated_version)
+        model, notes = build_model(args, subject, [config.autoscaler for config in configs])
+        length_ns = duration_ns(args.duration, model)
+    except INPUT_ERRORS as error:
         return print_error(str(error), EXIT_USAGE)
-    period_ns = args.horizontal_pod_autoscaler_sync_period
-    labels = [config.label for config in configs]
-    runner = _Runner(args, configs, model)
-    syncs = runner.syncs(length_ns, period_ns)
-    key = configs[0].autoscaler.key
-    description = format_heading(key, loads, model, length_ns, period_ns)
-    for line in _format_output(args.output, description, labels, syncs, runner.builders, key):
+    except UnreachableError as error:
+        return print_error(str(error), EXIT_UNREACHABLE)
+    is_fixed = args.value_metrics == "fixed" if args.value_metrics else uses_prometheus(args)
+    model = replace(model, noise=args.noise, start_up_usage=args.start_up_usage, has_fixed_values=is_fixed)
+    notes += _describe_value_metrics(configs, model)
+    heading = [f"{subject.key}: simulating {format_duration(length_ns)}", *format_assumptions(notes)]
+    has_timeline = length_ns <= _TIMELINE_MAX_NS if args.timeline is None else args.timeline
+    labels, runner = [config.label for config in configs], _Runner(args, configs, model)
+    syncs = runner.syncs(length_ns)
+    if not has_timeline:
+        _run_with_progress(syncs, length_ns)
+    if args.output == "text":
+        timeline = timeline_lines(syncs) if len(labels) == 1 else comparison_lines(labels, syncs)
+        parts = heading, format_labels(labels), timeline if has_timeline else (), summary_lines(runner.builders)
+        lines: Iterator[str] = map(escape_controls, chain(*parts))
+    else:
+        lines = format_json_lines(json_lines(subject.key, labels, syncs, runner.builders, notes), args.output)
+    for line in lines:
         print_lines(line)
     if runner.report is None:
         return EXIT_OK
-    return write_report(args.report, runner.report.render(f"Simulation of {key}", description, runner.builders))
+    return write_report(
+        args.report, runner.report.render(f"Simulation of {subject.key}", "\n".join(heading), runner.builders)
+    )
 
 
-def _format_output(
-    output: str, description: str, labels: Sequence[str], syncs: Syncs, builders: Sequence[SummaryBuilder], key: str
-) -> Iterator[str]:
-    """Yield the output. The summary builders are complete only after `syncs` has been consumed."""
-    if output == "json":
-        yield from json_lines(key, labels, syncs, builders)
-        return
-    shown = timeline_lines(syncs) if len(labels) == 1 else comparison_lines(labels, syncs)
-    yield from map(escape_controls, chain([description], shown))
-    yield from map(escape_controls, summary_lines(builders))
+def _describe_value_metrics(configs: Sequence[Configuration], model: WorkloadModel) -> Iterator[str]:
+    for key in sorted(
+        {load_key(item) for config in configs for item in config.autoscaler.metrics if has_value_target(item)}
+    ):
+        if model.has_fixed_values:
+            yield f"{key}: this Value metric does not fall as pods are added; for a total, use an AverageValue target"
+        else:
+            yield f"{key}: this Value metric falls as pods are added, like a latency"
+            yield f"{key}: a request rate does not, and can drive the HPA to maxReplicas; try --value-metrics fixed"
+
+
+def _run_with_progress(syncs: Syncs, length_ns: int) -> None:
+    """Consume the syncs, with a progress bar on a terminal and otherwise one line per simulated day."""
+    console = Console(stderr=True)
+    with Progress(console=console, transient=True, disable=not console.is_terminal) as progress:
+        task, days = progress.add_task("simulating", total=length_ns), 0
+        for step, *_ in syncs:
+            progress.update(task, completed=step.t_ns)
+            if step.t_ns // DAY_NS > days and not console.is_terminal:
+                days = step.t_ns // DAY_NS
+                sys.stderr.write(f"simulated {days} of {length_ns / DAY_NS:.3g} days\n")
 
 
 class _Runner:
@@ -201,38 +187,20 @@ class _Runner:
 
     def __init__(self, args: argparse.Namespace, configs: Sequence[Configuration], model: WorkloadModel) -> None:
         self._simulations = [
-            Simulation(
-                config.autoscaler,
-                model,
-                initial_replicas(args.replicas, config.autoscaler, model),
-                _Noise(args.seed).uniform,
-            )
-            for config in configs
+            Simulation(hpa, model, model.initial_replicas(hpa) if args.replicas is None else args.replicas, args.seed)
+            for hpa in (config.autoscaler for config in configs)
         ]
         self.builders = [SummaryBuilder() for _ in configs]
+        specs = [(config.label, config.autoscaler.spec) for config in configs]
         self.report = (
-            None if args.report is None else Report([(config.label, config.autoscaler.spec) for config in configs])
+            None if args.report is None else Report(specs, 0 if model.start_ns == START_NS else model.start_ns)
         )
 
-    def syncs(self, duration_ns: int, sync_period_ns: int) -> Iterator[tuple[Step, ...]]:
+    def syncs(self, length_ns: int) -> Iterator[tuple[Step, ...]]:
         """Yield one tuple per sync, with a step for each variant."""
-        for steps in zip(*(item.steps(duration_ns, sync_period_ns) for item in self._simulations), strict=True):
+        for steps in zip(*(item.steps(length_ns) for item in self._simulations), strict=True):
             for builder, step in zip(self.builders, steps, strict=True):
                 builder.add(step)
             if self.report is not None:
                 self.report.add(steps)
             yield steps
-
-
-class _Noise:
-    """One random stream per metric, so that adding a metric does not change the noise of the others."""
-
-    def __init__(self, seed: int) -> None:
-        self._seed = seed
-        self._random: dict[str, random.Random] = {}
-
-    def uniform(self, name: str) -> float:
-        """Return the metric's next number in [0, 1)."""
-        if name not in self._random:
-            self._random[name] = random.Random(f"{self._seed}/{name}")  # noqa: S311  # Not used for security.
-        return self._random[name].random()

@@ -10,7 +10,6 @@ from controller.analysis.explain.formatting import plural
 from controller.analysis.recording import timeline
 from controller.analysis.recording.format_v2 import build_outcome
 from controller.analysis.simulation.loop import Step
-from controller.analysis.simulation.meter import WorkloadModel
 from controller.analysis.simulation.summary import Summary, SummaryBuilder
 from controller.cli.variants import LETTERS
 from controller.util.duration import format_duration
@@ -19,24 +18,27 @@ from controller.util.timestamps import NANOSECONDS
 Syncs = Iterable[tuple[Step, ...]]
 
 
-def format_heading(key: str, loads: str, model: WorkloadModel, duration_ns: int, sync_period_ns: int) -> str:
-    """Describe the simulation's parameters in one line."""
-    length, period = format_duration(duration_ns), format_duration(sync_period_ns)
-    start_up, resolution = format_duration(model.start_up_ns), format_duration(model.resolution_ns)
-    return (
-        f"{key}: simulating {length} of load {loads} (in pods); "
-        f"sync period {period}, pod start-up {start_up}, metric resolution {resolution}"
-    )
+def format_assumptions(notes: Sequence[str]) -> list[str]:
+    """Format the model's assumptions as a list."""
+    return ["Assumptions:", *(f"  - {note}" for note in notes)]
 
 
-def json_lines(key: str, labels: Sequence[str], syncs: Syncs, builders: Sequence[SummaryBuilder]) -> Iterator[str]:
+def format_labels(labels: Sequence[str]) -> list[str]:
+    """List the variants with their letters, if there are several."""
+    lettered = zip(LETTERS, labels, strict=False)
+    return ["Variants:", *(f"  {letter}: {label}" for letter, label in lettered)] if len(labels) > 1 else []
+
+
+def json_lines(
+    key: str, labels: Sequence[str], syncs: Syncs, builders: Sequence[SummaryBuilder], notes: Sequence[str]
+) -> Iterator[str]:
     """Yield one object per sync and variant, then one summary per variant."""
     for steps in syncs:
         for label, step in zip(labels, steps, strict=True):
             body: dict[str, object] = {
                 "simulation": key,
                 "t": step.t_ns / NANOSECONDS,
-                "load": round(step.load, 3),
+                "podsNeeded": round(step.load, 3),
                 "ready": step.ready,
                 "replicas": step.decision.replicas,
                 "desired": step.decision.desired,
@@ -45,12 +47,12 @@ def json_lines(key: str, labels: Sequence[str], syncs: Syncs, builders: Sequence
             }
             yield _encode(body, label, labels)
     for label, builder in zip(labels, builders, strict=True):
-        yield _encode({"simulation": key, "summary": builder.summary()}, label, labels)
+        yield _encode({"simulation": key, "summary": builder.summary(), "assumptions": notes}, label, labels)
 
 
 def timeline_lines(syncs: Syncs) -> Iterator[str]:
     """Yield a line for each sync that rescales or is limited differently from the previous sync."""
-    yield f"{'TIME':>9}  {'LOAD':>6}  {'READY':>5}  {'OF TARGET':>9}  {'REPLICAS':<12}  REASON"
+    yield f"{'TIME':>9}  {'NEEDED':>6}  {'READY':>5}  {'OF TARGET':>9}  {'REPLICAS':<12}  REASON"
     previous: tuple[object, ...] | None = None
     skipped = 0
     for [step] in syncs:
@@ -73,8 +75,7 @@ def timeline_lines(syncs: Syncs) -> Iterator[str]:
 def comparison_lines(labels: Sequence[str], syncs: Syncs) -> Iterator[str]:
     """Yield a line for each sync in which any variant rescales, with one column per variant."""
     lettered = list(zip(LETTERS, labels, strict=False))
-    yield from (f"  {letter}: {label}" for letter, label in lettered)
-    yield f"{'TIME':>9}  {'LOAD':>6}" + "".join(f"  {letter:<9}" for letter, _ in lettered).rstrip()
+    yield f"{'TIME':>9}  {'NEEDED':>6}" + "".join(f"  {letter:<9}" for letter, _ in lettered).rstrip()
     skipped = 0
     for steps in syncs:
         if all(step.conclusion.scaled_to is None for step in steps):
@@ -92,6 +93,13 @@ def comparison_lines(labels: Sequence[str], syncs: Syncs) -> Iterator[str]:
 def summary_lines(builders: Sequence[SummaryBuilder]) -> Iterator[str]:
     """Summarize a single variant in sentences, or several variants in a table."""
     summaries = [builder.summary() for builder in builders]
+    for letter, item in zip(LETTERS, summaries, strict=False):
+        if item.raised_s or item.extensions:
+            prefix, last = (
+                f"{letter}: " if len(summaries) > 1 else "",
+                "".join(f"; at the end, {text}" for text in item.extensions),
+            )
+            yield f"{prefix}extensions added replicas for {_format_seconds(item.raised_s)}{last}"
     if len(summaries) == 1:
         yield from _describe_summary(summaries[0])
         return
@@ -115,7 +123,7 @@ def cells(summary: Summary) -> tuple[str, ...]:
         str(summary.reversals),
         _format_seconds(summary.short_s),
         "none ready" if summary.worst is None else f"{summary.worst:.0%}",
-        f"{summary.lost:.1%}",
+        f"{summary.lost:.3%}",
     )
 
 
@@ -128,7 +136,7 @@ def _describe_summary(summary: Summary) -> Iterator[str]:
     worst = "no pod was ready" if summary.worst is None else f"pods ran at {summary.worst:.0%} of the target"
     yield (
         f"overloaded for {_format_seconds(summary.short_s)} of {_format_seconds(summary.duration_s)}; "
-        f"at the peak, {worst}; {summary.lost:.1%} of the load was not served"
+        f"at the peak, {worst}; {summary.lost:.3%} of the load was not served"
     )
 
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from controller.analysis.simulation.curve import SETTLE_NS, VALUE_MAX, parse_curve, parse_history
+from controller.analysis.simulation.curve import SETTLE_NS, parse_curve, parse_history
 
 SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS
@@ -14,7 +14,7 @@ def test_constant() -> None:
     curve = parse_curve("4.5")
     assert [curve.at(0), curve.at(10**15), curve.mean(-SECOND_NS, 0)] == [4.5, 4.5, 4.5]
     assert curve.end_ns == SETTLE_NS
-    assert [parse_curve(text).at(0) for text in ("0", "10000")] == [0, VALUE_MAX]
+    assert [parse_curve(text).at(0) for text in ("0", "500m", "1Gi")] == [0, 0.5, 2**30]
 
 
 def test_wave_starts_at_first_value() -> None:
@@ -45,7 +45,7 @@ def test_mean_matches_numerical_integration(text: str, begin_s: int, length_s: i
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        *((text, "invalid load") for text in ("", "four", "-1", "nan", "10001", "2~x/1m")),
+        *((text, "invalid amount") for text in ("", "four", "-1", "nan", "1e16", "2~x/1m")),
         ("2~3", "missing period"),
         ("2~3/0", "longer than 0s"),
         ("2~3/1", "duration"),
@@ -59,13 +59,12 @@ def test_invalid_curve_is_rejected(text: str, message: str) -> None:
         parse_curve(text)
 
 
-def test_history_starts_at_time_zero() -> None:
+def test_history_holds_samples_and_starts_at_time_zero() -> None:
     curve = parse_history("# exported\n\ntime,value\n1700000000, 4\n\n1700000060,10\n1700000060 2\n")
-    assert [curve.at(seconds * SECOND_NS) for seconds in (0, 30, 60, 10**6)] == pytest.approx([4, 7, 2, 2])
-    assert curve.end_ns == MINUTE_NS + SETTLE_NS
-    assert parse_history("2026-01-31T12:00:00Z\t3\n2026-01-31T12:00:30Z\t6").at(15 * SECOND_NS) == 4.5
-    assert parse_history("-8e298 4\n8e298 8").at(15 * SECOND_NS) == 4
-    assert parse_history('"Time","rate_5m"\n"0","4"\n"0.5","8"\n').at(SECOND_NS // 4) == 6
+    assert [curve.at(seconds * SECOND_NS) for seconds in (0, 30, 60, 10**6)] == pytest.approx([4, 4, 2, 2])
+    assert curve.end_ns == 2 * MINUTE_NS
+    assert parse_history("2026-01-31T12:00:00Z\t3\n2026-01-31T12:00:30Z\t6").at(15 * SECOND_NS) == 3
+    assert parse_history('"Time","rate_5m"\n"0","4"\n"0.5","8"\n').at(SECOND_NS // 2) == 8
 
 
 @pytest.mark.parametrize(
@@ -73,7 +72,7 @@ def test_history_starts_at_time_zero() -> None:
     [
         ("time,value\n", "no data"),
         ("time,value\nTime,Value\n0 4", "line 2: "),
-        ("0,NaN\n60,4", "line 1: invalid load"),
+        ("0,x\n60,4", "line 1: invalid amount"),
         ("0 4\n1 4 5", "line 2: expected a time"),
         ("0 4\ninf 4", "line 2: invalid time"),
         ("-1e299 4\n1e299 4", "line 1: invalid time"),

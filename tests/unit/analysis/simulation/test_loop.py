@@ -1,7 +1,5 @@
 """The simulated control loop and its summary."""
 
-import random
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -11,8 +9,8 @@ from hypothesis import strategies as st
 
 from controller.algorithm.result import Path
 from controller.analysis.simulation.curve import parse_curve
-from controller.analysis.simulation.loop import START_NS, Simulation, Step
-from controller.analysis.simulation.meter import WorkloadModel
+from controller.analysis.simulation.loop import Simulation, Step
+from controller.analysis.simulation.model import START_NS
 from controller.analysis.simulation.summary import Summary, SummaryBuilder
 from controller.api.spec import Autoscaler, MetricSpec
 from tests.support.builders import (
@@ -30,6 +28,7 @@ from tests.support.builders import (
     settings,
     unknown_metric,
 )
+from tests.support.loads import build_model
 
 KINDS: dict[str, MetricSpec] = {
     "cpu, utilization": cpu(60),
@@ -47,15 +46,6 @@ KINDS: dict[str, MetricSpec] = {
 SECOND_NS = 10**9
 
 
-def seeded(seed: int) -> Callable[[str], float]:
-    numbers = random.Random(seed)  # noqa: S311  # Not used for security.
-    return lambda _: numbers.random()
-
-
-def no_noise(_: str) -> float:
-    return 0.5
-
-
 def ns(time_s: float) -> int:
     return round(time_s * SECOND_NS)
 
@@ -67,15 +57,13 @@ def simulate(
     *,
     replicas: int = 4,
     sync_period_s: float = 15,
-    uniform: Callable[[str], float] = no_noise,
+    seed: int = 1,
     **model: Any,
 ) -> list[Step]:
     """Run a simulation. `model` holds `WorkloadModel` fields, with durations in seconds."""
     times = {f"{name[:-2]}_ns": ns(model.pop(name)) for name in ("start_up_s", "resolution_s") if name in model}
-    simulation = Simulation(
-        autoscaler, WorkloadModel(loads={"": parse_curve(load)}, **times, **model), replicas, uniform
-    )
-    return list(simulation.steps(ns(duration_s), ns(sync_period_s)))
+    built = build_model(autoscaler, parse_curve(load), sync_period_ns=ns(sync_period_s), **times, **model)
+    return list(Simulation(autoscaler, built, replicas, seed).steps(ns(duration_s)))
 
 
 def scalings(steps: list[Step]) -> list[tuple[float, int]]:
@@ -123,7 +111,7 @@ def test_summary_is_consistent(
         f"{low}~{high}/{minutes}m",
         1_000,
         replicas=least,
-        uniform=seeded(seed),
+        seed=seed,
         noise=noise,
         start_up_s=start_up_s,
         capacity=2.0,
@@ -163,7 +151,7 @@ def test_capacity_hides_excess_load(metric: MetricSpec) -> None:
     assert scalings(bound)[0] == (0, 3), "2 pods at 150 %"
     assert summarize(free).lost == 0
     assert summarize(bound).lost > 0.4
-    assert summarize(bound).worst == 6
+    assert summarize(bound).worst == pytest.approx(6)
 
 
 def test_startup_usage_affects_memory_but_not_cpu() -> None:
@@ -194,10 +182,10 @@ def test_samples_of_deleted_pods_are_dropped(metric: MetricSpec) -> None:
 
 def test_measurements_are_independent_of_sync_period() -> None:
     one = hpa(pods_metric(10_000), replicas_min=4, replicas_max=4)
-    steps = simulate(one, "4", 360, uniform=seeded(1), noise=0.4, resolution_s=60)
+    steps = simulate(one, "4", 360, noise=0.4, resolution_s=60)
     shown = [step.decision.metrics for step in steps]
     assert shown == [shown[at // 4 * 4] for at in range(len(shown))]
-    every_other = simulate(one, "4", 360, uniform=seeded(1), noise=0.4, resolution_s=60, sync_period_s=120)
+    every_other = simulate(one, "4", 360, noise=0.4, resolution_s=60, sync_period_s=120)
     assert [step.decision.metrics for step in every_other] == shown[::8]
 
 
@@ -234,7 +222,7 @@ def test_load_is_sampled_between_syncs() -> None:
     steps = simulate(hpa(cpu(60)), "2@0s,2@5s,8@7s,2@9s", 15, replicas=2)
     assert summarize(steps).worst == 4
     odd = summarize(simulate(hpa(cpu(60), replicas_max=1), "4", 3, replicas=1, sync_period_s=1.5, capacity=1.5))
-    assert (odd.short_s, odd.duration_s, odd.lost) == (3, 3, 2.5 / 4)
+    assert (odd.short_s, odd.duration_s, odd.lost) == pytest.approx((3, 3, 2.5 / 4))
 
 
 def test_spare_capacity_does_not_offset_lost_load() -> None:
@@ -270,14 +258,6 @@ def test_initial_zero_replicas_pauses_scaling() -> None:
 def test_unknown_metric_does_not_block_scale_up() -> None:
     steps = simulate(hpa(cpu(60), unknown_metric()), "8", 60)
     assert scalings(steps) == [(0, 8)]
-
-
-def test_load_per_metric() -> None:
-    model = WorkloadModel(loads={"": parse_curve("3"), "memory": parse_curve("6")})
-    simulation = Simulation(hpa(cpu(60), resource_metric("memory", 60)), model, 3, no_noise)
-    steps = list(simulation.steps(ns(60), ns(15)))
-    assert scalings(steps) == [(0, 6)]
-    assert {step.load for step in steps} == {6}
 
 
 def test_reversals_count_direction_changes() -> None:

@@ -1,0 +1,17 @@
+"""The predictive floor: a higher minimum ahead of load that recurs daily."""
+
+from controller.algorithm.result import Effect
+from controller.api.observed import Forecast
+
+
+def get_effect(mode: str | None, forecast: Forecast | None) -> Effect | None:
+    """Return the forecast's floor in `enforce` mode. In `observe` mode, or without a floor, only report."""
+    if mode is None:
+        return None
+    if forecast is None or forecast.replicas is None:
+        reason = "no history; the controller needs --prometheus-url" if forecast is None else forecast.detail
+        return Effect("predictive-inactive", f"the predictive floor is inactive: {reason}")
+    floor = f"{forecast.replicas} (back-test: {forecast.detail})"
+    if mode == "observe":
+        return Effect("predictive-observe", f"the predictive floor would be {floor}")
+    return Effect("predictive", f"the predictive floor is {floor}", floor=forecast.replicas)

@@ -1,0 +1,264 @@
+"""Search for better HPA settings on older history, and validate them with the real algorithm on the latest days."""
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby, product
+from typing import Final, Literal
+
+import msgspec
+import numpy as np
+from msgspec.structs import replace
+
+from controller.analysis.simulation.batch import UNSERVED_MIN, WARM_UP_NS, Array, BatchModel, Scores
+from controller.analysis.simulation.curve import DAY_NS, MINUTE_NS, Samples
+from controller.analysis.simulation.loop import Simulation
+from controller.analysis.simulation.model import (
+    WorkloadModel,
+    get_target,
+    has_value_target,
+    load_key,
+    target_amount,
+    with_target,
+)
+from controller.analysis.simulation.plan import NO_METRIC, get_load_metrics
+from controller.api.spec import (
+    DEFAULT_RULES_DOWN,
+    DEFAULT_RULES_UP,
+    Autoscaler,
+    Behavior,
+    MetricSpec,
+    Policy,
+    Rules,
+    tolerances_for_hpa,
+)
+
+Objective = Literal["service", "cost"]
+
+DAYS_MIN: Final = 5
+MISSING_MAX: Final = 0.2
+"""The largest fraction of the search days or of the validation days that may be gaps."""
+
+SAME: Final = 1.05
+"""Up to this ratio, cost or unserved load counts as unchanged."""
+
+GAIN_MIN: Final = {"service": 0.1, "cost": 0.02}
+
+_SCALE_DOWN_RULES: Final = (
+    *(replace(DEFAULT_RULES_DOWN, window_s=window_s) for window_s in (60, 900)),
+    *(Rules(60, (Policy("Percent", 5, period_s),)) for period_s in (120, 600)),
+)
+_TOLERANCES: Final = ((0.01, 0.02), (0.1, 0.02), (0.2, 0.05))
+"""Pairs of scale-up and scale-down tolerances."""
+
+_COARSE_TARGETS: Final = 5
+_FINE_TARGETS: Final = 50
+_FINALISTS: Final = 6
+
+
+class TuningError(ValueError):
+    """The HPA or its history is unsuitable for tuning."""
+
+
+class Usage(msgspec.Struct, frozen=True):
+    """The result of the real algorithm over some time. `lost` and `demand` are in hours of a fully loaded pod."""
+
+    pod_hours: float
+    lost: float
+    demand: float
+    rescales: int
+
+    @classmethod
+    def sum(cls, parts: Sequence["Usage"]) -> "Usage":
+        """Add up several periods."""
+        return cls(*map(sum, zip(*map(msgspec.structs.astuple, parts), strict=True)))
+
+    @property
+    def unserved(self) -> float:
+        """The fraction of the load that was not served."""
+        return self.lost / (self.demand or 1)
+
+
+class Tuning(msgspec.Struct, frozen=True):
+    """The outcome of a search.
+
+    Attributes:
+        best: The best candidate, or the current settings if no candidate was clearly better in the search.
+        rejection: The reason to keep the current settings, or empty if `best` is recommended.
+        before, after: The results of the current settings and of `best` on each validation day.
+        frontier: The estimated (metric, pod-hours, unserved fraction) on those days if only the target changes.
+    """
+
+    best: Autoscaler
+    rejection: str
+    search_days: int
+    before: list[Usage]
+    after: list[Usage]
+    frontier: list[tuple[MetricSpec, float, float]]
+
+
+def tune(
+    current: Autoscaler, model: WorkloadModel, end_ns: int, objective: Objective, on_stage: Callable[[str], None]
+) -> Tuning:
+    """Tune an HPA on the whole days before `end_ns`. The search does not see the last third of them.
+
+    Raises:
+        TuningError: There is too little history, or a metric cannot be modelled.
+    """
+    days = end_ns // DAY_NS
+    if days < DAYS_MIN:
+        raise TuningError(f"not enough history: {days} whole days, but at least {DAYS_MIN} are needed; 14 are best")
+    held_out = max(days // 3, 2)
+    begin_ns, split_ns = end_ns - days * DAY_NS, end_ns - held_out * DAY_NS
+    for period in (begin_ns, split_ns), (split_ns, end_ns):
+        _check_gaps(model, *period)
+    space = _SearchSpace(current, model, range(begin_ns, split_ns, 5 * MINUTE_NS))
+    on_stage(f"searching {days - held_out} days")
+    best = _search(current, space, BatchModel(current, model, begin_ns, days - held_out), objective)
+    on_stage(f"validating on {held_out} days")
+    before = measure_days(current, model, split_ns, held_out)
+    after = before if best is current else measure_days(best, model, split_ns, held_out)
+    retargeted = space.vary_target(current, _FINE_TARGETS)
+    frontier = BatchModel(current, model, split_ns, held_out).score(retargeted)
+    targets = [item.metrics[space.index] for item in retargeted]
+    points = list(
+        zip(
+            targets,
+            frontier.pod_hours.tolist(),
+            (frontier.lost.sum(axis=1) / (frontier.demand.sum() or 1)).tolist(),
+            strict=True,
+        )
+    )
+    rejection = (
+        "no candidate was clearly better on most days"
+        if best is current
+        else find_rejection(before, after, frontier, objective)
+    )
+    return Tuning(best, rejection, days - held_out, before, after, points)
+
+
+def measure_days(
+    autoscaler: Autoscaler, model: WorkloadModel, begin_ns: int, days: int, warm_up_ns: int = WARM_UP_NS
+) -> list[Usage]:
+    """Run the real algorithm and return the result of each day from `begin_ns`."""
+    simulation = Simulation(autoscaler, model, model.initial_replicas(autoscaler, begin_ns - warm_up_ns))
+    steps = simulation.steps(begin_ns + days * DAY_NS, begin_ns - warm_up_ns)
+    return [
+        Usage.sum(
+            [
+                Usage(
+                    step.interval.replica_s / 3600,
+                    step.interval.lost_s / 3600,
+                    step.interval.load_s / 3600,
+                    step.decision.rescales,
+                )
+                for step in group
+            ]
+        )
+        for day, group in groupby(steps, lambda step: (step.t_ns - begin_ns) // DAY_NS)
+        if day >= 0
+    ]
+
+
+def find_rejection(before: Sequence[Usage], after: Sequence[Usage], frontier: Scores, objective: Objective) -> str:
+    """Return the reason why a candidate fails on the validation days, or an empty string."""
+    for day, (old, new) in enumerate(zip(before, after, strict=True), 1):
+        if new.unserved > max(old.unserved * SAME, UNSERVED_MIN):
+            return f"the best candidate served less load on validation day {day}"
+        if objective == "cost" and new.pod_hours > old.pod_hours:
+            return f"the best candidate cost more on validation day {day}"
+    old, new = Usage.sum(before), Usage.sum(after)
+    required = 1 - GAIN_MIN[objective]
+    if objective == "cost":
+        return "" if new.pod_hours < required * old.pod_hours else "the saving on the validation days is too small"
+    if new.pod_hours > SAME * old.pod_hours:
+        return f"the best candidate cost over {SAME - 1:.0%} more on the validation days"
+    if max(new.unserved, UNSERVED_MIN) > required * old.unserved:
+        return "the gain on the validation days is too small"
+    if new.pod_hours > old.pod_hours and frontier.quality(new.pod_hours, new.unserved) > required:
+        return "the gain on the validation days came mostly from using more pods"
+    return ""
+
+
+def _check_gaps(model: WorkloadModel, begin_ns: int, end_ns: int) -> None:
+    for key, demand in model.loads.items():
+        gaps = demand.curve.gaps(end_ns) if isinstance(demand.curve, Samples) else []
+        missing = sum(max(at_ns + length_ns - max(at_ns, begin_ns), 0) for at_ns, length_ns in gaps) / (
+            end_ns - begin_ns
+        )
+        if missing > MISSING_MAX:
+            days = f"days {begin_ns // DAY_NS + 1} to {end_ns // DAY_NS}"
+            raise TuningError(f"not enough history: {missing:.0%} of {key} is missing on {days}; choose another period")
+
+
+class _SearchSpace:
+    """The candidates for one HPA. Only the metric at `index`, which needs the most pods, gets another target."""
+
+    def __init__(self, current: Autoscaler, model: WorkloadModel, times_ns: range) -> None:
+        for metric in filter(has_value_target, current.metrics):
+            raise TuningError(
+                f"cannot tune {load_key(metric)}: history does not show how a Value metric responds to pods; "
+                "use AverageValue"
+            )
+        demands = {current.metrics.index(item): model.loads[load_key(item)] for item in get_load_metrics(current)}
+        if not demands:
+            raise TuningError(NO_METRIC)
+        self.index = max(demands, key=lambda index: sum(map(demands[index].at, times_ns)) / demands[index].target)
+        self._current, self._demand = current, demands[self.index]
+        typical = np.quantile([model.pods_at_target(t_ns) for t_ns in times_ns], (0.1, 0.25, 0.4, 0.5))
+        # A second replica is there for availability, which the simulation does not measure.
+        lowest = min(current.replicas_min, 2)
+        bounded = (min(max(math.ceil(pods), lowest), current.spec.replicas_max) for pods in typical)
+        self._minimums = list(dict.fromkeys((current.replicas_min, *bounded)))
+
+    def vary_settings(self) -> Iterator[Autoscaler]:
+        """Yield the combinations of behavior, tolerance and minReplicas. Scale-up policies and windows are kept."""
+        spec = self._current.spec
+        base = spec.behavior or Behavior(DEFAULT_RULES_UP, DEFAULT_RULES_DOWN)
+        tolerances = [(base.scale_up.tolerance, base.scale_down.tolerance)]
+        if self._current.settings.gates.configurable_tolerance:
+            tolerances += _TOLERANCES
+        alternatives = () if base.scale_down.select == "Disabled" else _SCALE_DOWN_RULES
+        for rules, (up, down), minimum in product((base.scale_down, *alternatives), tolerances, self._minimums):
+            behavior = Behavior(replace(base.scale_up, tolerance=up), replace(rules, tolerance=down))
+            yield replace(
+                self._current,
+                spec=replace(spec, replicas_min=minimum, behavior=spec.behavior if behavior == base else behavior),
+            )
+
+    def vary_target(self, candidate: Autoscaler, count: int) -> list[Autoscaler]:
+        """Return the candidate with `count` ascending targets, which may repeat."""
+        metric = self._current.metrics[self.index]
+        amount = target_amount(metric)
+        # If target × (1 + tolerance) reaches what a pod can serve, saturated pods never cause a scale-up.
+        usable = min(0.9, 0.99 / (1 + tolerances_for_hpa(candidate).up))
+        highest = amount * usable * self._demand.capacity / self._demand.target
+        if get_target(metric).average_utilization:
+            highest = min(highest, max(amount, 90))  # Usage above the request is not guaranteed.
+        unit = 10 ** max(len(str(amount)) - 3, 0)
+        amounts = np.linspace(0.75 * min(amount, highest), highest, count)
+        return [with_target(candidate, self.index, max(int(item / unit + 1e-6), 1) * unit) for item in amounts]
+
+
+def _search(current: Autoscaler, space: _SearchSpace, batch: BatchModel, objective: Objective) -> Autoscaler:
+    """Rank all settings by interpolating between a few targets, then try the best of them with every target."""
+    settings = list(space.vary_settings())
+    coarse = batch.score([current, *(item for each in settings for item in space.vary_target(each, _COARSE_TARGETS))])
+    goals, limits = (ratios[1:].reshape(len(settings), -1) for ratios in _compare(coarse, objective))
+    estimates = [
+        np.interp(1, np.sort(limit), np.log(goal[np.argsort(limit)]), left=math.inf)
+        for goal, limit in zip(goals, limits, strict=True)
+    ]
+    finalists = [settings[index] for index in (0, *np.argsort(estimates, kind="stable")[:_FINALISTS])]
+    candidates = [current, *(item for each in finalists for item in space.vary_target(each, _FINE_TARGETS))]
+    fine = batch.score(candidates)
+    goals, limits = _compare(fine, objective)
+    worse_days = fine.lost > np.maximum(fine.lost[0] * SAME, fine.demand * UNSERVED_MIN)
+    is_eligible = (limits <= 1) & (goals < 1 - GAIN_MIN[objective]) & (worse_days.mean(axis=1) <= 1 / 4)
+    return candidates[np.lexsort((limits, goals, ~is_eligible))[0]] if is_eligible.any() else current
+
+
+def _compare(scores: Scores, objective: Objective) -> tuple[Array, Array]:
+    """Return the ratios to minimize and the ratios that must not exceed 1, relative to the first configuration."""
+    cost, unserved = (scores.pod_hours + 1) / (scores.pod_hours[0] + 1), scores.unserved / scores.unserved[0]
+    # One step of the target changes the cost by more than 1%, so an exact match is rarely possible.
+    return (unserved, cost / 1.02) if objective == "service" else (cost, unserved)

@@ -1,0 +1,247 @@
+"""Build the workload model of `simulate` and `tune` from flags, manifests and history, and list its assumptions."""
+
+import argparse
+import asyncio
+import math
+import os
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from controller.analysis.explain.formatting import plural
+from controller.analysis.lint.load import FILE_BYTES_MAX
+from controller.analysis.simulation.curve import Curve, Samples, parse_amount, parse_curve, parse_history
+from controller.analysis.simulation.model import (
+    START_NS,
+    Demand,
+    WorkloadModel,
+    get_target,
+    is_cpu,
+    load_key,
+    target_per_pod,
+)
+from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric, Target
+from controller.cli.commands.simulate.options import Subject, UsageError, select_hpa
+from controller.cli.remote.flags import validate_hpa_arguments
+from controller.util.duration import format_duration
+from controller.util.files import describe_error
+
+_ASSUMED_CAPACITY: Final = 1.5
+"""A pod's capacity as a multiple of the target, if neither a limit nor a request is usable."""
+
+_Curves = dict[str, tuple[Curve, str]]
+"""The curve and its origin, by metric."""
+
+
+def load_subject(args: argparse.Namespace) -> Subject:
+    """Read the HPA from the manifest or the cluster. Raises one of `INPUT_ERRORS`, or `UnreachableError`."""
+    if problem := validate_hpa_arguments(args):
+        raise UsageError(problem)
+    if args.filename:
+        return select_hpa(args.filename, args.hpa or "", args.namespace)
+    if not args.hpa:
+        raise UsageError("expected the name of an HPA, or -f FILE")
+    from controller.cli.commands.simulate.remote import read_subject  # noqa: PLC0415  # Imports aiohttp.
+
+    return asyncio.run(read_subject(args))
+
+
+def uses_prometheus(args: argparse.Namespace) -> bool:
+    """Return whether the flags ask for history from Prometheus."""
+    return bool(args.prometheus_url or args.since or args.query)
+
+
+def build_model(
+    args: argparse.Namespace, subject: Subject, variants: Sequence[Autoscaler]
+) -> tuple[WorkloadModel, list[str]]:
+    """Return the model that all variants share, and its assumptions. Raises `UsageError` or `UnreachableError`."""
+    baseline, metrics = variants[0], _index_metrics(variants)
+    requests, capacities = (_by_metric(args, flag, metrics) for flag in ("request", "capacity"))
+    curves, start_ns, notes = _align(_read_curves(args, subject, baseline, metrics), args)
+    pod_spec = subject.manifest.pod_spec(baseline.namespace, baseline.spec.target)
+    by_utilization = {
+        load_key(item) for hpa in variants for item in hpa.metrics if get_target(item).average_utilization
+    }
+    loads = {}
+    for key, metric in metrics.items():
+        request = (
+            _parse_size("--request", requests[key]) if key in requests else _sum_resources(pod_spec, metric, "requests")
+        )
+        limit = (
+            _parse_size("--capacity", capacities[key])
+            if key in capacities
+            else _sum_resources(pod_spec, metric, "limits")
+        )
+        if not request and key in by_utilization:
+            if pod_spec or uses_prometheus(args):
+                raise UsageError(
+                    f"no {key} request found for every container of {baseline.spec.target.name}; "
+                    f"add the workload with its requests, or use --request {key}=QUANTITY"
+                )
+            request = 1.0 if is_cpu(metric) else 2.0**30
+            notes.append(f"{key}: the request is a guess; add the workload to the manifest, or use --request")
+        target = target_per_pod(metric, request)
+        capacity = limit or (request if request > target else _ASSUMED_CAPACITY * target)
+        curve, origin = curves.get(key) or _build_default_load(baseline, target)
+        loads[key] = Demand(
+            curve=curve,
+            scale=args.load_scale,
+            request=request,
+            target=target,
+            capacity=capacity,
+            limit=limit or math.inf,
+        )
+        notes += _describe_demand(metric, loads[key], origin)
+    model = WorkloadModel(
+        loads=loads,
+        start_ns=max(start_ns, START_NS),
+        sync_period_ns=baseline.spec.extensions.sync_period_ns or args.horizontal_pod_autoscaler_sync_period,
+        start_up_ns=args.start_up,
+        resolution_ns=args.metric_resolution,
+    )
+    return model, [*notes, *_describe_model(model)]
+
+
+def _index_metrics(variants: Sequence[Autoscaler]) -> dict[str, MetricSpec]:
+    metrics: dict[str, MetricSpec] = {}
+    for variant in variants:
+        for metric in variant.metrics:
+            first = metrics.setdefault(load_key(metric), metric)
+            if replace(first, target=Target()) != replace(metric, target=Target()):
+                raise UsageError(
+                    f"two different metrics are named {load_key(metric)}; rename one in a copy of the manifest"
+                )
+    return metrics
+
+
+def _by_metric(args: argparse.Namespace, flag: str, names: Collection[str]) -> dict[str, str]:
+    """Split the values of a `[METRIC=]VALUE` flag."""
+    found: dict[str, str] = {}
+    for text in getattr(args, flag):
+        named = re.fullmatch("([^@({=]*)=(.*)", text, re.DOTALL)
+        name, value = named.groups() if named else (" or ".join(names), text)
+        if name not in names:
+            raise UsageError(f"--{flag} {text}: expected METRIC=VALUE, where METRIC is {' or '.join(names)}")
+        if name in found:
+            raise UsageError(f"--{flag} {text}: {name} is specified twice")
+        found[name] = value
+    return found
+
+
+def _read_curves(
+    args: argparse.Namespace, subject: Subject, baseline: Autoscaler, metrics: Mapping[str, MetricSpec]
+) -> _Curves:
+    curves = {key: (_load_curve(text), text) for key, text in _by_metric(args, "load", metrics).items()}
+    missing = {key: metric for key, metric in metrics.items() if key not in curves}
+    if uses_prometheus(args):
+        from controller.cli.commands.simulate.remote import read_history  # noqa: PLC0415  # Imports aiohttp.
+
+        if not missing:
+            raise UsageError("every metric has a --load; remove --prometheus-url, --since and --query")
+        args.prometheus_url = args.prometheus_url or os.environ.get("HPA_CONTROLLER_PROMETHEUS_URL", "")
+        curves |= asyncio.run(read_history(args, subject, baseline, missing, _by_metric(args, "query", missing)))
+    elif curves and missing:
+        raise UsageError(f"no load for {' and '.join(missing)}; add --load {next(iter(missing))}=CURVE, which may be 0")
+    return curves
+
+
+def _align(curves: _Curves, args: argparse.Namespace) -> tuple[_Curves, int, list[str]]:
+    """Start all histories when each has a sample. Return them, their wall-clock start, and notes about missing data."""
+    histories = {key: curve for key, (curve, _) in curves.items() if isinstance(curve, Samples)}
+    start_ns = max((curve.start_ns + curve.times_ns[0] for curve in histories.values()), default=0)
+    end_ns = max((curve.start_ns + curve.end_ns for curve in histories.values()), default=0)
+    aligned, notes = dict(curves), []
+    for key, curve in histories.items():
+        offset_ns = start_ns - curve.start_ns
+        if curve.end_ns <= offset_ns:
+            raise UsageError(f"the history of {key} ends before that of another metric starts; use the same period")
+        shifted = replace(curve, times_ns=[t_ns - offset_ns for t_ns in curve.times_ns], start_ns=start_ns)
+        aligned[key] = shifted, curves[key][1]
+        if gaps := shifted.gaps(end_ns - start_ns):
+            at_ns, longest_ns = max(gaps, key=lambda gap: gap[1])
+            total = format_duration(sum(length_ns for _, length_ns in gaps))
+            notes.append(
+                f"{key}: {len(gaps)} {plural('gap', len(gaps))} in the history ({total} in all; the longest is "
+                f"{format_duration(longest_ns)} from {format_duration(at_ns)}), filled with the previous sample"
+            )
+    if uses_prometheus(args) and end_ns - start_ns < (requested_ns := args.since or args.default_since):
+        notes.append(f"the history covers only {format_duration(end_ns - start_ns)} of {format_duration(requested_ns)}")
+    return aligned, start_ns, notes
+
+
+def _sum_resources(pod_spec: Mapping[str, Any], metric: MetricSpec, field: str) -> float:
+    """Return the `requests` or `limits` that apply to a metric, or 0 unless every container has a value."""
+    if not isinstance(metric, ResourceMetric | ContainerResourceMetric):
+        return 0
+
+    def get(holder: Mapping[str, Any]) -> float:
+        resources = holder.get("resources") or {}
+        # A request defaults to the limit.
+        amounts = {**(resources.get("limits") or {}), **(resources.get(field) or {})}
+        return parse_amount(str(amounts.get(metric.name, 0)))
+
+    try:
+        sidecars = [item for item in pod_spec.get("initContainers") or () if item.get("restartPolicy") == "Always"]
+        containers = [*(pod_spec.get("containers") or ()), *sidecars]
+        if isinstance(metric, ContainerResourceMetric):
+            return sum(get(item) for item in containers if item.get("name") == metric.container)
+        return get(pod_spec) or (sum(map(get, containers)) if all(map(get, containers)) else 0)
+    except (AttributeError, TypeError, ValueError) as error:
+        raise UsageError(f"the workload's pod template has invalid containers or resources: {error}") from error
+
+
+def _parse_size(flag: str, text: str) -> float:
+    try:
+        amount = round(parse_amount(text), 3)
+    except ValueError as error:
+        raise UsageError(f"{flag}: {error}") from error
+    if not amount:
+        raise UsageError(f"{flag}: {text!r} must be at least 1m")
+    return amount
+
+
+def _build_default_load(autoscaler: Autoscaler, target: float) -> tuple[Curve, str]:
+    """Return a wave that covers most of the HPA's replica range."""
+    low = max(autoscaler.replicas_min, 1)
+    text = f"{low * target:g}~{max(low, 0.9 * autoscaler.spec.replicas_max) * target:g}/30m"
+    return _load_curve(text), f"{text} (an example; use --load or --prometheus-url)"
+
+
+def _load_curve(text: str) -> Curve:
+    try:
+        if not text.startswith("@") and not text.endswith(".csv"):
+            return parse_curve(text)
+        with Path(text.removeprefix("@")).open("rb") as opened:
+            data = opened.read(FILE_BYTES_MAX + 1)
+        if len(data) <= FILE_BYTES_MAX:
+            return parse_history(data.decode("utf-8-sig", "backslashreplace"))
+    except (OSError, ValueError) as error:
+        raise UsageError(f"--load {text}: {describe_error(error) if isinstance(error, OSError) else error}") from error
+    raise UsageError(f"--load {text}: the file is larger than {FILE_BYTES_MAX // 2**20} MiB")
+
+
+def _describe_demand(metric: MetricSpec, demand: Demand, origin: str) -> Iterator[str]:
+    key = load_key(metric)
+    is_memory = isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name == "memory"
+
+    def show(amount: float) -> str:
+        return f"{amount / 2**20:g}Mi" if is_memory else f"{amount:g}"
+
+    unit = " in cores" if is_cpu(metric) else " in bytes" if is_memory else ""
+    yield f"{key}: the total load{unit} is {origin}" + ("" if demand.scale == 1 else f" × {demand.scale:g}")
+    request = f"requests {show(demand.request)} and " if demand.request else ""
+    guess = " (a guess, because it has no limit; use --capacity)" if demand.limit == math.inf else ""
+    yield f"{key}: a pod {request}serves at most {show(demand.capacity)}{guess}"
+    if is_memory:
+        yield f"{key}: usage per pod falls as pods are added, which is not true for many applications"
+
+
+def _describe_model(model: WorkloadModel) -> Iterator[str]:
+    start_up, resolution, period = map(format_duration, (model.start_up_ns, model.resolution_ns, model.sync_period_ns))
+    yield f"pods are ready after {start_up}, metrics are measured every {resolution}, and the HPA syncs every {period}"
+    yield "load is spread evenly over ready pods; load above their capacity is unserved, not queued"
+    if any(isinstance(demand.curve, Samples) for demand in model.loads.values()):
+        yield "each sample holds until the next; recorded usage omits load that was throttled or dropped at the time"

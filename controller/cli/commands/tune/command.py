@@ -1,0 +1,76 @@
+"""`hpa-controller tune`: recommend HPA settings by back-testing them on past load. It never changes the cluster."""
+
+import argparse
+import sys
+
+from msgspec.structs import replace
+
+from controller.analysis.recording.variants import override_settings
+from controller.api.codec.errors import escape_controls
+from controller.cli.commands.simulate.inputs import build_model, load_subject, uses_prometheus
+from controller.cli.commands.simulate.options import INPUT_ERRORS, build_configurations, duration_ns
+from controller.cli.commands.simulate.shared_flags import add_shared_flags
+from controller.cli.output import (
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    print_error,
+    print_lines,
+    print_object,
+    write_report,
+)
+from controller.cli.remote.location import UnreachableError
+
+USAGE = "(NAME | -f FILE) (--prometheus-url URL | --load @FILE) [FLAGS]"
+
+
+def add_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags of `tune`."""
+    parser.add_argument(
+        "--objective",
+        choices=("service", "cost"),
+        default="service",
+        help="service: less unserved load at the same cost (the default); cost: lower cost at the same service",
+    )
+    parser.add_argument(
+        "--set",
+        action="append",
+        default=[],
+        dest="assignments",
+        metavar="NAME=VALUE",
+        help="a setting of the cluster's HPA controller, such as HPAConfigurableTolerance=false (repeatable)",
+    )
+    add_shared_flags(parser, since="14d")
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print a patch, or the reason to keep the current settings. Both return 0."""
+    from controller.analysis.simulation.tuning import TuningError, tune  # noqa: PLC0415  # Imports NumPy.
+    from controller.cli.commands.tune.views import Recommendation  # noqa: PLC0415
+
+    if not args.load and not uses_prometheus(args):
+        return print_error("tune needs history: use --prometheus-url URL or --load @FILE", EXIT_USAGE)
+    try:
+        subject = load_subject(args)
+        [config] = build_configurations(subject, [], [], args.emulated_version)
+        current = replace(config.autoscaler, settings=override_settings(config.autoscaler.settings, args.assignments))
+        model, notes = build_model(args, subject, [current.without_extensions()])
+        if current != current.without_extensions():
+            notes.append("hpa-controller.io extensions are ignored, as they are by the built-in controller")
+        current = current.without_extensions()
+        tuning = tune(current, model, duration_ns(None, model), args.objective, _show_stage)
+    except (*INPUT_ERRORS, TuningError) as error:
+        return print_error(str(error), EXIT_USAGE)
+    except UnreachableError as error:
+        return print_error(str(error), EXIT_UNREACHABLE)
+    spec = subject.manifest.spec(subject.key, config.autoscaler.settings.gates)
+    recommendation = Recommendation(current, spec, tuning, args.objective, notes)
+    if args.output == "text":
+        print_lines(*map(escape_controls, recommendation.format_lines()))
+    else:
+        print_object(recommendation.to_object(), args.output)
+    return EXIT_OK if args.report is None else write_report(args.report, recommendation.render())
+
+
+def _show_stage(stage: str) -> None:
+    sys.stderr.write(f"{stage}...\n")

@@ -1,0 +1,100 @@
+"""Build and run the range queries for the past load of a scale target."""
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from controller.api.annotations import ANNOTATION, Queries
+from controller.api.promql.literals import PromqlError
+from controller.api.promql.queries import restrict_to_namespace
+from controller.api.spec import (
+    Autoscaler,
+    ContainerResourceMetric,
+    ExternalMetric,
+    MetricSpec,
+    ObjectMetric,
+    PodsMetric,
+    Reference,
+    ResourceMetric,
+    UnknownMetric,
+)
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.server import PrometheusServer
+from controller.metrics.prometheus.template_functions import quote
+
+STEP_S: Final = 60
+_CHUNK_S: Final = 86_400
+"""The range of one request. Prometheus rejects more than 11,000 points per series."""
+
+_GENERATED_PREFIX_MAX: Final = 58
+_HASH_MAX: Final = 10
+_USAGE: Final = {
+    "cpu": "rate(container_cpu_usage_seconds_total{%s}[2m])",
+    "memory": "container_memory_working_set_bytes{%s}",
+}
+
+RenderRule = Callable[[str, PodsMetric | ObjectMetric | ExternalMetric, str], Awaitable[str | None]]
+"""Takes a namespace, a metric and a pod name pattern, and returns the query of the metric's rule, if any."""
+
+
+class LoadHistory:
+    """Reads the total of a metric over all pods of a target, including pods that no longer exist."""
+
+    def __init__(self, server: PrometheusServer, render_rule: RenderRule | None = None) -> None:
+        self._server = server
+        self._render_rule = render_rule
+
+    async def build_query(self, autoscaler: Autoscaler, metric: MetricSpec, annotation: Queries) -> str:
+        """Build the query from cAdvisor's series, the query annotation or a rule, or raise `PrometheusError`."""
+        namespace, pods = autoscaler.namespace, pod_name_pattern(autoscaler.spec.target)
+        if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name in _USAGE:
+            container = '!~"|POD"' if isinstance(metric, ResourceMetric) else f"={quote(metric.container)}"
+            usage = _USAGE[metric.name] % f"namespace={quote(namespace)},pod=~{quote(pods)},container{container}"
+            # The same container may be scraped by several jobs.
+            return f"sum(max by (pod, container) ({usage}))"
+        if isinstance(metric, ResourceMetric | ContainerResourceMetric | UnknownMetric):
+            raise PrometheusError("no history query for this type of metric", "query")
+        if annotation.problem:
+            raise PrometheusError(f"invalid annotation {ANNOTATION}: {annotation.problem}", "query")
+        if (annotated := annotation.by_metric.get(metric.metric.name)) is not None:
+            try:
+                query = restrict_to_namespace(annotated, namespace).text
+            except PromqlError as error:
+                raise PrometheusError(f"invalid annotation {ANNOTATION}: {error}", "query") from error
+            if not isinstance(metric, PodsMetric):
+                return query
+            # The annotation may cover other pods too, and PromQL can filter a result only by joining on a label.
+            marked = f'label_replace({query}, "is_target", "true", "pod", {quote(pods)})'
+            return f'sum({marked} and on (is_target) label_replace(vector(1), "is_target", "true", "", ""))'
+        if self._render_rule and (rendered := await self._render_rule(namespace, metric, pods)):
+            return f"sum({rendered})" if isinstance(metric, PodsMetric) else rendered
+        raise PrometheusError(f"no Prometheus query is defined for metric {metric.metric.name}", "query")
+
+    async def read(self, query: str, start_s: int, end_s: int) -> dict[int, float]:
+        """Return the sum of all series by Unix time, every `STEP_S` from `start_s` and before `end_s`.
+
+        Raises:
+            PrometheusError: A request failed, or there are no samples at all.
+        """
+        totals: dict[int, float] = {}
+        for from_s in range(start_s, end_s, _CHUNK_S):
+            totals |= await self._server.query_range(query, from_s, min(from_s + _CHUNK_S, end_s) - 1, STEP_S)
+        if not totals:
+            raise PrometheusError(f"{self._server.name} has no history for {query}", "empty", is_query_error=True)
+        return totals
+
+    async def close(self) -> None:
+        """Close the connections."""
+        await self._server.close()
+
+
+def pod_name_pattern(target: Reference) -> str:
+    """Return a regular expression for the names of a workload's pods. cAdvisor's series have no pod labels."""
+    name = target.name.replace(".", "[.]")
+    if target.kind == "StatefulSet":
+        return f"{name}-[0-9]+"
+    if len(target.name) + _HASH_MAX + 2 > _GENERATED_PREFIX_MAX:
+        # The API server truncates the prefix of a generated name.
+        return f"{target.name}-"[:_GENERATED_PREFIX_MAX].replace(".", "[.]") + "[0-9a-f]*-?[a-z0-9]{5}"
+    if target.kind in ("Deployment", "Rollout"):
+        return f"{name}-[0-9a-f]+-[a-z0-9]{{5}}"
+    return f"{name}-([0-9]+|([0-9a-f]+-)?[a-z0-9]{{5}})"

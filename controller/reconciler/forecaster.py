@@ -1,0 +1,138 @@
+"""Keeps the predictive floor of each annotated HPA up to date in the background. A sync never waits for it."""
+
+import asyncio
+import math
+import statistics
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+import structlog
+from cachetools import TTLCache
+
+from controller.algorithm.replica_calculator.pods import MetricError, calculate_requests
+from controller.analysis.simulation.model import get_target, target_per_pod
+from controller.analysis.simulation.plan import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, Plan, get_load_metrics, make_plan
+from controller.api.annotations import Queries, get_queries
+from controller.api.observed import Forecast, Pod
+from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec
+from controller.metrics.prometheus.history import STEP_S, LoadHistory
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.util.clock import Clock
+from controller.util.timestamps import NANOSECONDS
+
+RETRY_MINUTES: Final = 5
+_REST_S: Final = 2.0
+"""The pause between HPAs. It limits the load on Prometheus and the time for which back-tests compete for the GIL."""
+
+_UNUSED_S: Final = 3_600
+_START_UP_DEFAULT_NS: Final = 60 * NANOSECONDS
+_START_UP_MAX_NS: Final = 900 * NANOSECONDS
+
+_log = structlog.get_logger(__name__)
+
+
+class _Entry(msgspec.Struct):
+    """A plan and its inputs. `targets` is the load per pod of each metric. Times are minutes of Unix time."""
+
+    autoscaler: Autoscaler
+    queries: Queries
+    targets: list[tuple[MetricSpec, float]]
+    start_up_ns: int = _START_UP_DEFAULT_NS
+    plan: Plan = Plan(problem="the history has not been read yet")
+    start_minute: int = 0
+    refresh_minute: float = 0
+
+
+class Forecaster:
+    """Computes one plan per HPA and day from Prometheus. It keeps the plans in memory, but no history."""
+
+    def __init__(self, history: LoadHistory, clock: Clock, *, query_annotations: bool) -> None:
+        self._history = history
+        self._clock = clock
+        self._query_annotations = query_annotations
+        self._entries = TTLCache[str, _Entry](math.inf, _UNUSED_S, asyncio.get_running_loop().time)
+        self._queue: asyncio.Queue[_Entry] = asyncio.Queue()
+
+    def get(self, autoscaler: Autoscaler, metadata: bytes, pods: Sequence[Pod]) -> Forecast:
+        """Return the current forecast, and request a new plan if the old plan is due or its inputs have changed."""
+        try:
+            targets = [(item, _get_target_per_pod(autoscaler, item, pods)) for item in get_load_metrics(autoscaler)]
+        except MetricError as error:
+            return Forecast(None, str(error))
+        if not targets:
+            return Forecast(None, NO_METRIC)
+        plain, queries = (
+            autoscaler.without_extensions(),
+            get_queries(metadata) if self._query_annotations else Queries(),
+        )
+        entry, minute = self._entries.get(autoscaler.key), self._now_minute()
+        if entry is None or (entry.autoscaler.spec.target, entry.queries, entry.targets) != (
+            plain.spec.target,
+            queries,
+            targets,
+        ):
+            entry = _Entry(plain, queries, targets)
+        elif entry.autoscaler != plain:
+            # The load per pod is unchanged, so the old plan applies until the new back-test is done.
+            entry = msgspec.structs.replace(entry, autoscaler=plain, refresh_minute=0)
+        self._entries[autoscaler.key] = entry
+        if minute >= entry.refresh_minute:
+            entry.refresh_minute, entry.start_up_ns = math.inf, _estimate_start_up_ns(pods)
+            self._queue.put_nowait(entry)
+        return entry.plan.at(minute - entry.start_minute)
+
+    async def run(self) -> None:
+        """Compute the requested plans one at a time, until cancelled."""
+        while True:
+            entry = await self._queue.get()
+            if self._entries.get(entry.autoscaler.key) is entry:
+                await self._refresh(entry)
+                await asyncio.sleep(_REST_S)
+
+    async def _refresh(self, entry: _Entry) -> None:
+        minute, lifetime_minutes = self._now_minute(), RETRY_MINUTES
+        try:
+            plan, lifetime_minutes = await self._compute_plan(entry, minute * STEP_S), DAY_MINUTES
+        except PrometheusError as error:
+            _log.warning("failed to read the load history", hpa=entry.autoscaler.key, error=str(error))
+            plan = Plan(problem=str(error))
+        except Exception as error:  # noqa: BLE001  # One HPA must not stop the controller.
+            _log.exception("failed to compute the predictive floor", hpa=entry.autoscaler.key)
+            plan = Plan(problem=f"unexpected error: {error!r}")
+        entry.plan, entry.start_minute, entry.refresh_minute = plan, minute, minute + lifetime_minutes
+
+    async def _compute_plan(self, entry: _Entry, end_s: int) -> Plan:
+        times_s = range(end_s - HISTORY_DAYS * DAY_MINUTES * STEP_S, end_s, STEP_S)
+        loads = []
+        for metric, target in entry.targets:
+            query = await self._history.build_query(entry.autoscaler, metric, entry.queries)
+            totals = await self._history.read(query, times_s.start, end_s)
+            loads.append([totals.get(time_s, math.nan) / target for time_s in times_s])
+        return await asyncio.to_thread(make_plan, entry.autoscaler, loads, entry.start_up_ns)
+
+    def _now_minute(self) -> int:
+        return self._clock.now().wall_ns // NANOSECONDS // STEP_S
+
+
+def _get_target_per_pod(autoscaler: Autoscaler, metric: MetricSpec, pods: Sequence[Pod]) -> float:
+    """Return the target in the metric's unit, or raise `MetricError`. The largest request gives the lowest floor."""
+    request_milli = 0
+    if get_target(metric).average_utilization:
+        container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
+        requests = calculate_requests(pods, "cpu", container, pod_level=autoscaler.settings.gates.pod_level_resources)
+        if not (request_milli := max(requests.values(), default=0)):
+            raise MetricError("no pod with a CPU request was found")
+    return target_per_pod(metric, request_milli / 1000)
+
+
+def _estimate_start_up_ns(pods: Sequence[Pod]) -> int:
+    """Return the median time from start to readiness. Very long times come from pods that recovered from a failure."""
+    times_ns = (
+        pod.ready.since_ns - pod.started_ns
+        for pod in pods
+        if pod.started_ns and pod.ready and pod.ready.status == "True"
+    )
+    return statistics.median_high(
+        [t_ns for t_ns in times_ns if 0 <= t_ns <= _START_UP_MAX_NS] or [_START_UP_DEFAULT_NS]
+    )

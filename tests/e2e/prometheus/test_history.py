@@ -1,0 +1,117 @@
+"""`simulate`, `tune` and the predictive floor on history that is backfilled into a real Prometheus."""
+
+import asyncio
+import json
+from pathlib import Path
+
+import pytest
+
+from controller.util.clock import SystemClock
+from tests.e2e.prometheus.programs import Prometheus, make_blocks
+from tests.support.cli import Result, run_cli
+from tests.support.cluster import autoscalers
+from tests.support.cluster.control_plane import ControlPlane
+from tests.support.cluster.controller_process import ControllerProcess
+from tests.support.cluster.waiting import wait_until
+from tests.support.cluster.workload import WorkloadSimulator
+from tests.support.cluster.workload_kinds import DEPLOYMENT
+
+pytestmark = pytest.mark.usefixtures("controller_rbac")
+
+RULES = """
+rules:
+- seriesQuery: requests
+  resources: {template: <<.Resource>>}
+  metricsQuery: sum(<<.Series>>{<<.LabelMatchers>>}) by (<<.GroupBy>>)
+"""
+
+
+def build_history(namespace: str) -> str:
+    """Return five days with a daily peak that starts ten minutes from now, a gap, and a similarly named workload."""
+    now_s, lines = SystemClock().now().wall_ns // 10**9, []
+    for name in ("container_cpu_usage_seconds_total", "requests"):
+        for pod in ("web-5d9c7b-x7k2p", "web-admin-5d9c7b-x7k2p"):
+            total = 0.0
+            for minute in (*range(-7_260, -180), *range(-120, 1)):
+                pods = 9.5 if 10 <= minute % 1440 < 70 else 1
+                total += pods * 0.05 * 60
+                labels = f'{{namespace="{namespace}",pod="{pod}",container="app"}}'
+                lines.append(f"{name}{labels} {pods * 10 if name == 'requests' else total} {now_s + minute * 60}")
+    return "\n".join([*lines, "# EOF", ""])
+
+
+async def test_history_drives_simulate_tune_and_floor(
+    control_plane: ControlPlane, namespace: str, tmp_path: Path
+) -> None:
+    admin, path = control_plane.admin, autoscalers.path(namespace, "web")
+    await make_blocks(build_history(namespace), tmp_path)
+    deployment = DEPLOYMENT.manifest("web", 1)
+    deployment["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "100m"}}
+    await admin.create(DEPLOYMENT.path(namespace), deployment)
+    cpu = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}}
+    created = await admin.create(
+        autoscalers.path(namespace), autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), [cpu])
+    )
+
+    async def run(*arguments: str) -> Result:
+        flags = f"--kubeconfig={control_plane.admin_kubeconfig}", "-n", namespace, f"--prometheus-url={prometheus.url}"
+        return await asyncio.to_thread(
+            run_cli, *arguments, *flags, "-o=json", "--horizontal-pod-autoscaler-sync-period=2m"
+        )
+
+    async def check_simulation() -> None:
+        result = await run("simulate", "hpa/web", "--since=1d")
+        assert result.code == 0, result
+        assert "1 gap" in result.output
+        assert json.loads(result.output)["summary"]["podHours"] == pytest.approx(33, abs=2)
+
+    async def wait_for_message(part: str) -> None:
+        async def has_message() -> bool:
+            return part in json.dumps((await admin.get(path))["status"])
+
+        await wait_until(has_message, f"a condition with {part!r}", timeout_s=90.0)
+
+    async with (
+        Prometheus.start(tmp_path, control_plane.files.logs / "history-prometheus.log") as prometheus,
+        WorkloadSimulator(admin, DEPLOYMENT, namespace, "web") as workload,
+    ):
+        await check_simulation()
+        (await run("simulate", "nope")).assert_error(2, "not found")
+        (await run("simulate", "web", '--query=absent_series{a="b"}')).assert_error(2, "no history")
+        tuning = json.loads((await run("tune", "web", "--since=14d")).output)
+        assert (tuning["searchDays"], len(tuning["validationDays"])) == (3, 2)
+        assert any("covers only" in note for note in tuning["assumptions"])
+        assert await admin.get(path) == created
+
+        rules, recordings = tmp_path / "rules.yaml", tmp_path / "recordings"
+        rules.write_text(RULES)
+        recordings.mkdir()
+        flags = (
+            f"--prometheus-url={prometheus.url}",
+            f"--prometheus-rules={rules}",
+            "--metrics-source=custom=prometheus",
+        )
+        async with ControllerProcess.start(control_plane, "predictive", *flags, f"--record={recordings}") as controller:
+            await admin.patch(path, {"metadata": {"annotations": {"hpa-controller.io/predictive": "enforce"}}})
+            await wait_for_message("floor is 7")
+            await workload.wait_for_replicas(7)
+            assert "predictive floor is 7" in json.dumps(await controller.explain(f"{namespace}/web"))
+
+            # The controller finds this metric through its rule, and `simulate` through the annotation.
+            pods = {"metric": {"name": "requests"}, "target": {"type": "AverageValue", "averageValue": "10"}}
+            annotations = {
+                "hpa-controller.io/predictive": "observe",
+                "hpa-controller.io/queries": "requests: sum by (pod) (requests)",
+            }
+            await admin.patch(
+                path, {"metadata": {"annotations": annotations}, "spec": {"metrics": [{"type": "Pods", "pods": pods}]}}
+            )
+            await wait_for_message("floor would be 7")
+            await check_simulation()
+
+            await prometheus.process.stop()
+            await admin.patch(path, {"spec": {"maxReplicas": 9}})
+            await wait_for_message("inactive: Prometheus at")
+        (await run("tune", "web")).assert_error(3, "Prometheus at")
+    assert "predictive floor is 7" in run_cli("replay", recordings).output
+    assert run_cli("replay", "--check", recordings).code == 0

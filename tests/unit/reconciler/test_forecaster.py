@@ -1,0 +1,92 @@
+"""The predictive floor in the production wiring, in virtual time."""
+
+import asyncio
+import subprocess
+import sys
+from collections.abc import Callable
+
+import pytest
+
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.server import PrometheusServer
+from tests.support.control_loop.fakes import LoopClock
+from tests.support.control_loop.stub_cluster import HPAS, StubCluster
+
+FLAGS = ("--prometheus-url=http://prometheus", "--allow-query-annotations")
+
+
+class Cluster(StubCluster):
+    """One HPA, whose load needed 50 replicas on each of the last four days, 30 minutes after the start of the test."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, mode: str) -> None:
+        super().__init__(monkeypatch)
+        self.add("web")
+        self.objects[HPAS]["web"]["metadata"]["annotations"] = {"hpa-controller.io/predictive": mode}
+        self.objects[HPAS]["web"]["spec"]["maxReplicas"] = 30
+        self.is_down = False
+        self._start_s = LoopClock().now().wall_ns // 10**9
+        monkeypatch.setattr(PrometheusServer, "query_range", self._query_range)
+        monkeypatch.setattr("controller.metrics.prometheus.history.LoadHistory.build_query", self._build_query)
+        monkeypatch.setattr(asyncio, "to_thread", self._call)  # Virtual time does not wait for threads.
+
+    @property
+    def message(self) -> str:
+        conditions = self.objects[HPAS]["web"]["status"]["conditions"]
+        return " ".join(item["message"] for item in conditions if item["type"] == "ExtensionActive")
+
+    async def _build_query(self, *_: object) -> str:
+        return "load"
+
+    async def _call(self, function: Callable[..., object], *arguments: object) -> object:
+        return function(*arguments)
+
+    async def _query_range(self, _: str, start_s: int, end_s: int, step_s: int) -> dict[int, float]:
+        if self.is_down:
+            await asyncio.sleep(60)
+            raise PrometheusError("timed out", "timeout")
+        times_s = (t_s for t_s in range(start_s, end_s, step_s) if t_s > self._start_s - 4.1 * 86_400)
+        return {t_s: 50 if 1_800 <= (t_s - self._start_s) % 86_400 < 2_100 else 2 for t_s in times_s}
+
+
+@pytest.mark.looptime
+@pytest.mark.parametrize(("mode", "replicas", "message"), [("enforce", 30, "is 30"), ("observe", 2, "would be 30")])
+async def test_floor_precedes_peak_within_max_replicas(
+    monkeypatch: pytest.MonkeyPatch, mode: str, replicas: int, message: str
+) -> None:
+    cluster = Cluster(monkeypatch, mode)
+    async with cluster.run_controller(*FLAGS):
+        await asyncio.sleep(600)
+        assert cluster.replicas("web") == 2
+        await asyncio.sleep(600)
+        assert message in cluster.message
+        assert cluster.replicas("web") == replicas
+        await asyncio.sleep(2_400)
+        assert cluster.replicas("web") == 2
+
+
+@pytest.mark.looptime
+async def test_scales_as_usual_until_prometheus_recovers(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(monkeypatch, "enforce")
+    cluster.is_down, cluster.demand["web"] = True, 4
+    async with cluster.run_controller(*FLAGS):
+        await asyncio.sleep(30)
+        assert cluster.replicas("web") == 4
+        await asyncio.sleep(90)
+        assert "inactive: timed out" in cluster.message
+        cluster.is_down = False
+        await asyncio.sleep(300)
+        assert "floor is 2 " in cluster.message
+        assert cluster.replicas("web") == 4
+
+
+@pytest.mark.looptime
+async def test_reports_missing_prometheus(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(monkeypatch, "enforce")
+    async with cluster.run_controller():
+        await asyncio.sleep(30)
+        assert "--prometheus-url" in cluster.message
+
+
+def test_controller_does_not_import_numpy() -> None:
+    code = "import sys, controller.manager.manager; sys.exit('numpy' in sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)  # noqa: S603
