@@ -27,6 +27,7 @@ class Cluster(StubCluster):
         self._start_s = LoopClock().now().wall_ns // 10**9
         monkeypatch.setattr(PrometheusServer, "query_range", self._query_range)
         monkeypatch.setattr("controller.metrics.prometheus.history.LoadHistory.build_query", self._build_query)
+        monkeypatch.setattr("controller.manager.manager.LoopLag.run", lambda _: asyncio.Event().wait())  # Ticks often.
         monkeypatch.setattr(asyncio, "to_thread", self._call)  # Virtual time does not wait for threads.
 
     @property
@@ -48,7 +49,7 @@ class Cluster(StubCluster):
         return {t_s: 50 if 1_800 <= (t_s - self._start_s) % 86_400 < 2_100 else 2 for t_s in times_s}
 
 
-@pytest.mark.looptime
+@pytest.mark.looptime(noop_cycles=1)
 @pytest.mark.parametrize(("mode", "replicas", "message"), [("enforce", 30, "is 30"), ("observe", 2, "would be 30")])
 async def test_floor_precedes_peak_within_max_replicas(
     monkeypatch: pytest.MonkeyPatch, mode: str, replicas: int, message: str
@@ -64,7 +65,7 @@ async def test_floor_precedes_peak_within_max_replicas(
         assert cluster.replicas("web") == 2
 
 
-@pytest.mark.looptime
+@pytest.mark.looptime(noop_cycles=1)
 async def test_scales_as_usual_until_prometheus_recovers(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(monkeypatch, "enforce")
     cluster.is_down, cluster.demand["web"] = True, 4
@@ -79,7 +80,7 @@ async def test_scales_as_usual_until_prometheus_recovers(monkeypatch: pytest.Mon
         assert cluster.replicas("web") == 4
 
 
-@pytest.mark.looptime
+@pytest.mark.looptime(noop_cycles=1)
 async def test_reports_missing_prometheus(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster(monkeypatch, "enforce")
     async with cluster.run_controller():
