@@ -16,7 +16,7 @@ import numpy as np
 from msgspec.structs import replace
 from numpy.typing import NDArray
 
-from controller.algorithm.behavior import get_longest_policy_period, windows_ns
+from controller.algorithm.behavior import get_longest_policy_period, get_windows_ns
 from controller.analysis.simulation.curve import DAY_NS
 from controller.analysis.simulation.meter import ROUNDING_SLACK
 from controller.analysis.simulation.model import WorkloadModel, get_target, is_cpu, load_key, target_amount
@@ -211,7 +211,7 @@ class _Behavior:
         self._events: list[_ScaleEvents] = []
         up_ns, down_ns = 0, autoscaler.settings.downscale_stabilization_ns + 1
         if behavior is not None:
-            up_ns, down_ns = windows_ns(behavior, autoscaler.settings)
+            up_ns, down_ns = get_windows_ns(behavior, autoscaler.settings)
             periods_s = map(get_longest_policy_period, (behavior.scale_up, behavior.scale_down))
             lengths = [_count_syncs(period_s * NANOSECONDS, period_ns) for period_s in periods_s]
             if max(lengths) > 1:

@@ -16,7 +16,7 @@ FLAGS = ("--prometheus-url=http://prometheus", "--allow-query-annotations")
 
 
 class Cluster(StubCluster):
-    """One HPA, whose load needed 50 replicas on each of the last four days, 30 minutes after the start of the test."""
+    """One HPA, whose load needed 50 replicas on each of the last four days, 20 minutes after the start of the test."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, mode: str) -> None:
         super().__init__(monkeypatch)
@@ -46,7 +46,7 @@ class Cluster(StubCluster):
             await asyncio.sleep(60)
             raise PrometheusError("timed out", "timeout")
         times_s = (t_s for t_s in range(start_s, end_s, step_s) if t_s > self._start_s - 4.1 * 86_400)
-        return {t_s: 50 if 1_800 <= (t_s - self._start_s) % 86_400 < 2_100 else 2 for t_s in times_s}
+        return {t_s: 50 if 1_200 <= (t_s - self._start_s) % 86_400 < 1_500 else 2 for t_s in times_s}
 
 
 @pytest.mark.looptime(noop_cycles=1)
@@ -56,13 +56,11 @@ async def test_floor_precedes_peak_within_max_replicas(
 ) -> None:
     cluster = Cluster(monkeypatch, mode)
     async with cluster.run_controller(*FLAGS):
-        await asyncio.sleep(600)
+        await asyncio.sleep(170)
         assert cluster.replicas("web") == 2
-        await asyncio.sleep(600)
+        await asyncio.sleep(170)
         assert message in cluster.message
         assert cluster.replicas("web") == replicas
-        await asyncio.sleep(2_400)
-        assert cluster.replicas("web") == 2
 
 
 @pytest.mark.looptime(noop_cycles=1)

@@ -21,6 +21,7 @@ from controller.cli.commands.simulate.options import (
     OVERRIDES,
     PODS_MAX,
     Configuration,
+    SourceError,
     build_configurations,
     duration_ns,
 )
@@ -44,7 +45,6 @@ from controller.cli.output import (
     print_lines,
     write_report,
 )
-from controller.cli.remote.location import UnreachableError
 from controller.util.duration import format_duration
 from controller.util.flags import (
     add_flag,
@@ -133,7 +133,7 @@ def run(args: argparse.Namespace) -> int:
         length_ns = duration_ns(args.duration, model)
     except INPUT_ERRORS as error:
         return print_error(str(error), EXIT_USAGE)
-    except UnreachableError as error:
+    except SourceError as error:
         return print_error(str(error), EXIT_UNREACHABLE)
     is_fixed = args.value_metrics == "fixed" if args.value_metrics else uses_prometheus(args)
     model = replace(model, noise=args.noise, start_up_usage=args.start_up_usage, has_fixed_values=is_fixed)

@@ -37,7 +37,7 @@ _Curves = dict[str, tuple[Curve, str]]
 
 
 def load_subject(args: argparse.Namespace) -> Subject:
-    """Read the HPA from the manifest or the cluster. Raises one of `INPUT_ERRORS`, or `UnreachableError`."""
+    """Read the HPA from the manifest or the cluster. Raises one of `INPUT_ERRORS`, or `SourceError`."""
     if problem := validate_hpa_arguments(args):
         raise UsageError(problem)
     if args.filename:
@@ -57,7 +57,7 @@ def uses_prometheus(args: argparse.Namespace) -> bool:
 def build_model(
     args: argparse.Namespace, subject: Subject, variants: Sequence[Autoscaler]
 ) -> tuple[WorkloadModel, list[str]]:
-    """Return the model that all variants share, and its assumptions. Raises `UsageError` or `UnreachableError`."""
+    """Return the model that all variants share, and its assumptions. Raises `UsageError` or `SourceError`."""
     baseline, metrics = variants[0], _index_metrics(variants)
     requests, capacities = (_by_metric(args, flag, metrics) for flag in ("request", "capacity"))
     curves, start_ns, notes = _align(_read_curves(args, subject, baseline, metrics), args)

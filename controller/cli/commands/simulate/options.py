@@ -44,6 +44,10 @@ class UsageError(ValueError):
     """The flags of `simulate` are invalid or inconsistent."""
 
 
+class SourceError(Exception):
+    """The API server or Prometheus cannot be read."""
+
+
 INPUT_ERRORS: Final = (UsageError, ManifestError, LoadError, VariantError, ConfigurationError)
 
 

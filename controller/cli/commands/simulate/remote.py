@@ -11,7 +11,7 @@ from controller.analysis.simulation.curve import Samples
 from controller.api.annotations import ANNOTATION, Queries, read_queries
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.spec import Autoscaler, MetricSpec
-from controller.cli.commands.simulate.options import Subject, UsageError
+from controller.cli.commands.simulate.options import SourceError, Subject, UsageError
 from controller.cli.remote.client import connect_cluster
 from controller.cli.remote.flags import build_location, resolve_hpa
 from controller.cli.remote.location import UnreachableError
@@ -32,7 +32,14 @@ _TOLERANCE_MINOR: Final = 35
 
 
 async def read_subject(args: argparse.Namespace) -> Subject:
-    """Get the named HPA and its scale target, or raise `UsageError` or `UnreachableError`."""
+    """Get the named HPA and its scale target, or raise `UsageError` or `SourceError`."""
+    try:
+        return await _get_subject(args)
+    except UnreachableError as error:
+        raise SourceError(str(error)) from error
+
+
+async def _get_subject(args: argparse.Namespace) -> Subject:
     async with connect_cluster(build_location(args)) as (connection, client):
         namespace, name = resolve_hpa(args, connection.config.namespace)
         try:
@@ -60,7 +67,7 @@ async def read_history(
     metrics: Mapping[str, MetricSpec],
     queries: Mapping[str, str],
 ) -> dict[str, tuple[Samples, str]]:
-    """Return the history and the query of each metric, or raise `UsageError` or `UnreachableError`."""
+    """Return the history and the query of each metric, or raise `UsageError` or `SourceError`."""
     try:
         settings = build_server_settings(vars(args))
     except ValueError as error:
@@ -82,7 +89,7 @@ async def read_history(
     except PrometheusError as error:
         if error.is_query_error or error.cause == "query":
             raise UsageError(f"{error}; use --query {key}=PROMQL for the total load") from error
-        raise UnreachableError(str(error)) from error
+        raise SourceError(str(error)) from error
     finally:
         await history.close()
     return found

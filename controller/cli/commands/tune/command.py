@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from controller.analysis.recording.variants import override_settings
 from controller.api.codec.errors import escape_controls
 from controller.cli.commands.simulate.inputs import build_model, load_subject, uses_prometheus
-from controller.cli.commands.simulate.options import INPUT_ERRORS, build_configurations, duration_ns
+from controller.cli.commands.simulate.options import INPUT_ERRORS, SourceError, build_configurations, duration_ns
 from controller.cli.commands.simulate.shared_flags import add_shared_flags
 from controller.cli.output import (
     EXIT_OK,
@@ -19,7 +19,6 @@ from controller.cli.output import (
     print_object,
     write_report,
 )
-from controller.cli.remote.location import UnreachableError
 
 USAGE = "(NAME | -f FILE) (--prometheus-url URL | --load @FILE) [FLAGS]"
 
@@ -61,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
         tuning = tune(current, model, duration_ns(None, model), args.objective, _show_stage)
     except (*INPUT_ERRORS, TuningError) as error:
         return print_error(str(error), EXIT_USAGE)
-    except UnreachableError as error:
+    except SourceError as error:
         return print_error(str(error), EXIT_UNREACHABLE)
     spec = subject.manifest.spec(subject.key, config.autoscaler.settings.gates)
     recommendation = Recommendation(current, spec, tuning, args.objective, notes)

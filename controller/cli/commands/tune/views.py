@@ -10,7 +10,7 @@ from controller.analysis.charts.figures import scatter_figure
 from controller.analysis.charts.report import Section, Table, render_report
 from controller.analysis.simulation.model import get_target, target_amount
 from controller.analysis.simulation.tuning import Tuning, Usage
-from controller.api.quantity import stored_form
+from controller.api.quantity import to_stored_form
 from controller.api.spec import Autoscaler, MetricSpec, tolerances_for_hpa
 from controller.cli.commands.simulate.overrides import set_target
 from controller.cli.commands.simulate.views import format_assumptions
@@ -140,4 +140,4 @@ def build_patch(spec: dict[str, Any], current: Autoscaler, best: Autoscaler) -> 
 
 def _format_target(metric: MetricSpec) -> str:
     amount = target_amount(metric)
-    return f"{amount}%" if get_target(metric).average_utilization else stored_form(f"{amount}m")
+    return f"{amount}%" if get_target(metric).average_utilization else to_stored_form(f"{amount}m")
