@@ -32,7 +32,7 @@ install: ## Install hpa-controller and kubectl-hpa under PREFIX (default ~/.loca
 	$(PREFIX)/lib/hpa-controller/bin/python -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements/build.txt --requirement requirements/runtime.txt
 	$(PREFIX)/lib/hpa-controller/bin/python -m pip --quiet --disable-pip-version-check install --no-build-isolation --no-deps .
 	mkdir -p $(PREFIX)/bin
-	ln -sf ../lib/hpa-controller/bin/hpa-controller ../lib/hpa-controller/bin/kubectl-hpa $(PREFIX)/bin/
+	ln -sf $(addprefix ../lib/hpa-controller/bin/,hpa-controller kubectl-hpa kubectl_complete-hpa) $(PREFIX)/bin/
 	@$(PREFIX)/bin/hpa-controller version
 
 # --- development ---------------------------------------------------------------------------------
