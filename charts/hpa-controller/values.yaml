@@ -39,6 +39,8 @@ horizontalPodAutoscalerTolerance: null
 horizontalPodAutoscalerCpuInitializationPeriod: null
 # -- A pod that became unready within this time after its start is treated as never ready. Defaults to `30s`.
 horizontalPodAutoscalerInitialReadinessDelay: null
+# -- Algorithm for HPAs without the `hpa-controller.io/algorithm` annotation: `standard` (the default) or `legacy`.
+algorithm: null
 # -- Safeguards for HPAs without the `hpa-controller.io/safeguards` annotation: `all`, `none`, or comma-separated names
 # from `rollout`, `owned-pods` and `outage`. Defaults to `none`.
 safeguards: null
@@ -109,7 +111,7 @@ podDisruptionBudget:
 ## Metrics sources
 
 # -- Sources for `resource`, `custom` and `external` metrics in lookup order, such as `{custom: [prometheus, api]}`.
-# A source is `api` (the default), `prometheus`, `http-json` or the name of a plug-in.
+# A source is `api` (the default), `prometheus`, `heapster`, `http-json` or the name of a plug-in.
 metricsSources: {}
 # -- Options for `http-json` and plug-ins, such as `{http-json: {url: "http://queue/stats", value: "$.length"}}`.
 # They appear in the pod spec, so mount credentials with `extraVolumes` instead.

@@ -12,6 +12,7 @@ from controller.algorithm.behavior import (
 )
 from controller.algorithm.extensions import pipeline, rollout
 from controller.algorithm.history import History
+from controller.algorithm.legacy import decision as legacy
 from controller.algorithm.replica_calculator.arithmetic import MetricContext
 from controller.algorithm.replica_calculator.metrics import compute_replicas_for_metrics
 from controller.algorithm.result import (
@@ -27,13 +28,11 @@ from controller.algorithm.result import (
 )
 from controller.api import conditions, events, selectors
 from controller.api.conditions import ConditionUpdate, set_conditions
+from controller.api.events import ABOVE_MAX, BELOW_MIN
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, tolerances_for_hpa
 from controller.api.status import MetricStatus, Status
 from controller.util.timestamps import Now
-
-ABOVE_MAX = "Current number of replicas above Spec.MaxReplicas"
-BELOW_MIN = "Current number of replicas below Spec.MinReplicas"
 
 
 def decide(autoscaler: Autoscaler, observation: Observation, history: History, now: Now) -> Decision:
@@ -61,9 +60,14 @@ def _decide(autoscaler: Autoscaler, observation: Observation, history: History, 
             error=scale.message,
             cause=scale.cause,
         )
+    is_first = history.recommendations is None
     history = record_initial_recommendation(scale, observation, history, now)
     path = path_before_metrics(autoscaler, scale, status)
     decision = Decision(path or Path.UNDECIDED, scale.replicas, None, status.conditions, history)
+    if autoscaler.is_legacy:
+        problem = None if path else validate_selector(scale, observation.overlapping)
+        decision = replace(decision, selector_problem=problem)
+        return legacy.decide(decision, autoscaler, scale, observation, now, is_first=is_first)
     if path is None:
         decision, updates = _decide_from_metrics(decision, autoscaler, scale, observation, now)
     else:
@@ -97,7 +101,9 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
             scaled_to = desired
 
     status = replace(previous, conditions=set_conditions(decision.conditions, updates, now.wall_ns))
-    if current is not None:
+    if autoscaler.is_legacy:
+        status = legacy.build_status(previous, decision, write, now)
+    elif current is not None:
         status = Status(
             replicas_current=current,
             replicas_desired=previous.replicas_desired if desired is None else desired,
@@ -125,6 +131,8 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
 
 def path_before_metrics(autoscaler: Autoscaler, scale: Scale, status: Status) -> Path | None:
     """Return the path that the current replica count forces, or None if the metrics must be read."""
+    if autoscaler.is_legacy:
+        return legacy.path_before_metrics(autoscaler, scale)
     if scale.replicas == 0:
         can_scale_up = autoscaler.replicas_min != 0 or autoscaler.has_object_or_external_metric()
         return None if can_scale_up and _was_scaled_to_zero(autoscaler, status) else Path.PAUSED

@@ -2,7 +2,7 @@
 
 import enum
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -32,6 +32,7 @@ class GroupReason(enum.Enum):
     INITIALIZING_UNREADY = "not ready during the CPU initialization period"
     SAMPLE_TOO_EARLY = "sampled before it became ready, during the CPU initialization period"
     NEVER_READY = "never ready after the initial readiness delay"
+    NOT_READY = "not running or not ready"
     READY = "ready"
 
 
@@ -45,6 +46,7 @@ GROUPS: Final[dict[GroupReason, PodGroup]] = {
     GroupReason.INITIALIZING_UNREADY: PodGroup.UNREADY,
     GroupReason.SAMPLE_TOO_EARLY: PodGroup.UNREADY,
     GroupReason.NEVER_READY: PodGroup.UNREADY,
+    GroupReason.NOT_READY: PodGroup.UNREADY,
     GroupReason.READY: PodGroup.READY,
 }
 
@@ -133,6 +135,20 @@ class Stabilization(msgspec.Struct, frozen=True, gc=False):
     up_window_ns: int | None = None
     highest: Recommendation | None = None
     lowest: Recommendation | None = None
+
+
+class ForbiddenWindow(msgspec.Struct, frozen=True, gc=False):
+    """A legacy window that prevents a rescale until `timestamp_ns`, the metric's time, is past `end_ns`."""
+
+    direction: Literal["up", "down"]
+    window_ns: int
+    last_scale_ns: int
+    timestamp_ns: int
+
+    @property
+    def end_ns(self) -> int:
+        """The wall-clock time at which the window ends."""
+        return self.last_scale_ns + self.window_ns
 
 
 class PolicyLimit(msgspec.Struct, frozen=True, gc=False):

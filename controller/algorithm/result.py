@@ -4,7 +4,14 @@ import enum
 
 import msgspec
 
-from controller.algorithm.details import Grouping, Limit, PerPodDetails, SingleValueDetails, Stabilization
+from controller.algorithm.details import (
+    ForbiddenWindow,
+    Grouping,
+    Limit,
+    PerPodDetails,
+    SingleValueDetails,
+    Stabilization,
+)
 from controller.algorithm.history import History
 from controller.api.conditions import ConditionUpdate
 from controller.api.events import Event
@@ -106,6 +113,8 @@ class Decision(msgspec.Struct, frozen=True, gc=False):
         metrics: The new `status.currentMetrics`.
         rescale_reason: The reason in the rescale event. It describes the proposal before stabilization.
         selector_problem, evaluation, stabilization, limit: Intermediate results, or None if not reached.
+        status_replicas: The scale's `status.replicas` under the legacy algorithm, which counts from it; else None.
+        forbidden_window: The legacy window that prevented a rescale, or None.
         lifted_to_min: Whether a target at zero is scaled up only because minReplicas was raised.
         error: The sync's error, or None. A scale-up can proceed despite an error.
         effects: The active extensions, in order of increasing precedence.
@@ -130,6 +139,8 @@ class Decision(msgspec.Struct, frozen=True, gc=False):
     cause: Cause = "none"
     effects: tuple[Effect, ...] = ()
     builtin_desired: int | None = None
+    status_replicas: int | None = None
+    forbidden_window: ForbiddenWindow | None = None
 
     @property
     def rescales(self) -> bool:

@@ -4,6 +4,9 @@ from typing import Literal
 
 import msgspec
 
+ABOVE_MAX = "Current number of replicas above Spec.MaxReplicas"
+BELOW_MIN = "Current number of replicas below Spec.MinReplicas"
+
 
 class Event(msgspec.Struct, frozen=True, gc=False):
     """An event about an HPA, before aggregation and rate limiting."""

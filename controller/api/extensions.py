@@ -15,12 +15,14 @@ import yaml
 from cronsim import CronSim, CronSimError
 
 from controller.api.codec.errors import printable
+from controller.api.legacy_annotations import TARGETS_KEY, CustomTargets, parse_custom_targets
 from controller.api.parse_cache import cache_by_size
 from controller.util.duration import parse_duration
 from controller.util.timestamps import parse_rfc3339
 
 PREFIX: Final = "hpa-controller.io/"
 SAFEGUARDS: Final = ("rollout", "owned-pods", "outage")
+ALGORITHMS: Final = ("standard", "legacy")
 
 _VALUE_CHARACTERS_MAX: Final = 4_096
 _CRON_FIELDS: Final = 5
@@ -85,10 +87,14 @@ class Extensions(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, 
     Attributes:
         problems: The key and error message of each annotation that was ignored.
         safeguards: Names from `SAFEGUARDS`, or None to use `--safeguards`.
+        algorithm: One of `ALGORITHMS`, or None to use `--algorithm`.
+        custom_targets: The custom metrics annotation, which only the legacy algorithm uses, or None.
     """
 
     problems: tuple[tuple[str, str], ...] = ()
     safeguards: tuple[str, ...] | None = None
+    algorithm: str | None = None
+    custom_targets: CustomTargets | None = None
     warm_up_ns: int = 0
     pause: Pause | None = None
     fallback: Fallback | None = None
@@ -114,6 +120,13 @@ def parse_safeguards(text: str) -> tuple[str, ...]:
     if names not in ({"all"}, {"none"}) and not names.issubset(SAFEGUARDS):
         raise ValueError(f"expected all, none or a list of {', '.join(SAFEGUARDS)}, got {text!r}")
     return tuple(name for name in SAFEGUARDS if names & {name, "all"})
+
+
+def parse_algorithm(text: str) -> str:
+    """Return the name of an algorithm. Raises `ValueError` if it is unknown."""
+    if text not in ALGORITHMS:
+        raise ValueError(f"expected {' or '.join(ALGORITHMS)}, got {text!r}")
+    return text
 
 
 def _parse_delay(text: str) -> int:
@@ -146,6 +159,7 @@ def _build_yaml_parser(schema: type[_T]) -> Callable[[str], _T]:
 
 
 ANNOTATIONS: Final = {
+    "algorithm": Annotation("algorithm", parse_algorithm, "legacy"),
     "safeguards": Annotation("safeguards", parse_safeguards, "rollout,outage"),
     "sync-period": Annotation("sync_period_ns", _parse_sync_period, "3s"),
     "predictive": Annotation("predictive", _parse_predictive, "observe"),
@@ -167,6 +181,8 @@ KEYS: Final = tuple(PREFIX + name for name in (*ANNOTATIONS, "queries"))
 def parse_extensions(annotations: Mapping[str, str]) -> Extensions:
     """Parse an HPA's annotations. Invalid values and unknown keys under `PREFIX` are returned in `problems`."""
     fields: dict[str, Any] = {}
+    if TARGETS_KEY in annotations:
+        fields["custom_targets"] = parse_custom_targets(annotations[TARGETS_KEY])
     problems = []
     for key, text in sorted(annotations.items()):
         if not key.startswith(PREFIX):
@@ -189,7 +205,7 @@ class _Metadata(msgspec.Struct):
 
 def decode_extensions(metadata: bytes) -> Extensions:
     """Parse the annotations in an HPA's metadata JSON, like `parse_extensions`."""
-    if PREFIX.encode() not in metadata:
+    if PREFIX.encode() not in metadata and TARGETS_KEY.encode() not in metadata:
         return NO_EXTENSIONS
     try:
         return parse_extensions(msgspec.json.decode(metadata, type=_Metadata).annotations or {})

@@ -201,11 +201,13 @@ class ExtensionInputs(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=T
     """The inputs that only extensions use. Recordings store all fields.
 
     Attributes:
+        created_ns: The HPA's creationTimestamp, for the legacy algorithm.
         replica_set_owners: The controller (or None) of each pod's ReplicaSet, by the ReplicaSet's uid. ReplicaSets
             that were not read are absent.
         has_exclusive_target: Whether all overlapping HPAs are known to scale other targets.
     """
 
+    created_ns: int | None = None
     replica_set_owners: Mapping[str, Owner | None] = {}
     has_exclusive_target: bool = False
     forecast: Forecast | None = None

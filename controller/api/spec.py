@@ -37,6 +37,7 @@ class Settings(msgspec.Struct, frozen=True, gc=False):
     initial_readiness_delay_ns: int = 30 * NANOSECONDS
     gates: Gates = Gates()
     safeguards: tuple[str, ...] = ()
+    algorithm: str = "standard"
 
 
 class Reference(msgspec.Struct, frozen=True, gc=False):
@@ -168,6 +169,17 @@ class Spec(msgspec.Struct, frozen=True, gc=False):
     behavior: Behavior | None = None
     extensions: Extensions = NO_EXTENSIONS
 
+    @property
+    def all_metrics(self) -> tuple[MetricSpec, ...]:
+        """The spec's metrics, followed by the annotated metrics that only the legacy algorithm evaluates."""
+        metrics, targets = self.metrics or DEFAULT_METRICS, self.extensions.custom_targets
+        if targets is None:
+            return metrics
+        return metrics + tuple(
+            PodsMetric(MetricIdentifier(name), Target("AverageValue", average_value_milli=milli))
+            for name, milli in targets.averages_milli
+        )
+
 
 class Autoscaler(msgspec.Struct, frozen=True, gc=False):
     """The configuration that the algorithm needs for one HPA. `generation` is its `metadata.generation`."""
@@ -191,18 +203,25 @@ class Autoscaler(msgspec.Struct, frozen=True, gc=False):
     @property
     def metrics(self) -> tuple[MetricSpec, ...]:
         """The metrics to evaluate, which default to 80% CPU utilization."""
-        return self.spec.metrics or DEFAULT_METRICS
+        return self.spec.all_metrics if self.is_legacy else self.spec.metrics or DEFAULT_METRICS
+
+    @property
+    def is_legacy(self) -> bool:
+        """Whether the algorithm of Kubernetes 1.5 applies. The annotation overrides the controller flag."""
+        return (self.spec.extensions.algorithm or self.settings.algorithm) == "legacy"
 
     @property
     def safeguards(self) -> tuple[str, ...]:
         """The enabled safeguards. The annotation overrides the controller flag."""
         annotated = self.spec.extensions.safeguards
-        return self.settings.safeguards if annotated is None else annotated
+        names = self.settings.safeguards if annotated is None else annotated
+        # The rollout safeguard corrects the standard formulas.
+        return tuple(name for name in names if name != "rollout") if names and self.is_legacy else names
 
     def without_extensions(self) -> "Autoscaler":
         """Return the configuration as the built-in controller sees it."""
         spec = replace(self.spec, extensions=NO_EXTENSIONS)
-        return replace(self, spec=spec, settings=replace(self.settings, safeguards=()))
+        return replace(self, spec=spec, settings=replace(self.settings, safeguards=(), algorithm="standard"))
 
     def has_object_or_external_metric(self) -> bool:
         """Return whether any metric works without pods, which scale to zero requires."""

@@ -13,6 +13,7 @@ _VALUES: Final[dict[tuple[str, str], str]] = {
     ("metrics.k8s.io", "pods"): "metricsSources.resource",
     ("custom.metrics.k8s.io", "*"): "metricsSources.custom",
     ("external.metrics.k8s.io", "*"): "metricsSources.external",
+    ("", "services/proxy"): "metricsSources",
     ("apps", "deployments"): "scaleReads",
     ("apps", "replicasets"): "scaleReads",
     ("apps", "statefulsets"): "scaleReads",

@@ -7,7 +7,7 @@ defaults.
 import argparse
 
 from controller.analysis.recording import flags as recording_flags
-from controller.api.extensions import parse_safeguards
+from controller.api.extensions import ALGORITHMS, parse_safeguards
 from controller.api.gates import GATES, RELEASES, parse_emulated_version
 from controller.metrics.options import add_source_flags
 from controller.telemetry import log
@@ -56,6 +56,12 @@ def _add_algorithm_flags(parser: argparse.ArgumentParser) -> None:
         duration,
         "5m0s",
         "scale-down stabilization window for HPAs that do not set one in spec.behavior",
+    )
+    algorithm.add_argument(
+        "--algorithm",
+        choices=ALGORITHMS,
+        default="standard",
+        help="algorithm for HPAs without the annotation; legacy scales like Kubernetes 1.5 (default standard)",
     )
     add_flag(
         algorithm,

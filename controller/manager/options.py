@@ -95,6 +95,7 @@ def from_arguments(arguments: argparse.Namespace) -> Options:
             initial_readiness_delay_ns=flags["horizontal_pod_autoscaler_initial_readiness_delay"],
             gates=gates,
             safeguards=flags["safeguards"],
+            algorithm=flags["algorithm"],
         ),
         emulated_version=emulated_version,
         feature_gates=flags["feature_gates"],

@@ -20,13 +20,14 @@ class PodsQuery(msgspec.Struct, frozen=True, gc=False):
     """A custom metric for each selected pod, like upstream's `GetRawMetric`. Returns a `PodsReading`.
 
     `selector` selects pods and `metric.selector` selects series. `promql` is the query from the HPA's annotation, if
-    any.
+    any. `is_legacy` is set for the algorithm of Kubernetes 1.5, whose Heapster client truncated to whole units.
     """
 
     namespace: str
     metric: MetricIdentifier
     selector: Selector
     promql: str | None = None
+    is_legacy: bool = False
 
 
 class ObjectQuery(msgspec.Struct, frozen=True, gc=False):

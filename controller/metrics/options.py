@@ -17,7 +17,8 @@ FAMILIES: Final[tuple[Family, ...]] = ("resource", "custom", "external")
 API: Final = "api"
 PROMETHEUS: Final = "prometheus"
 HTTP_JSON: Final = "http-json"
-BUILT_IN: Final = (API, PROMETHEUS, HTTP_JSON)
+HEAPSTER: Final = "heapster"
+BUILT_IN: Final = (API, PROMETHEUS, HEAPSTER, HTTP_JSON)
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
 _OPTION: Final = re.compile(r"([A-Za-z0-9_-]+)\.([^=\s]+)=(.*)", re.DOTALL)
 _HEADER: Final = re.compile(r"([^=\s]+)=(.*)")
@@ -158,7 +159,7 @@ def source_settings(flags: Mapping[str, Any]) -> SourceSettings:
         if name in chains.get(family, ()):
             raise ValueError(f"--metrics-source: {family}={name} is specified more than once")
         chains[family] = (*chains.get(family, ()), name)
-    configurable = {name for names in chains.values() for name in names} - {API, PROMETHEUS}
+    configurable = {name for names in chains.values() for name in names} - {API, PROMETHEUS, HEAPSTER}
     options: dict[str, dict[str, str]] = {}
     for name, key, value in flags["metrics_source_option"]:
         if name not in configurable:
@@ -235,6 +236,8 @@ def _parse_source(text: str) -> tuple[str, str]:
     family, separator, name = text.partition("=")
     if not separator or family not in FAMILIES:
         raise argparse.ArgumentTypeError(f"expected FAMILY=NAME with a family of {', '.join(FAMILIES)}, got {text!r}")
+    if (family, name) == ("external", HEAPSTER):
+        raise argparse.ArgumentTypeError("heapster serves only the resource and custom families")
     if not _NAME.fullmatch(name):
         raise argparse.ArgumentTypeError(f"invalid source name {name!r}: expected letters, digits, - or _")
     return family, name

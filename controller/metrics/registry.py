@@ -11,8 +11,9 @@ from controller.metrics.cache import SingleFlightCache, cache_ttl_s, stale_windo
 from controller.metrics.client import MetricsClient
 from controller.metrics.custom import CustomMetricsClient
 from controller.metrics.external import ExternalMetricsClient
+from controller.metrics.heapster import HeapsterMetricsClient
 from controller.metrics.http_json import HttpJsonMetricsClient
-from controller.metrics.options import API, FAMILIES, HTTP_JSON, PROMETHEUS, Family, SourceSettings
+from controller.metrics.options import API, FAMILIES, HEAPSTER, HTTP_JSON, PROMETHEUS, Family, SourceSettings
 from controller.metrics.plugins import load_plugin
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient, PodLister
 from controller.metrics.prometheus.catalog import Catalog
@@ -78,7 +79,12 @@ def build_metrics_router(settings: SourceSettings, deps: Dependencies) -> Metric
             shared[name] = _require(prometheus).build_rules_client()
             continue
         options = settings.options.get(name, {})
-        source = HttpJsonMetricsClient(options, deps.time_s, ttl_s) if name == HTTP_JSON else load_plugin(name, options)
+        if name == HEAPSTER:
+            source: MetricsClient = HeapsterMetricsClient(deps.client, deps.pods, deps.clock)
+        elif name == HTTP_JSON:
+            source = HttpJsonMetricsClient(options, deps.time_s, ttl_s)
+        else:
+            source = load_plugin(name, options)
         shared[name] = LoggingClient(source, ThrottledLogger(name, deps.time_s))
     api_logger = ThrottledLogger(API, deps.time_s)
     chains: dict[Family, Chain] = {

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from controller.algorithm.decision import path_before_metrics
 from controller.api import selectors
 from controller.api.annotations import ANNOTATION, Queries, get_queries
+from controller.api.legacy_annotations import get_created_ns
 from controller.api.objects import HorizontalPodAutoscaler, ScaleInterface, ScaleReading
 from controller.api.observed import Observation, ReadFailure, Reading, Scale, ScaleFailure
 from controller.api.selector_index import SelectorIndex
@@ -168,13 +169,16 @@ class MetricsReader:
         if len(overlapping) > 1 and "owned-pods" not in autoscaler.safeguards:
             return Observation(scale, hpa.status, overlapping=overlapping), ()
         annotation = get_queries(hpa.metadata) if self._query_annotations else Queries()
-        queries = [_build_query(namespace, metric, selector, annotation) for metric in autoscaler.metrics]
+        queries = [build_query(autoscaler, metric, selector, annotation) for metric in autoscaler.metrics]
         results = await self._read_all(queries)
         # Like upstream, list the pods after reading the samples. A pod created in between counts as missing.
         pods = self._pods.matching(namespace, selector)
         observation = Observation(scale, hpa.status, pods, tuple(reading for reading, _ in results), overlapping)
         if self._ownership is not None:
             observation = await self._ownership.add_ownership(autoscaler, observation)
+        if autoscaler.is_legacy:
+            inputs = replace(observation.extensions, created_ns=get_created_ns(hpa.metadata))
+            observation = replace(observation, extensions=inputs)
         return observation, tuple(duration_s for _, duration_s in results)
 
     async def _read_all(self, queries: list[MetricQuery | ReadFailure]) -> list[tuple[Reading, float]]:
@@ -215,10 +219,11 @@ def _parse_pod_selector(autoscaler: Autoscaler, status: Status, scale: Scale | S
         return None
 
 
-def _build_query(
-    namespace: str, metric: MetricSpec, selector: Selector, annotation: Queries
+def build_query(
+    autoscaler: Autoscaler, metric: MetricSpec, selector: Selector, annotation: Queries
 ) -> MetricQuery | ReadFailure:
     """Return the query for a metric, or a failure if its type, its selector or the query annotation is invalid."""
+    namespace = autoscaler.namespace
     if isinstance(metric, ResourceMetric | ContainerResourceMetric):
         return ResourceQuery(namespace, selector)
     if not isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric):
@@ -237,7 +242,7 @@ def _build_query(
     promql = annotation.by_metric.get(identifier.name)
     match metric:
         case PodsMetric():
-            return PodsQuery(namespace, identifier, selector, promql)
+            return PodsQuery(namespace, identifier, selector, promql, autoscaler.is_legacy)
         case ObjectMetric():
             return ObjectQuery(namespace, identifier, metric.described, promql)
         case ExternalMetric():

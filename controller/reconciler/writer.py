@@ -5,11 +5,13 @@ from typing import Final
 
 import structlog
 import tenacity
+from msgspec.structs import replace
 
 from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Decision, Write, WriteFailed, Written
 from controller.api import events
-from controller.api.objects import EventSink, ScaleInterface, ScaleReading, StatusWriter
+from controller.api.legacy_annotations import with_status_annotation
+from controller.api.objects import EventSink, HorizontalPodAutoscaler, ScaleInterface, ScaleReading, StatusWriter
 from controller.api.observed import Scale, ScaleFailure
 from controller.api.status import Status
 from controller.kube.errors import ApiError, Conflict, NotFound, NotLeading, WriteBlocked
@@ -127,9 +129,10 @@ class Writer:
         return await self._scales.read(sync.hpa.namespace, sync.hpa.spec.target, live=True)
 
     async def _write_status(self, sync: Sync, status: Status) -> str | None:
+        hpa = _add_legacy_status(sync.hpa, status) if sync.autoscaler.is_legacy else sync.hpa
         # Gate errors do not propagate from here, because a rescale before this write must still be reported.
         try:
-            version = await self._statuses.write(sync.hpa, status, partial(self._gate.before_status_write, sync))
+            version = await self._statuses.write(hpa, status, partial(self._gate.before_status_write, sync))
         except (WriteBlocked, AutoscalerDeleted):
             return None
         except (ApiError, NotLeading) as error:
@@ -144,3 +147,13 @@ class Writer:
     def _emit(self, sync: Sync, *batch: events.Event) -> None:
         for event in batch:
             self._event_recorder.emit(sync.hpa, event)
+
+
+def _add_legacy_status(hpa: HorizontalPodAutoscaler, status: Status) -> HorizontalPodAutoscaler:
+    """Copy the values of annotated custom metrics to the status annotation, which the status write also stores."""
+    averages = {
+        entry.metric.name: entry.average_value
+        for entry in status.metrics[len(hpa.spec.metrics) :]
+        if entry.metric is not None and entry.average_value is not None
+    }
+    return replace(hpa, metadata=with_status_annotation(hpa.metadata, averages)) if averages else hpa

@@ -79,6 +79,16 @@ scaling:
     resources: [replicasets]
     verbs: [list, watch]
 
+# Granted in kube-system.
+heapster:
+  - when: [heapster]
+    value: metricsSources
+    why: Query Heapster through the service proxy.
+    apiGroups: [""]
+    resources: [services/proxy]
+    named: heapster
+    verbs: [get]
+
 # Always granted cluster-wide, because reviews are cluster-scoped.
 reviews:
   - when: [metricsSecure]

@@ -78,7 +78,7 @@
 {{- fail "prometheus.tls.clientCertificate requires a Secret with tls.crt and tls.key. Set prometheus.tls.existingSecret." -}}
 {{- end -}}
 {{- range $source, $options := .Values.metricsSourceOptions -}}
-{{- if and $options (not (has $source (without $sources "api" "prometheus"))) -}}
+{{- if and $options (not (has $source (without $sources "api" "prometheus" "heapster"))) -}}
 {{- fail (printf "metricsSourceOptions.%s is unused: options apply only to http-json and plug-ins listed in metricsSources. List the source there or remove its options." $source) -}}
 {{- end -}}
 {{- end -}}

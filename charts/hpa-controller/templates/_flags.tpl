@@ -7,6 +7,7 @@ horizontalPodAutoscalerTolerance: horizontal-pod-autoscaler-tolerance
 horizontalPodAutoscalerCpuInitializationPeriod: horizontal-pod-autoscaler-cpu-initialization-period
 horizontalPodAutoscalerInitialReadinessDelay: horizontal-pod-autoscaler-initial-readiness-delay
 concurrentHorizontalPodAutoscalerSyncs: concurrent-horizontal-pod-autoscaler-syncs
+algorithm: algorithm
 safeguards: safeguards
 statusUpdateInterval: status-update-interval
 minSyncPeriod: min-sync-period

@@ -8,6 +8,7 @@ ownerCacheOnly: {{ and (ne .Values.scaleReads "cache") (regexMatch "all|owned-po
 resourceMetricsApi: {{ has "api" (get $sources "resource" | default (list "api")) }}
 customMetricsApi: {{ has "api" (get $sources "custom" | default (list "api")) }}
 externalMetricsApi: {{ has "api" (get $sources "external" | default (list "api")) }}
+heapster: {{ has "heapster" (concat (get $sources "resource" | default list) (get $sources "custom" | default list)) }}
 metricsSecure: {{ not (empty .Values.metrics.secure) }}
 modes: {{ not (empty (include "hpa-controller.modesConfigMap" .)) }}
 keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
@@ -21,6 +22,7 @@ keepsHistory: {{ all .Values.keepHistory (not .Values.shadow) }}
 {{- $shards := include "hpa-controller.shards" $root | fromYamlArray -}}
 {{- if eq (index . 1) "lease" -}}{{- $names = list $lease -}}
 {{- range $shards -}}{{- $names = append $names .lease | uniq -}}{{- end -}}
+{{- else if eq (index . 1) "heapster" -}}{{- $names = list "http:heapster:" -}}
 {{- else if eq (index . 1) "modes" -}}{{- $names = list (include "hpa-controller.modesConfigMap" $root) -}}
 {{- else -}}
 {{- range $shard := $shards -}}

@@ -49,6 +49,10 @@ subjects:
 ---
 {{ include "hpa-controller.role" (dict "root" . "kind" "ClusterRole" "name" $name "rules" $clusterRules) }}
 {{- end }}
+{{- with include "hpa-controller.rules" (list . "heapster") }}
+---
+{{ include "hpa-controller.role" (dict "root" $ "kind" "Role" "name" (printf "%s-heapster" $name) "namespace" "kube-system" "rules" .) }}
+{{- end }}
 {{- $own := include "hpa-controller.rules" (list . "own") }}
 {{- if $own }}
 ---

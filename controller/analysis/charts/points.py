@@ -11,7 +11,7 @@ from controller.algorithm.replica_calculator.pods import get_ready_pods_count
 from controller.algorithm.result import Decision, MetricFailure, Proposal, Write, WriteFailed, Written
 from controller.analysis.explain.formatting import format_amount, metric_name, resource_name
 from controller.api.observed import Pod
-from controller.api.spec import DEFAULT_METRICS, MetricSpec, Spec, Tolerance
+from controller.api.spec import MetricSpec, Spec, Tolerance
 
 NS_PER_MS: Final = 1_000_000
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
@@ -76,7 +76,7 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
         ready=get_ready_pods_count(pods) if pods or evaluation else None,
         scaled_to=decision.desired if isinstance(write, Written) else None,
         floor=max((effect.floor for effect in decision.effects if effect.floor is not None), default=None),
-        metrics=tuple(map(_get_value, spec.metrics or DEFAULT_METRICS, evaluation.results)) if evaluation else (),
+        metrics=tuple(map(_get_value, spec.all_metrics, evaluation.results)) if evaluation else (),
         tolerance=evaluation.tolerance if evaluation else None,
         revisions=tuple(hashes),
         error=write.message if isinstance(write, WriteFailed) else decision.error or "",

@@ -30,5 +30,7 @@ def suggest_safeguard(hpa: Autoscaler, name: str) -> str:
     """Return the end of a remedy that suggests a safeguard, or "" if the safeguard is already enabled."""
     if name in hpa.safeguards:
         return ""
+    if hpa.is_legacy and name == "rollout":
+        return "; spec.behavior and the rollout safeguard need hpa-controller.io/algorithm: standard"
     annotation = f"hpa-controller.io/safeguards: {','.join((*hpa.safeguards, name))}"
     return f"; or, with hpa-controller, enable the {name} safeguard (annotation {annotation})"

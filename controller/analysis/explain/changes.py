@@ -122,7 +122,9 @@ def _apply_change(inputs: SyncInputs, change: Change) -> SyncInputs:
             return _with_tolerance(inputs, tolerance, direction)
         case KeepMetrics(metrics=indices):
             readings = tuple(inputs.observation.readings[index] for index in indices)
-            inputs = _with_spec(inputs, metrics=tuple(inputs.autoscaler.metrics[index] for index in indices))
+            metrics = tuple(inputs.autoscaler.metrics[index] for index in indices)
+            extensions = replace(inputs.autoscaler.spec.extensions, custom_targets=None)
+            inputs = _with_spec(inputs, metrics=metrics, extensions=extensions)
             return replace(inputs, observation=replace(inputs.observation, readings=readings))
         case EnableDirection(direction=direction):
             return _with_policy(inputs, direction)
@@ -143,7 +145,17 @@ def advance_clock(inputs: SyncInputs, by_ns: int) -> SyncInputs:
     now, history = Now(inputs.now.wall_ns + by_ns, inputs.now.monotonic_ns + by_ns), inputs.history
     if history.extensions.synced_ns is not None:  # The outage safeguard must not mistake the skip for an outage.
         history = history.with_extensions(synced_ns=now.monotonic_ns)
+    if (last_scale_ns := inputs.observation.status.last_scale_ns) is not None:
+        # The forbidden windows compare with sample times, which would advance too.
+        inputs = _with_last_scale(inputs, last_scale_ns - by_ns)
     return replace(inputs, now=now, history=history)
+
+
+def _with_last_scale(inputs: SyncInputs, wall_ns: int) -> SyncInputs:
+    if not inputs.autoscaler.is_legacy:
+        return inputs
+    status = replace(inputs.observation.status, last_scale_ns=wall_ns)
+    return replace(inputs, observation=replace(inputs.observation, status=status))
 
 
 # --- metrics -------------------------------------------------------------------------------------
@@ -186,7 +198,7 @@ def _with_replicas(inputs: SyncInputs, replicas: int) -> SyncInputs:
     history = store_scale_event(inputs.autoscaler, previous, replicas - scale.replicas, inputs.now.monotonic_ns)
     # Assume status.replicas catches up by the next sync: AverageValue targets divide by it.
     observation = replace(inputs.observation, scale=replace(scale, replicas=replicas, status_replicas=replicas))
-    return replace(inputs, observation=observation, history=history)
+    return _with_last_scale(replace(inputs, observation=observation, history=history), inputs.now.wall_ns)
 
 
 def _with_spec(inputs: SyncInputs, **fields: object) -> SyncInputs:

@@ -19,5 +19,7 @@ def describe_effects(decision: Decision) -> tuple[str, ...]:
 def explain_extensions(autoscaler: Autoscaler, decision: Decision) -> tuple[str, ...]:
     """List the enabled safeguards, the active extensions and the ignored annotations."""
     enabled = [f"enabled safeguards: {', '.join(autoscaler.safeguards)}"] if autoscaler.safeguards else []
+    if autoscaler.is_legacy:
+        enabled.insert(0, "algorithm: legacy (Kubernetes 1.5), which ignores spec.behavior and the rollout safeguard")
     ignored = [f"ignoring {key}: {problem}" for key, problem in autoscaler.spec.extensions.problems]
     return (*enabled, *describe_effects(decision), *ignored)

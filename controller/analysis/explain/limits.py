@@ -14,6 +14,12 @@ from controller.util.timestamps import NANOSECONDS
 
 def explain_limits(inputs: SyncInputs, decision: Decision) -> tuple[str, ...]:
     """Return one line per step in the order applied, or nothing if there was no recommendation."""
+    if inputs.autoscaler.is_legacy and decision.limit is not None:
+        return (
+            f"scale-up limit: {decision.limit.rate_limit} replicas (max(2 × status.replicas, 4))",
+            _describe_bounds(inputs, decision.limit),
+            describe_forbidden_window(decision) or "no forbidden window prevents a rescale",
+        )
     if decision.stabilization is None or decision.limit is None:
         return ()
     lines = (
@@ -48,6 +54,17 @@ def describe_stabilization(inputs: SyncInputs, decision: Decision) -> str:
     return f"{text} until {until} ({entry.replicas} recommended at {at})"
 
 
+def describe_forbidden_window(decision: Decision) -> str:
+    """Return a clause about the legacy window that prevents a rescale, or "" if none does."""
+    if (window := decision.forbidden_window) is None:
+        return ""
+    return (
+        f"held by the legacy algorithm's {format_duration(window.window_ns)} scale-{window.direction} forbidden window "
+        f"until a sample is newer than {format_time(window.end_ns)} "
+        f"(last rescale at {format_time(window.last_scale_ns)}, sample from {format_time(window.timestamp_ns)})"
+    )
+
+
 def describe_limit(inputs: SyncInputs, decision: Decision) -> str:
     """Return a clause about the rate limit or bound that changed the count, or "" if none did."""
     limit = decision.limit
@@ -68,7 +85,7 @@ def describe_limit(inputs: SyncInputs, decision: Decision) -> str:
 def find_disabled_direction(inputs: SyncInputs, limit: Limit) -> Literal["scaleUp", "scaleDown"] | None:
     """Return the direction whose `selectPolicy: Disabled` caused the limit, or None."""
     behavior = inputs.autoscaler.spec.behavior
-    if behavior is None:
+    if behavior is None or inputs.autoscaler.is_legacy:
         return None
     if limit.reason == "ScaleUpLimit" and behavior.scale_up.select == "Disabled":
         return "scaleUp"

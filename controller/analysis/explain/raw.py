@@ -10,7 +10,7 @@ from controller.api.quantity import Quantity
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
 
 _DIVISORS: Final = {"milli": 10**3, "nano": 10**9, "ns": NANOSECONDS, "s": 1}
-_WALL_FIELDS: Final = ("since_ns", "started_ns", "timestamp_ns", "changed_ns", "last_scale_ns")
+_WALL_FIELDS: Final = ("created_ns", "since_ns", "started_ns", "timestamp_ns", "changed_ns", "last_scale_ns")
 _MONOTONIC_FIELDS: Final = ("at_ns", "scale_read_ns", "failing_since_ns", "synced_ns")
 _API_NAMES: Final = {
     "replicas_min": "minReplicas",

@@ -11,7 +11,12 @@ from controller.analysis.explain.alternatives import Alternatives
 from controller.analysis.explain.changes import SetMaxReplicas, SyncInputs
 from controller.analysis.explain.extensions import describe_effects, explain_extensions
 from controller.analysis.explain.formatting import format_replicas
-from controller.analysis.explain.limits import describe_limit, describe_stabilization, explain_limits
+from controller.analysis.explain.limits import (
+    describe_forbidden_window,
+    describe_limit,
+    describe_stabilization,
+    explain_limits,
+)
 from controller.analysis.explain.metrics import explain_metrics, find_deciding_metric
 from controller.analysis.explain.response import Explanation, MetricExplanation, RequestCounts
 from controller.analysis.explain.search import find_alternatives
@@ -82,6 +87,7 @@ def _summarize(
             *_describe_metrics(decision, metrics),
             describe_stabilization(inputs, decision),
             describe_limit(inputs, decision),
+            describe_forbidden_window(decision),
         )
         if reason
     ]
@@ -129,13 +135,18 @@ def _describe_metrics(decision: Decision, metrics: tuple[MetricExplanation, ...]
 
 
 def _describe_early_exit(inputs: SyncInputs, decision: Decision, metrics: tuple[MetricExplanation, ...]) -> str:
-    spec, count = inputs.autoscaler.spec, decision.replicas
+    spec, is_legacy = inputs.autoscaler.spec, inputs.autoscaler.is_legacy
+    count = f"status.replicas {decision.status_replicas}" if is_legacy else decision.replicas
     match decision.path:
         case Path.ABOVE_MAX:
             return f"{count} is above maxReplicas {spec.replicas_max}; metrics were not evaluated"
+        case Path.BELOW_MIN if inputs.autoscaler.replicas_min == 0:
+            return "the legacy algorithm needs at least one replica; metrics were not evaluated"
         case Path.BELOW_MIN:
             return f"{count} is below minReplicas {inputs.autoscaler.replicas_min}; metrics were not evaluated"
-        case Path.PAUSED:
+        case Path.UNDECIDED if is_legacy:
+            return f"the legacy algorithm does not scale in either direction while a metric fails: {decision.error}"
+        case Path.PAUSED if not is_legacy:
             return _describe_paused(inputs)
         case Path.UNDECIDED if any(metric.replicas is not None for metric in metrics):
             return _describe_blocked_scale_down(metrics)

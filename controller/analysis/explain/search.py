@@ -5,6 +5,7 @@ from typing import Final
 
 from controller.algorithm.behavior import get_windows_ns
 from controller.algorithm.details import PerPodDetails, Rule
+from controller.algorithm.legacy.decision import DOWNSCALE_FORBIDDEN_WINDOW_NS, UPSCALE_FORBIDDEN_WINDOW_NS
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal
 from controller.analysis.explain.alternatives import Alternative, Alternatives, BudgetExhausted, DecisionBudget, verify
 from controller.analysis.explain.changes import (
@@ -68,6 +69,10 @@ class _Search:
     def try_waiting(self) -> None:
         """Predict the next rescales as windows, policy periods and pod initialization periods expire."""
         decision = self._decision
+        if (window := decision.forbidden_window) is not None:
+            wait_ns = window.end_ns - window.timestamp_ns + 1
+            when = format_time_ceil(self._inputs.now.wall_ns + wait_ns)
+            self._try(AdvanceTime(wait_ns), f"at about {when}, if nothing else changes")
         if decision.path is not Path.METRICS or decision.desired is None or decision.stabilization is None:
             return
         # After a rescale the next sync starts from its result.
@@ -253,6 +258,8 @@ class _Search:
 
     def _windows_ns(self) -> tuple[int, int]:
         """Return the scale-up and scale-down stabilization windows."""
+        if self._inputs.autoscaler.is_legacy:
+            return UPSCALE_FORBIDDEN_WINDOW_NS, DOWNSCALE_FORBIDDEN_WINDOW_NS
         settings, behavior = self._inputs.autoscaler.settings, self._inputs.autoscaler.spec.behavior
         return (0, settings.downscale_stabilization_ns) if behavior is None else get_windows_ns(behavior, settings)
 

@@ -166,6 +166,8 @@ def limited_by(decision: Decision) -> Limit:
     limit, stabilization = decision.limit, decision.stabilization
     if decision.effects and decision.desired != decision.builtin_desired:
         return "extension"
+    if decision.forbidden_window is not None:
+        return "window"
     if limit is not None and limit.reason in _LIMITS:
         return _LIMITS[limit.reason]
     if stabilization is not None and stabilization.stabilized != stabilization.desired:

@@ -21,7 +21,6 @@ from controller.api.observed import (
     Scale,
 )
 from controller.api.spec import (
-    DEFAULT_METRICS,
     Autoscaler,
     ContainerResourceMetric,
     ExternalMetric,
@@ -129,7 +128,7 @@ class WhatIf:
         history = _build_history_before(autoscaler, tick, state)
         recorded = tick.observation()
         readings = recorded.readings if self._spec is None else remap_readings(tick.spec, recorded.readings, spec)
-        observation = replace(recorded, status=status, readings=readings)
+        observation = replace(recorded, status=status, readings=readings[: len(autoscaler.metrics)])
         decision = decide(autoscaler, observation, history, tick.now)
         result = conclude(autoscaler, status, decision, _simulate_write(tick, decision), tick.concluded)
         self._states[tick.hpa] = _VariantState(
@@ -171,9 +170,9 @@ def _build_history_after(autoscaler: Autoscaler, tick: Tick, before: History, af
 def remap_readings(recorded: Spec, readings: tuple[Reading, ...], variant: Spec) -> tuple[Reading, ...]:
     """Return the recorded reading for each metric of another spec, or `NOT_RECORDED` if there is none."""
     by_query: dict[object, Reading] = {}
-    for metric, reading in zip(recorded.metrics or DEFAULT_METRICS, readings, strict=False):
+    for metric, reading in zip(recorded.all_metrics, readings, strict=False):
         by_query.setdefault(_query_key(metric), reading)
-    return tuple(by_query.get(_query_key(metric), NOT_RECORDED) for metric in variant.metrics or DEFAULT_METRICS)
+    return tuple(by_query.get(_query_key(metric), NOT_RECORDED) for metric in variant.all_metrics)
 
 
 def _query_key(metric: MetricSpec) -> object:

@@ -56,6 +56,8 @@ def format_reasons(decision: Decision) -> str:
         parts.append(f"{reason} at {stabilization.stabilized}")
     if limit is not None and limit.reason != "DesiredWithinRange":
         parts.append(f"{limit.reason} at {limit.limited}")
+    if decision.forbidden_window is not None:
+        parts.append(f"held by the scale-{decision.forbidden_window.direction} forbidden window")
     if decision.lifted_to_min:
         parts.append(f"raised from zero to minReplicas {decision.desired}")
     return "; ".join(parts) + effects + _format_errors(decision)

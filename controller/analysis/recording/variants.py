@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from controller.api.extensions import Extensions, parse_safeguards
+from controller.api.extensions import Extensions, parse_algorithm, parse_safeguards
 from controller.api.gates import GATES
 from controller.api.spec import Settings
 from controller.util.duration import parse_duration
@@ -18,7 +18,7 @@ _DURATIONS: Final = {
     "initialReadinessDelay": "initial_readiness_delay_ns",
 }
 _BOOLEANS: Final = {"true": True, "false": False}
-NAMES: Final = ("tolerance", "safeguards", *_DURATIONS, *GATES)
+NAMES: Final = ("tolerance", "safeguards", "algorithm", *_DURATIONS, *GATES)
 
 
 class VariantError(ValueError):
@@ -40,10 +40,10 @@ class Variant(msgspec.Struct, frozen=True):
     extensions: Extensions | None = None
 
     def get_extensions(self, recorded: Extensions) -> Extensions:
-        """Return the variant's annotations. Unlike the controller flag, `safeguards=` overrides the annotation."""
+        """Return the variant's annotations. Unlike controller flags, assignments override annotations."""
         extensions = self.extensions or recorded
-        overrides = any(assignment.startswith("safeguards=") for assignment in self.assignments)
-        return replace(extensions, safeguards=None) if overrides else extensions
+        names = {assignment.partition("=")[0] for assignment in self.assignments}
+        return replace(extensions, **dict.fromkeys(names & {"safeguards", "algorithm"}))
 
 
 AS_RECORDED: Final = Variant("recorded")
@@ -72,6 +72,8 @@ def _assign(settings: Settings, name: str, value: str) -> Settings:
         return replace(settings, tolerance=_parse_tolerance(value))
     if name == "safeguards":
         return replace(settings, safeguards=parse_safeguards(value))
+    if name == "algorithm":
+        return replace(settings, algorithm=parse_algorithm(value))
     if name in _DURATIONS:
         duration_ns = parse_duration(value)
         if duration_ns < 0:

@@ -12,7 +12,7 @@ from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.top import PATH, Row, Summary, TopResponse, build_row, summarize
 from controller.api import selectors
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.spec import DEFAULT_METRICS, Settings
+from controller.api.spec import Settings
 from controller.server.routes.common import Availability, error_response, json_response
 from controller.util.clock import Clock
 from controller.util.timestamps import NANOSECONDS
@@ -38,7 +38,7 @@ class SummaryStore:
         gap_s = 0.0 if before is None else (sync.now.wall_ns - before.at_ns) / NANOSECONDS
         self._summaries[key] = summarize(
             sync.observation,
-            hpa.spec.metrics or DEFAULT_METRICS,
+            hpa.spec.all_metrics,
             sync.decision,
             sync.now,
             gap_s=gap_s,

@@ -5,9 +5,10 @@ from dataclasses import dataclass, field
 import pytest
 from msgspec.structs import replace
 
-from controller.algorithm.decision import ABOVE_MAX, BELOW_MIN, path_before_metrics
+from controller.algorithm.decision import path_before_metrics
 from controller.algorithm.history import History
 from controller.algorithm.result import Path, WriteFailed
+from controller.api.events import ABOVE_MAX, BELOW_MIN
 from controller.api.gates import resolve_gates
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.outcome import Action

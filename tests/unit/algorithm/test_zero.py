@@ -4,8 +4,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from controller.algorithm.decision import BELOW_MIN, path_before_metrics
+from controller.algorithm.decision import path_before_metrics
 from controller.algorithm.result import Path, WriteFailed
+from controller.api.events import BELOW_MIN
 from controller.api.observed import Reading
 from controller.api.spec import Autoscaler, Behavior, MetricSpec
 from controller.api.status import Status
