@@ -2,10 +2,10 @@ import asyncio
 
 from hypothesis import Phase, settings
 
-# looptime asks for the current event loop in every test. Without this, asyncio makes one in the first
-# synchronous test, nobody closes it, and its warning fails whatever test the garbage collector runs in.
+# looptime calls get_event_loop() in every test. Prevent asyncio from creating a loop in synchronous tests:
+# the loop would never be closed, and its ResourceWarning would fail an unrelated test.
 asyncio.set_event_loop(None)
 
-# The explain phase traces every line of every example, which costs more than all the rest of a property test.
+# Skip the explain phase, because its line tracing dominates the run time of property tests.
 settings.register_profile("suite", deadline=None, phases=[phase for phase in Phase if phase is not Phase.explain])
 settings.load_profile("suite")

@@ -90,7 +90,7 @@ def compare_status(
         after: The written status.
         candidates: At least one local sync near the write, oldest first.
         slack_ns: The possible offset between the controllers' syncs, normally one sync period.
-        has_full_history: Whether the local history covers the HPA's whole `lookback_ns`.
+        has_full_history: Whether the local history covers the HPA's longest window or policy period.
         bracketed: Whether the write happened between the first two candidates.
     """
     closest: tuple[Field, ...] | None = None

@@ -30,7 +30,6 @@ RELEASES: Final[Mapping[str, Mapping[str, Stage]]] = {
 }
 """The gates of each supported version, oldest version first."""
 
-OLDEST_VERSION: Final = next(iter(RELEASES))
 LATEST_VERSION: Final = list(RELEASES)[-1]
 
 GATES: Final = {

@@ -90,7 +90,7 @@ class StatusWriter(Protocol):
     """A client for the HPA status subresource."""
 
     async def write(self, autoscaler: HorizontalPodAutoscaler, status: Status, may_send: Callable[[], None]) -> str:
-        """Update the status and return the new resourceVersion. See `ScaleInterface.write` for `may_send` and errors."""
+        """Update the status and return the new resourceVersion. `may_send` and errors match `ScaleInterface.write`."""
         ...
 
 

@@ -13,7 +13,7 @@ T_contra = TypeVar("T_contra", contravariant=True)
 class EventHandler(Protocol[T_contra]):
     """A receiver of store changes, like client-go's `ResourceEventHandler`."""
 
-    def changed(self, old: T_contra | None, new: T_contra | None) -> None:
+    def on_change(self, old: T_contra | None, new: T_contra | None) -> None:
         """Handle an add (`old` is None), a delete (`new` is None) or an update.
 
         Called synchronously after the store has changed. It must not modify the store.
@@ -73,7 +73,7 @@ class Store(Generic[T]):
 
     def add_event_handler(self, handler: EventHandler[T]) -> None:
         """Call `handler` for every later change. Handlers run in the order in which they were added."""
-        self._handlers.append(handler.changed)
+        self._handlers.append(handler.on_change)
 
     def put(self, item: T) -> None:
         """Add or update an object."""

@@ -22,7 +22,7 @@ from controller.server.observers.shadow import ShadowComparator
 from controller.server.observers.sync_log import SyncLog
 from controller.server.observers.trends import TrendStore
 from controller.server.routes import explain, record, shadow, top
-from controller.server.routes.common import Availability, Election
+from controller.server.routes.common import Availability, LeaderStatus
 from controller.telemetry.families import gauge
 from controller.util.aio import notify
 from controller.util.clock import Clock
@@ -64,7 +64,7 @@ class SyncObservers:
         recording = () if self.recorder is None else (self.recorder,)
         return (self._sync_log, self._notify_stateful, self._broadcaster, *recording)
 
-    def routes(self, lease: Election | None, client: RestClient | None = None) -> Mapping[str, Handler]:
+    def routes(self, lease: LeaderStatus | None, client: RestClient | None = None) -> Mapping[str, Handler]:
         """Return the handlers of the introspection server by path."""
         availability = Availability(self._autoscalers.get, lease, self._options.identity, self._options.shard)
         options = self._options
@@ -84,7 +84,9 @@ class SyncObservers:
             record.PATH: self._broadcaster.route(availability.check_hpa),
         }
 
-    def build_dashboard(self, lease: Election | None, client: RestClient, informers: InformerFactory) -> LocalSource:
+    def build_dashboard(
+        self, lease: LeaderStatus | None, client: RestClient, informers: InformerFactory
+    ) -> LocalSource:
         """Build the dashboard's data source."""
         options, counts = self._options, self._comparator.counts
         availability = Availability(self._autoscalers.get, lease, options.identity, options.shard)

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import aiohttp
 
-from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, Tls, create_tls_context
+from controller.kube.rest.sessions import Certificate, CertificatesError, SessionPool, Tls, create_tls_context
 from controller.util.files import describe_error, reject_passphrase
 
 
 def build_sessions(
     name: str, *, tls: bool, ca_file: str = "", certificate_file: str = "", key_file: str = ""
-) -> Sessions[aiohttp.ClientSession]:
+) -> SessionPool[aiohttp.ClientSession]:
     """Build a session pool that reloads the certificate files when they change. Without `tls` they are ignored."""
     files = (ca_file, certificate_file, key_file)
     paths = [path for path in files if path]
@@ -27,7 +27,7 @@ def build_sessions(
             raise CertificatesError(f"{description} cannot be used: {describe_error(error)}") from error
         return tls_context
 
-    return Sessions(
+    return SessionPool(
         name,
         files=files if tls else (),
         context=context if tls else None,

@@ -109,7 +109,7 @@ class ForeignWriterDetector:
             if self._is_recent(state.duplicate_seen_ns, self._duplicate_ttl_ns)
         )
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Check an informer event for a foreign write. The managedFields of a newly seen HPA are ignored."""
         if old is None:
             return

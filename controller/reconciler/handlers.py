@@ -52,7 +52,7 @@ class EnqueueHandler:
                 self._queue.add_after(hpa.key, rate_limiter.delay_until_slot_s(hpa.key, now_s))
         self._has_started = True
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Handle an informer event. An update that changes the uid is a deletion followed by an addition."""
         if old is not None and new is not None and old.same_uid(new):
             self._on_update(old, new)

@@ -54,7 +54,7 @@ class StatusThrottle:
             jitter = self._random() if now_s < due_s else 0.0
             self._due_s[key] = now_s + (1 + jitter) * self._interval_s
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the state of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
             self._due_s.pop(old.key, None)

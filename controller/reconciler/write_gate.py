@@ -97,7 +97,7 @@ class WriteGate:
         """
         return key in self._unobserved_writes
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Handle an informer event by marking the HPA's last status write as observed."""
         if hpa := old or new:
             self._unobserved_writes.discard(hpa.key)

@@ -28,7 +28,7 @@ class ServerOptions(msgspec.Struct, frozen=True):
     metrics_cert_dir: str = ""
 
 
-class Reporter(Protocol):
+class StatusReporter(Protocol):
     """A component that adds status lines to `/readyz?verbose`."""
 
     def lines(self) -> list[str]:
@@ -46,7 +46,7 @@ class Server:
         registry: CollectorRegistry,
         *,
         ready: Check,
-        reporters: Iterable[Reporter],
+        reporters: Iterable[StatusReporter],
         introspection: Mapping[str, Handler],
     ) -> None:
         """Build the listeners. `ready` decides `/readyz`, and `introspection` maps paths to handlers.

@@ -9,7 +9,7 @@ import json
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.support.cluster.audit_rules import requests_of
+from tests.support.cluster.audit_rules import list_requests
 from tests.support.cluster.namespaces import create_service_account
 from tests.support.cluster.roles import (
     CONTROLLERS,
@@ -120,7 +120,7 @@ def certificate_files(plane: ControlPlane, directory: Path) -> Rotation:
         put(1)
 
     def is_rotated(start: int) -> bool:
-        return bool(requests_of(plane, f"{name}-2", start))
+        return bool(list_requests(plane, f"{name}-2", start))
 
     entry = {"client-certificate": str(certificate), "client-key": str(key)}
     return Rotation(name, entry, f"{name}-1", rotate, is_rotated)
@@ -142,7 +142,7 @@ def certificate_plugin(plane: ControlPlane, directory: Path) -> Rotation:
         put(2)
 
     def is_rotated(start: int) -> bool:
-        return bool(requests_of(plane, f"{name}-2", start))
+        return bool(list_requests(plane, f"{name}-2", start))
 
     calls = path.with_name("certificate.json.calls")
     return Rotation(name, _exec_entry(directory, path), f"{name}-1", rotate, is_rotated, calls)
@@ -172,7 +172,7 @@ def _token_usage_check(plane: ControlPlane, user: str, token: str) -> Callable[[
     claims = json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))
 
     def was_used(start: int) -> bool:
-        return any(item.credential == f"JTI={claims['jti']}" for item in requests_of(plane, user, start))
+        return any(item.credential == f"JTI={claims['jti']}" for item in list_requests(plane, user, start))
 
     return was_used
 

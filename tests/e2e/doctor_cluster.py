@@ -184,11 +184,11 @@ class DoctorCluster:
         path = f"{autoscalers.path(self.namespace, 'contested', 'status')}?fieldManager=another-controller"
         await self._admin.patch(path, {"status": {"desiredReplicas": 3}})
 
-        async def noticed() -> bool:
+        async def is_detected() -> bool:
             events = await autoscalers.list_events(self._admin, self.namespace, "contested")
             return "ForeignWriter" in {event["reason"] for event in events}
 
-        await wait_until(noticed, "the foreign writer to be noticed")
+        await wait_until(is_detected, "the foreign writer to be noticed")
         for name, reason in {"narrow": "AmbiguousSelector", "no-adapter": "FailedGetPodsMetric"}.items():
             what = f"{name} to be inactive: {reason}"
             await wait_until(partial(self._inactive, name, reason), what)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.cluster import autoscalers, roles
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.controller_process import ControllerProcess, recordings_of
+from tests.support.cluster.controller_process import ControllerProcess, get_recording_directory
 from tests.support.cluster.metrics_server import MetricsServer
 from tests.support.cluster.metrics_values import Series
 from tests.support.cluster.permissions import rules
@@ -105,7 +105,7 @@ async def test_policies_and_windows_survive_restarts(
             else:
                 await controller.stop()
             runs.append(controller)
-        check_unchanged(recordings_of(control_plane, name))
+        check_unchanged(get_recording_directory(control_plane, name))
         assert await replicas(admin, namespace, "rising") == 4, f"run {number + 1} exceeded the policy"
         if await replicas(admin, namespace, "falling") == 1:
             break

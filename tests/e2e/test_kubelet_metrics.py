@@ -66,7 +66,9 @@ async def _share(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: in
     return target["spec"]["replicas"], ready
 
 
-async def _settled(plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: int, replicas: int) -> dict[str, Any]:
+async def _wait_until_settled(
+    plane: ControlPlane, kwok: Kwok, namespace: str, load_milli: int, replicas: int
+) -> dict[str, Any]:
     """Keep spreading the load until the Deployment and the HPA settle at `replicas`. Return the HPA."""
 
     async def reached() -> dict[str, Any] | None:
@@ -93,8 +95,8 @@ async def test_cpu_load_scales_deployment_up_and_down(measured: tuple[ControlPla
     half = autoscalers.resource("cpu", averageUtilization=50)
     namespace = await _workload(plane, "shared-load", {READY_AFTER: "1s"}, [half], "kwok-0")
     # The target is 100m per pod.
-    await _settled(plane, kwok, namespace, 400, 4)
-    await _settled(plane, kwok, namespace, 100, 1)
+    await _wait_until_settled(plane, kwok, namespace, 400, 4)
+    await _wait_until_settled(plane, kwok, namespace, 100, 1)
     reported = [event["message"] for event in await autoscalers.list_events(plane.admin, namespace, "web")]
     assert any(text.startswith("New size: 4; reason: cpu resource utilization") for text in reported)
     assert any(text.startswith("New size: 1; reason: All metrics below target") for text in reported)

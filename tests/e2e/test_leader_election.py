@@ -76,10 +76,10 @@ def leader_writes(requests: list[AuditedRequest]) -> list[AuditedRequest]:
 async def wait_for_scale_update(controller: ControllerProcess, start: int, timeout_s: float = 60.0) -> None:
     """Wait for an accepted scale update after an audit log offset."""
 
-    async def written() -> bool:
+    async def is_written() -> bool:
         return any(item.accepted and "/scale" in item.resource for item in leader_writes(controller.requests(start)))
 
-    await wait_until(written, f"{controller.process.name} to scale", timeout_s=timeout_s)
+    await wait_until(is_written, f"{controller.process.name} to scale", timeout_s=timeout_s)
 
 
 async def wait_between_syncs(controller: ControllerProcess, start: int) -> None:

@@ -15,7 +15,7 @@ from controller.analysis.recording.check import check_file
 from controller.analysis.recording.lines import find
 from tests.e2e.scaling_cases import resource_cases
 from tests.support.cluster import autoscalers
-from tests.support.cluster.controller_process import PROGRAM, ControllerProcess, recordings_of
+from tests.support.cluster.controller_process import PROGRAM, ControllerProcess, get_recording_directory
 from tests.support.cluster.load import Load
 from tests.support.cluster.roles import CONTROLLERS
 from tests.support.cluster.server_process import run_process
@@ -85,14 +85,15 @@ async def test_recordings_replay_and_contain_no_secrets(
         numbers = await controller.metrics()
         assert numbers.total("hpa_controller_recording_dropped_total") == 0
     assert (ended.status, ended.errors) == (0, "")
-    for directory in (recordings_of(control_plane, name), tmp_path):
+    for directory in (get_recording_directory(control_plane, name), tmp_path):
         content = read(directory)
         assert check_recordings(directory) >= 2
         for sensitive in (secret.encode(), key.splitlines()[1], base64.b64encode(key)):
             assert sensitive not in content
         assert f"{namespace}/{case.name}".encode() in content
     scaled = [
-        json.loads(line)["outcome"]["scaledTo"] for line in read(recordings_of(control_plane, name)).splitlines()[1:]
+        json.loads(line)["outcome"]["scaledTo"]
+        for line in read(get_recording_directory(control_plane, name)).splitlines()[1:]
     ]
     assert {4, 1} <= set(scaled), scaled
 
@@ -107,7 +108,7 @@ async def test_recording_is_usable_after_sigkill(
     async with ControllerProcess.start(control_plane, name) as controller:
         await controller.wait_for_syncs(4)
         controller.process.kill()
-    [path] = find([recordings_of(control_plane, name)])
+    [path] = find([get_recording_directory(control_plane, name)])
     result = check_file(path)
     assert result.compared >= 1
     assert result.differing == 0

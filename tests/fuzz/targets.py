@@ -25,7 +25,7 @@ from controller.api.promql.literals import PromqlError
 from controller.api.promql.queries import restrict_to_namespace
 from controller.api.spec import Gates
 from controller.kube.rest.error_mapping import error_from_response
-from controller.kube.rest.framing import Lines, LineTooLong
+from controller.kube.rest.framing import LineSplitter, LineTooLong
 from tests.fuzz import corpus
 from tests.fuzz.mutations import encode
 from tests.support.metrics_lists import each_pod_metrics
@@ -113,7 +113,7 @@ def _pod_metrics(data: bytes) -> Outcome:
 
 def _watch(data: bytes) -> Outcome:
     """Decode a pod watch that arrives in two chunks."""
-    lines, messages = Lines(), []
+    lines, messages = LineSplitter(), []
     half = len(data) // 2
     try:
         for line in _feed(lines, data[:half], data[half:], b"\n"):
@@ -126,7 +126,7 @@ def _watch(data: bytes) -> Outcome:
     return Outcome(accepted=not messages, messages=tuple(messages))
 
 
-def _feed(lines: Lines, *chunks: bytes) -> Iterator[bytes]:
+def _feed(lines: LineSplitter, *chunks: bytes) -> Iterator[bytes]:
     for chunk in chunks:
         yield from lines.feed(chunk)
 

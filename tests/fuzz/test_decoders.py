@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from controller.kube.rest.framing import Lines
+from controller.kube.rest.framing import LineSplitter
 from tests.fuzz import corpus
 from tests.fuzz.decoders import CALLS_FREE, CALLS_PER_BYTE_MAX, TargetStats, count_calls, fuzz, generate_inputs, run
 from tests.fuzz.message_checks import MESSAGE_CHARACTERS_MAX, check_messages
@@ -109,7 +109,7 @@ def test_malformed_pod_metrics_item_does_not_affect_others() -> None:
 
 @given(st.binary(max_size=200), st.lists(st.integers(1, 20), max_size=30))
 def test_framing_is_independent_of_chunk_boundaries(stream: bytes, cuts: list[int]) -> None:
-    lines, at = Lines(), 0
+    lines, at = LineSplitter(), 0
     found: list[bytes] = []
     for cut in [*cuts, len(stream)]:
         found += lines.feed(stream[at : at + cut])

@@ -13,7 +13,7 @@ from controller.kube.discovery import VALID_S, Discovery, NoMatch
 from controller.kube.errors import ApiError, ClientError, TransportError
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RESPONSE_BYTES_MAX
-from controller.kube.rest.framing import LINE_BYTES_MAX, Lines, LineTooLong
+from controller.kube.rest.framing import LINE_BYTES_MAX, LineSplitter, LineTooLong
 from controller.lab.apiserver.server import LabServer
 from tests.fuzz import corpus
 from tests.fuzz.bad_responses import endless
@@ -66,7 +66,7 @@ async def test_truncated_gzip_is_an_error() -> None:
 
 
 def test_endless_watch_line_is_rejected() -> None:
-    lines, chunk = Lines(), b" " * MEBIBYTE
+    lines, chunk = LineSplitter(), b" " * MEBIBYTE
     for _ in range(LINE_BYTES_MAX // MEBIBYTE):
         assert list(lines.feed(chunk)) == []
     with pytest.raises(LineTooLong):

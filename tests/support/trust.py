@@ -1,4 +1,4 @@
-"""What the tests' own clients and servers trust; kubectl and the controller see to it by themselves."""
+"""TLS verification for test clients and servers."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ if TYPE_CHECKING:
 
 
 def create_client_context(authority: Path | str | None) -> ssl.SSLContext:
-    """A client's context that trusts this authority alone, or those of the system; as Kubernetes would."""
+    """Create a TLS context that trusts only the given CA file, or the system CAs if it is None."""
     context = ssl.create_default_context(cafile=authority)
     disable_strict_verification(context)
     return context
 
 
 def disable_strict_verification(context: ssl.SSLContext) -> None:
-    """Have it accept certificates that do not tell their authority's key, which Python refuses from 3.13 on.
+    """Accept certificates without an Authority Key Identifier, which Python 3.13 rejects by default.
 
-    Those of our control planes do not, as in many clusters.
+    The test control plane uses such certificates, as many real clusters do.
     """
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

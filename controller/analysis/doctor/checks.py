@@ -59,7 +59,7 @@ def run_checks(snapshot: ClusterSnapshot, wall_ns: int) -> tuple[Finding, ...]:
 def _check_decoding(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     for hpa in snapshot.hpas:
         if hpa.problem is not None:
-            yield problem(hpa, "not-understood", f"the HPA cannot be decoded: {hpa.problem}", "correct that field")
+            yield problem(hpa, "not-understood", f"the HPA cannot be decoded: {hpa.problem}", "fix the invalid field")
 
 
 def _check_shared_targets(snapshot: ClusterSnapshot) -> Iterator[Finding]:

@@ -159,10 +159,10 @@ def _build_result(admission: Admission, rule_warnings: Sequence[LintWarning]) ->
     )
 
 
-def _build_decode_failure(document: Document, refused: DecodeFailure) -> LintResult:
+def _build_decode_failure(document: Document, failure: DecodeFailure) -> LintResult:
     errors = tuple(
         Finding(document.file, mismatch.line, format_path(mismatch.path), UNDECODABLE, mismatch.message)
-        for mismatch in refused.mismatches
+        for mismatch in failure.mismatches
     )
     return LintResult(document.file, document.line, _get_name(document), errors)
 

@@ -17,7 +17,10 @@ _NAMES_MAX: Final = 2
 
 
 class ControllerLocation(msgspec.Struct, frozen=True):
-    """The connection flags. If `address` is set, the others are unused. An empty `lease_namespace` searches all."""
+    """Where to find the controller.
+
+    `address` takes precedence over the other fields. An empty `lease_namespace` searches all namespaces.
+    """
 
     address: str = ""
     kubeconfig: str = ""

@@ -14,7 +14,7 @@ from controller.kube.flowcontrol import SYNC_READS, Limiter, RequestClass
 from controller.kube.leaderelection.leadership import Leadership
 from controller.kube.rest.connection import Connection, Operation, Request
 from controller.kube.rest.error_mapping import error_from_response
-from controller.kube.rest.framing import Lines, LineTooLong
+from controller.kube.rest.framing import LineSplitter, LineTooLong
 from controller.kube.retry import Random, get_retry_after_s
 
 REQUEST_TIMEOUT_S: Final = 30.0
@@ -146,7 +146,7 @@ class RestClient:
 
         async def read(response: aiohttp.ClientResponse) -> None:
             on_open()
-            lines = Lines()
+            lines = LineSplitter()
             try:
                 while chunk := await response.content.read(PART_BYTES_MAX):
                     for line in lines.feed(chunk):

@@ -14,7 +14,7 @@ import msgspec
 from controller.kube.config import RestConfig
 from controller.kube.errors import CredentialsError, TransportError
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
-from controller.kube.rest.sessions import Certificate, CertificatesError, Sessions, create_tls_context
+from controller.kube.rest.sessions import Certificate, CertificatesError, SessionPool, create_tls_context
 from controller.util.clock import Clock
 from controller.util.files import describe_error, reject_passphrase
 from controller.util.timestamps import NANOSECONDS
@@ -55,7 +55,7 @@ class Connection:
 
         self.config = config
         self.credentials = CredentialCache(config.user, clock)
-        self._sessions = Sessions(
+        self._sessions = SessionPool(
             config.server,
             files=(config.ca_file, config.certificate_file, config.key_file),
             context=partial(_load_tls_context, config) if config.server.startswith("https:") else None,

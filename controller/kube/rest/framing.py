@@ -10,7 +10,7 @@ class LineTooLong(ValueError):
     """A line exceeds LINE_BYTES_MAX."""
 
 
-class Lines:
+class LineSplitter:
     """An incremental line splitter. `rest` holds the incomplete last line."""
 
     def __init__(self) -> None:

@@ -67,7 +67,7 @@ class _CountedSession(Generic[S]):
             await self.session.close()
 
 
-class Sessions(Generic[S]):
+class SessionPool(Generic[S]):
     """The current session for one server, and older sessions that are draining. Call `close` when done."""
 
     def __init__(

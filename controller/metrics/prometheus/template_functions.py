@@ -41,7 +41,7 @@ def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
     count = len(arguments) + piped
     if count < minimum or (maximum is not None and count > maximum):
         wanted = f"{minimum}" if maximum == minimum else f"{minimum} or more"
-        raise TypeError(f"it takes {wanted} value{'' if wanted == '1' else 's'}, not {count}")
+        raise TypeError(f"wrong number of arguments: expected {wanted}, got {count}")
     if function == "printf" and arguments and isinstance(arguments[0], str):
         _check_format(arguments[0], count - 1)
 

@@ -244,7 +244,7 @@ class _Parser:
             case "mark" if token.text == "(":
                 pipeline = self._commands(tokens)
                 if not tokens or not tokens.pop(0).is_mark(")"):
-                    raise self._error("a parenthesis is not closed")
+                    raise self._error("unclosed parenthesis")
                 return pipeline
             case _:
                 raise self._error(f"{token.text!r} is not expected here")

@@ -147,7 +147,7 @@ class Checkpointer:
         self.restored_count += state.put(key, latest)
         state.dirty |= scaled_to is not None
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the history of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
             self._states.get_chunk(hash_uid(old.uid)).forget(old.uid)

@@ -61,7 +61,7 @@ class Chunk(msgspec.Struct, frozen=True):
         lease_epoch: The writer's Lease epoch, or None without leader election.
         complete: True if the writer shut down cleanly and made no decisions after this save.
         chunk_count: Number of chunks in the checkpoint.
-        records: Histories by `digest` of the HPA's UID.
+        records: Histories, keyed by `hash_uid` of each HPA's UID.
     """
 
     saved_ns: int

@@ -70,7 +70,7 @@ class AlertMetrics:
         if scaled_to is not None and replicas is not None:
             self._count_rescale(key, up=scaled_to > replicas)
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the state of a deleted HPA, and mark an undecodable HPA as inactive."""
         if old is not None and not old.same_uid(new):
             self._last.pop(old.key, None)

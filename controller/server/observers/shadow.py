@@ -116,7 +116,7 @@ class ShadowComparator:
             before = self._build_candidate(state.last, state.last.history)
             self._pending[key] = _Pending(write, state.last.result.history, [before])
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the state of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
             state = self._states.get(old.key)

@@ -16,14 +16,14 @@ class TrendStore:
         self._trends: dict[str, tuple[Point, tuple[int, ...]]] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
-        """Add a sync."""
+        """Append a sync to its HPA's trend."""
         hpa = sync.autoscaler
         point = build_point(sync.now.wall_ns, hpa.spec, sync.observation.pods, sync.decision, sync.write)
         counts, replicas = self.get(hpa.key)[1], point.replicas
         self._trends[hpa.key] = point, counts if replicas is None else (*counts[1 - TREND_SYNCS :], replicas)
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """Drop the trend of a deleted or recreated HPA."""
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+        """Drop the sparkline data of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
             self._trends.pop(old.key, None)
 

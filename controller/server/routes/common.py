@@ -11,7 +11,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.sharding import Shard, find_shard
 
 
-class Election(Protocol):
+class LeaderStatus(Protocol):
     """Read-only view of the leader election."""
 
     @property
@@ -29,7 +29,7 @@ class Availability:
     def __init__(
         self,
         get_hpa: Callable[[str], HorizontalPodAutoscaler | None],
-        election: Election | None,
+        election: LeaderStatus | None,
         identity: str = "",
         shard: Shard | None = None,
     ) -> None:

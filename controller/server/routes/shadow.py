@@ -17,7 +17,7 @@ from controller.telemetry.families import counter, gauge
 from controller.util.timestamps import format_rfc3339_ms
 
 
-class ForeignWriters(Protocol):
+class ForeignWriterStatus(Protocol):
     """Read-only view of the reconciler's foreign writer detector."""
 
     @property
@@ -29,7 +29,7 @@ class ForeignWriters(Protocol):
         """The HPAs that a second hpa-controller installation also scales."""
 
 
-def build_shadow_route(comparator: ShadowComparator, writers: ForeignWriters) -> Handler:
+def build_shadow_route(comparator: ShadowComparator, writers: ForeignWriterStatus) -> Handler:
     """Build the handler, which returns total and per-HPA counts and the latest differences, oldest first."""
 
     async def handle(_: web.Request) -> web.StreamResponse:
@@ -48,7 +48,7 @@ def build_shadow_route(comparator: ShadowComparator, writers: ForeignWriters) ->
     return handle
 
 
-def collect(comparator: ShadowComparator, writers: ForeignWriters) -> Iterable[Metric]:
+def collect(comparator: ShadowComparator, writers: ForeignWriterStatus) -> Iterable[Metric]:
     """Yield the shadow comparison and foreign writer metrics."""
     counts = comparator.counts
     yield counter(

@@ -46,7 +46,7 @@ class SummaryStore:
             not_written=sync.blocked.reason if sync.blocked is not None else "",
         )
 
-    def changed(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the summary of a deleted or recreated HPA."""
         if old is not None and not old.same_uid(new):
             self._summaries.pop(old.key, None)

@@ -57,7 +57,7 @@ _EXPANSIONS: Final = [
 _UNSUPPORTED: Final = [
     *("is not supported", "are not supported", "is invalid syntax", "cannot be read", "the root data"),
     *("is unknown", "is not set", "must be a function", "verbs than values", "are supported, found"),
-    *("cannot format", "cannot iterate over", "it takes"),
+    *("cannot format", "cannot iterate over", "wrong number of arguments"),
 ]
 """Errors for templates that Go accepts but this project deliberately rejects."""
 

@@ -10,7 +10,7 @@ from tests.conformance.side_by_side.compare import Observation
 from tests.e2e.keda.driver import KedaCluster, ScenarioDriver, find_failed_steps
 from tests.e2e.keda.programs import USER, keda
 from tests.e2e.keda.scenarios import DOWNSCALE_STABILIZATION_S, Schedule, Writer
-from tests.e2e.keda.writes import accepted, sizes, turns
+from tests.e2e.keda.writes import list_accepted, sizes, turns
 from tests.e2e.prometheus.exporter import Exporter
 from tests.e2e.prometheus.programs import Prometheus
 from tests.support.cluster.control_plane import ControlPlane
@@ -86,7 +86,7 @@ async def run_scenarios(
     recordings: list[dict[str, Sequence[Observation]]] = []
     failures: list[str] = []
     for cluster, row, results in zip(clusters, drivers, tasks, strict=True):
-        written = accepted(cluster.plane)
+        written = list_accepted(cluster.plane)
         recording: dict[str, Sequence[Observation]] = {}
         for scenario, driver, task in zip(scenarios, row, results, strict=True):
             found = sizes(written, driver.namespace, {USER: Writer.KEDA, cluster.user: Writer.HPA})

@@ -137,7 +137,7 @@ class ScenarioDriver:
             if seen != last:
                 last, changed = seen, now
             at_rest = now - changed >= _QUIET_S
-            if (at_rest and _reached(seen, step)) or now - started_s >= step.timeout_s:
+            if (at_rest and _has_reached(seen, step)) or now - started_s >= step.timeout_s:
                 return Observation(step.name, last)
             await asyncio.sleep(_POLL_S)
 
@@ -161,14 +161,14 @@ class ScenarioDriver:
             ],
         }
         if self._scenario.by_cpu:
-            fields["measured"] = await self._measured() if step.replicas else 0
+            fields["measured"] = await self._count_measured_pods() if step.replicas else 0
         else:
             fields["metrics"] = status.get("currentMetrics")
             events = await autoscalers.list_events(self._admin, self.namespace, HPA)
             fields["events"] = sorted({_format_event(event) for event in events if event["reason"] != _IGNORED_EVENT})
         return fields
 
-    async def _measured(self) -> int:
+    async def _count_measured_pods(self) -> int:
         """Count the pods with CPU samples. Missing samples delay the HPA's scale-down, so KEDA could act first."""
         items = (await self._admin.get(f"/apis/metrics.k8s.io/v1beta1/namespaces/{self.namespace}/pods"))["items"]
         return sum(bool(item["containers"]) for item in items)
@@ -179,11 +179,11 @@ def find_failed_steps(scenario: Scenario, steps: Sequence[Observation]) -> list[
     return [
         f"{scenario.name} / {step.name}: not {step.replicas} replicas, but {dict(seen.fields)}"
         for step, seen in zip(scenario.steps, steps, strict=True)
-        if not _reached(seen.fields, step)
+        if not _has_reached(seen.fields, step)
     ]
 
 
-def _reached(fields: Mapping[str, object], step: Step) -> bool:
+def _has_reached(fields: Mapping[str, object], step: Step) -> bool:
     counted = {fields[name] for name in ("target", "ready", "desired", "current", "measured") if name in fields}
     expected = step.scaling or ("ValidMetricFound" if step.replicas else "ScalingDisabled")
     conditions = fields["conditions"]

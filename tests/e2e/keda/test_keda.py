@@ -16,7 +16,7 @@ from tests.e2e.keda.clusters import FLAGS, run_scenarios, start_builtin_cluster,
 from tests.e2e.keda.driver import TEST_FINALIZER, KedaCluster
 from tests.e2e.keda.programs import FINALIZER, USER
 from tests.e2e.keda.scenarios import ANNOTATIONS, HPA, LABELS, SCENARIOS, TARGET, Writer
-from tests.e2e.keda.writes import accepted, changed_metadata, status_writes
+from tests.e2e.keda.writes import changed_metadata, list_accepted, status_writes
 from tests.support.cluster import autoscalers
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.waiting import wait_until
@@ -68,7 +68,7 @@ async def results(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Res
                 selected = tuple(
                     scenario for scenario in selected if scenario.name in differing or _names(failures, scenario.name)
                 )
-        yield Results(before, after, failures, ours, accepted(ours.plane))
+        yield Results(before, after, failures, ours, list_accepted(ours.plane))
 
 
 def _names(lines: Sequence[str], scenario: str) -> bool:
@@ -116,7 +116,7 @@ async def test_status_updates_preserve_keda_metadata(results: Results) -> None:
         (owner,) = now["metadata"]["ownerReferences"]
         assert (owner["kind"], owner["name"], owner["controller"]) == ("ScaledObject", TARGET, True)
         # KEDA drops other finalizers when it updates an HPA.
-        if not _edited(namespace):
+        if not _is_edited(namespace):
             assert now["metadata"]["finalizers"] == [TEST_FINALIZER]
         scaled = await _scaled_object(results.ours, namespace)
         assert scaled["metadata"]["finalizers"] == [FINALIZER]
@@ -128,7 +128,7 @@ async def test_keda_edits_are_not_foreign_writes(results: Results) -> None:
         for user, request in results.written
         if (user, request.verb, request.resource) == (USER, "update", "horizontalpodautoscalers")
     ]
-    assert any(_edited(request.namespace) for request in edits)
+    assert any(_is_edited(request.namespace) for request in edits)
     events = await results.ours.plane.admin.get("/api/v1/events", {"fieldSelector": "reason=ForeignWriter"})
     assert events["items"] == []
 
@@ -142,7 +142,7 @@ async def test_dropped_labels_are_detected(results: Results) -> None:
     await admin.replace(autoscalers.path(namespace, HPA, "status"), autoscaler)
 
     async def found() -> list[str]:
-        return changed_metadata(accepted(results.ours.plane), "e2e-admin")
+        return changed_metadata(list_accepted(results.ours.plane), "e2e-admin")
 
     lines = await wait_until(found, "the write in the audit log")
     assert lines is not None
@@ -162,7 +162,7 @@ async def test_controller_that_never_pauses_is_detected(results: Results) -> Non
     assert {"conditions", "ScaledObject conditions"} <= differing
 
 
-def _edited(namespace: str) -> bool:
+def _is_edited(namespace: str) -> bool:
     """Return whether the namespace's scenario makes KEDA update its HPA."""
     return any(
         f"-{scenario.name}-" in namespace and any(step.edit for step in scenario.steps) for scenario in SCENARIOS

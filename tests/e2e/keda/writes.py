@@ -19,7 +19,7 @@ _STATUS = f"{_HPAS}/status"
 _MEANT_TO_CHANGE = {"resourceVersion", "managedFields"}
 
 
-def accepted(plane: ControlPlane) -> list[tuple[str, AuditedRequest]]:
+def list_accepted(plane: ControlPlane) -> list[tuple[str, AuditedRequest]]:
     """Return (username, request) for every accepted write."""
     entries = {entry["auditID"]: entry for entry in plane.audit_entries()}
     requests = ((str(entry["user"].get("username")), AuditedRequest.from_entry(entry)) for entry in entries.values())

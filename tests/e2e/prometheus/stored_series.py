@@ -24,14 +24,14 @@ def open_metrics(series: list[Series], end_s: int) -> str:
     """Format the series as OpenMetrics, with the last samples at `end_s` in Unix seconds."""
     start_s = end_s - STEPS * STEP_S
     lines = [
-        f"{name}{_braced(labels)} {first + growth * step * STEP_S!r} {start_s + step * STEP_S}"
+        f"{name}{_format_labels(labels)} {first + growth * step * STEP_S!r} {start_s + step * STEP_S}"
         for name, labels, first, growth in sorted(series, key=lambda item: item[0])
         for step in range(STEPS + 1)
     ]
     return "\n".join([*lines, "# EOF", ""])
 
 
-def _braced(labels: dict[str, str]) -> str:
+def _format_labels(labels: dict[str, str]) -> str:
     return "{" + ",".join(f'{key}="{value}"' for key, value in labels.items()) + "}"
 
 

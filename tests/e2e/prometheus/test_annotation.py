@@ -49,7 +49,7 @@ class Environment:
         patch = {"metadata": {"annotations": {ANNOTATION: json.dumps(queries)}}}
         await self._plane.admin.patch(autoscalers.path(namespace, "web"), patch)
 
-    async def failing(self, namespace: str, part: str) -> None:
+    async def wait_for_failure(self, namespace: str, part: str) -> None:
         """Wait until ScalingActive is False and its message contains `part`."""
 
         async def has_failed() -> bool:
@@ -118,14 +118,14 @@ async def test_query_reads_only_its_own_namespace(
             f'backlog + on () backlog{{namespace="{neighbour}"}}',
         ):
             await env.query(namespace, {"work to do": query})
-            await env.failing(namespace, "no metrics returned")
+            await env.wait_for_failure(namespace, "no metrics returned")
             await env.query(namespace, {"work to do": "sum(backlog)"})
             await _wait_active(control_plane, namespace)
         # Neither can an attempt to escape a string literal.
         await env.query(namespace, {"work to do": f'backlog{{a="\\"}} or backlog{{namespace=\\"{neighbour}"}}'})
-        await env.failing(namespace, "no metrics returned")
+        await env.wait_for_failure(namespace, "no metrics returned")
         await env.query(namespace, {"work to do": "sum(backlog"})
-        await env.failing(namespace, "PromQL")
+        await env.wait_for_failure(namespace, "PromQL")
         assert await _replicas(control_plane, namespace) == 4
 
 
@@ -159,7 +159,7 @@ async def test_stale_pod_sample_counts_as_missing(
             f'sessions{{namespace="{namespace}",pod="{first}"}} 30 {old_ms + 1}',
             env.exporter.lines[1],
         ]
-        await env.failing(namespace, "--max-sample-age")
+        await env.wait_for_failure(namespace, "--max-sample-age")
         assert await _replicas(control_plane, namespace) == 2
 
 

@@ -187,7 +187,7 @@ async def test_prometheus_outage_does_not_change_replicas(
         assert await _replicas(control_plane, namespace) == 4
         env.exporter.lines = [f"{backlog} 55"]
         await workload.wait_for_replicas(6)
-        assert await _sizes_written(control_plane, namespace) == [4, 6]
+        assert await _wait_for_rescales(control_plane, namespace) == [4, 6]
 
 
 async def _replicas(plane: ControlPlane, namespace: str) -> int:
@@ -195,7 +195,7 @@ async def _replicas(plane: ControlPlane, namespace: str) -> int:
     return int(target["spec"]["replicas"])
 
 
-async def _sizes_written(plane: ControlPlane, namespace: str) -> list[int]:
+async def _wait_for_rescales(plane: ControlPlane, namespace: str) -> list[int]:
     """Wait for two SuccessfulRescale events and return the new sizes in order."""
 
     async def get_sizes() -> list[int]:

@@ -123,7 +123,7 @@ async def test_values_match_adapter(env: Environment, rules: Path) -> None:
     name = f"adapter-{rules.stem.replace('_', '-')}"
     async with adapter(env.plane, rules, env.proxy.url, name) as url, our_source(env, rules) as ours:
         theirs = env.plane.client(env.plane.files.admin, url)
-        custom, external = await _known(theirs, ours)
+        custom, external = await _wait_for_discovery(theirs, ours)
         assert custom or external
         differences: list[str] = []
         # Try every selector at one time, and no selector at another.
@@ -142,10 +142,12 @@ def has_usage_rules(rules: Path) -> bool:
     return "resourceRules" in rules.read_text()
 
 
-async def _known(theirs: ApiClient, ours: PrometheusMetricsClient) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
+async def _wait_for_discovery(
+    theirs: ApiClient, ours: PrometheusMetricsClient
+) -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
     """Wait until both sides have discovered the same custom and external metrics, and return them."""
 
-    async def agreed() -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
+    async def compare_catalogs() -> tuple[frozenset[tuple[str, str]], frozenset[str]]:
         listed = await _listed(theirs, "custom.metrics.k8s.io")
         custom = frozenset(
             (resource, metric)
@@ -159,7 +161,7 @@ async def _known(theirs: ApiClient, ours: PrometheusMetricsClient) -> tuple[froz
         return known
 
     return await wait_until(
-        agreed,
+        compare_catalogs,
         "both to know the same metrics",
         timeout_s=20.0,
         poll_s=0.3,

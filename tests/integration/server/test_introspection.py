@@ -77,7 +77,7 @@ async def test_explain_limits_search_detail_and_size() -> None:
 @pytest.mark.parametrize(("uid", "gap_s"), [("uid", 18.5), ("recreated", 0), (None, 0)])
 def test_top_forgets_deleted_and_recreated_hpas(uid: str | None, gap_s: float) -> None:
     top = FakeController().top
-    top.changed(make_hpa(), replace(make_hpa(), uid=uid) if uid else None)
+    top.on_change(make_hpa(), replace(make_hpa(), uid=uid) if uid else None)
     top(make_sync(at_s=18.5))
     summary = top.get("shop/web")
     assert summary is not None

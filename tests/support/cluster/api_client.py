@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from tests.support.cluster.certificates import Credential
 
 MERGE_PATCH = "application/merge-patch+json"
-STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
 

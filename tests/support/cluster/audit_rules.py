@@ -104,7 +104,7 @@ class AuditedRequest:
         return self.resource in resources and name in (None, self.name)
 
 
-def requests_of(plane: ControlPlane, user: str, start: int = 0) -> list[AuditedRequest]:
+def list_requests(plane: ControlPlane, user: str, start: int = 0) -> list[AuditedRequest]:
     """Return a user's requests from an audit log offset, oldest first. Each watch appears once."""
     seen: dict[str, AuditedRequest] = {}
     for entry in plane.audit_log.entries(start, containing=user):

@@ -193,7 +193,7 @@ def _require_go(tool: Tool) -> None:
     if shutil.which("go") is None:
         raise ProgramError(
             f"{tool.name}: Go {expected} or newer is needed to build it and `go` is not in PATH; "
-            f"install Go, or set LAB_BIN to a folder that has {tool.name} {tool.version}"
+            f"install Go, or set LAB_BIN to a directory with {tool.name} {tool.version}"
         )
     response = subprocess.run(
         ["go", "env", "GOVERSION"],  # noqa: S607  # the user's Go

@@ -14,7 +14,7 @@ import aiohttp
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.cluster.api_client import CONNECTION_ERRORS
-from tests.support.cluster.audit_rules import AuditedRequest, check_rules, requests_of
+from tests.support.cluster.audit_rules import AuditedRequest, check_rules, list_requests
 from tests.support.cluster.roles import CONTROLLERS, LEASE_NAMESPACE
 from tests.support.cluster.server_process import ServerError, ServerProcess
 from tests.support.cluster.waiting import wait_until
@@ -63,7 +63,7 @@ class ControllerProcess:
     def __init__(self, plane: ControlPlane, user: str, process: ServerProcess) -> None:
         self.user = user
         self.process = process
-        self.recordings = recordings_of(plane, process.name)
+        self.recordings = get_recording_directory(plane, process.name)
         self._plane = plane
         self._audited_from = plane.audit_log.position()
 
@@ -104,7 +104,7 @@ class ControllerProcess:
             f"--kubeconfig={kubeconfig}",
             f"--leader-elect-resource-name={name}",
             *_FLAGS,
-            f"--record={recordings_of(plane, name)}",
+            f"--record={get_recording_directory(plane, name)}",
             *flags,
         ]
         process = ServerProcess(
@@ -141,7 +141,7 @@ class ControllerProcess:
 
     def requests(self, start: int = 0) -> list[AuditedRequest]:
         """Return the controller's API requests from an audit log offset, oldest first."""
-        return requests_of(self._plane, self.user, max(start, self._audited_from))
+        return list_requests(self._plane, self.user, max(start, self._audited_from))
 
     def logs(self, message: str | None = None) -> list[dict[str, Any]]:
         """Return the log records, optionally filtered by message. Raise ValueError for a non-JSON line."""
@@ -265,7 +265,7 @@ class ControllerProcess:
             return response.status, await response.text()
 
 
-def recordings_of(plane: ControlPlane, name: str) -> Path:
+def get_recording_directory(plane: ControlPlane, name: str) -> Path:
     """Return the recording directory of the named controller."""
     return plane.files.logs / f"{name}-recordings"
 

@@ -42,7 +42,7 @@ async def delete_namespace(admin: ApiClient, name: str) -> None:
     query = {"gracePeriodSeconds": "0", "propagationPolicy": "Background"}
     await asyncio.gather(*(_ignore_not_found(admin.delete(path, query)) for path in collections))
 
-    async def finalized() -> bool:
+    async def is_finalized() -> bool:
         try:
             namespace = await admin.get(f"{_NAMESPACES}/{name}")
             namespace["spec"]["finalizers"] = []
@@ -51,7 +51,7 @@ async def delete_namespace(admin: ApiClient, name: str) -> None:
             return error.status == _NOT_FOUND
         return False
 
-    await wait_until(finalized, f"namespace {name} to be gone")
+    await wait_until(is_finalized, f"namespace {name} to be gone")
 
 
 async def _deletable_collections(admin: ApiClient, namespace: str) -> AsyncIterator[str]:

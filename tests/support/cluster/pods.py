@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 NODE = "fake-node"
 
 
-def pod_of(owner: Mapping[str, Any], name: str | None) -> dict[str, Any]:
+def build_pod(owner: Mapping[str, Any], name: str | None) -> dict[str, Any]:
     """Build a scheduled pod from the owner's template. Use generateName if `name` is None."""
     template = owner["spec"]["template"]
     metadata = owner["metadata"]

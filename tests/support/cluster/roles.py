@@ -102,12 +102,12 @@ async def wait_allowed(
     plural, _, api_group = resource.partition(".")
     attributes = {"verb": verb, "resource": plural, "group": api_group, "namespace": namespace or ""}
 
-    async def allowed() -> bool:
+    async def is_allowed() -> bool:
         review = {"spec": {"resourceAttributes": attributes, **_identity(subject)}}
         response = await admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
         return bool(response["status"]["allowed"])
 
-    await wait_until(allowed, f"{subject['name']} to be allowed to {verb} {resource}", ignoring=(ApiError,))
+    await wait_until(is_allowed, f"{subject['name']} to be allowed to {verb} {resource}", ignoring=(ApiError,))
 
 
 def _identity(subject: Mapping[str, str]) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from tests.support.cluster.api_client import ApiClient, ApiError
-from tests.support.cluster.pods import is_active, is_owned_by, is_ready, pod_of, running_status
+from tests.support.cluster.pods import build_pod, is_active, is_owned_by, is_ready, running_status
 from tests.support.cluster.reconcile_loop import EXPECTED_ERRORS, ReconcileLoop
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import STATEFUL_SET, WorkloadKind
@@ -147,7 +147,7 @@ class WorkloadSimulator:
 
     async def _create_pod(self, owner: Mapping[str, Any], name: str | None) -> dict[str, Any]:
         async with self._permits:
-            created: dict[str, Any] = await self._client.create(self._pods_path, pod_of(owner, name))
+            created: dict[str, Any] = await self._client.create(self._pods_path, build_pod(owner, name))
         return created
 
     async def _start_pod(self, pod: dict[str, Any]) -> dict[str, Any]:

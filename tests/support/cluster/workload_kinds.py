@@ -129,10 +129,10 @@ async def create_custom_kind(admin: ApiClient, kind: WorkloadKind) -> None:
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     await admin.create(definitions, definition)
 
-    async def served() -> bool:
+    async def is_served() -> bool:
         resources = await admin.get(f"/apis/{kind.api_version}")
         listed = {resource["name"] for resource in resources["resources"]}
         await admin.get(f"/apis/{kind.api_version}/{kind.plural}")
         return {kind.plural, f"{kind.plural}/scale"} <= listed
 
-    await wait_until(served, f"{name} to be served", ignoring=(ApiError,))
+    await wait_until(is_served, f"{name} to be served", ignoring=(ApiError,))

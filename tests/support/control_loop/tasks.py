@@ -37,20 +37,3 @@ def now_s() -> float:
 def other_tasks() -> set[asyncio.Task[Any]]:
     """Return all tasks except the current one."""
     return asyncio.all_tasks() - {asyncio.current_task()}
-
-
-class LoopIterations:
-    """Counts event loop iterations until it is stopped."""
-
-    def __init__(self) -> None:
-        self.number = 0
-        self._counting = asyncio.create_task(self._count())
-
-    async def _count(self) -> None:
-        while True:
-            self.number += 1
-            await asyncio.sleep(0)
-
-    async def stop(self) -> None:
-        self._counting.cancel()
-        await asyncio.wait([self._counting])

@@ -25,7 +25,7 @@ def open_recordings(every: int = 1) -> Iterator[Recording]:
     return map(Recording, paths()[::every])
 
 
-def replayed(recording: Recording) -> Iterator[tuple[Tick, Outcome, Decision]]:
+def replay_ticks(recording: Recording) -> Iterator[tuple[Tick, Outcome, Decision]]:
     """Yield each tick with its replayed outcome and decision."""
     replay = Replay(recording.header)
     for _, tick in recording.ticks():
@@ -64,6 +64,6 @@ def tick(t: int = 15, wanted: int = 2, replicas: int = 1, **fields: object) -> d
     } | fields
 
 
-def encoded(*lines: object) -> bytes:
+def encode_lines(*lines: object) -> bytes:
     """Encode values as JSON lines."""
     return b"".join(json.dumps(line).encode() + b"\n" for line in lines)

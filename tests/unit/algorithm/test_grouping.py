@@ -31,12 +31,17 @@ def classify(pod_list: Pod, pod_sample: Sample | None, resource: str = "cpu", *,
 
 CASES = {
     # Precedence: each pod also meets the later conditions.
-    "deleted before failed": (pod(deleted=True, phase="Failed"), None, "cpu", GroupReason.DELETED),
-    "failed before missing": (pod(phase="Failed", ready=None), None, "cpu", GroupReason.FAILED),
-    "pending before missing": (pod(phase="Pending", ready=None), None, "cpu", GroupReason.PENDING),
+    "terminating takes precedence over failed": (pod(deleted=True, phase="Failed"), None, "cpu", GroupReason.DELETED),
+    "failed takes precedence over missing": (pod(phase="Failed", ready=None), None, "cpu", GroupReason.FAILED),
+    "pending takes precedence over missing": (pod(phase="Pending", ready=None), None, "cpu", GroupReason.PENDING),
     "pending although it has a sample": (pod(phase="Pending"), sample(), "memory", GroupReason.PENDING),
-    "missing before the Ready condition": (pod(ready=None, started_s=None), None, "cpu", GroupReason.NO_SAMPLE),
-    "no condition before no start": (pod(ready=None, started_s=None), sample(), "cpu", GroupReason.NO_READY_CONDITION),
+    "missing takes precedence over readiness": (pod(ready=None, started_s=None), None, "cpu", GroupReason.NO_SAMPLE),
+    "no Ready condition and no start time": (
+        pod(ready=None, started_s=None),
+        sample(),
+        "cpu",
+        GroupReason.NO_READY_CONDITION,
+    ),
     "no start": (pod(started_s=None), sample(), "cpu", GroupReason.NOT_STARTED),
     "unready while it starts": (pod(started_s=-30, ready="False"), sample(), "cpu", GroupReason.INITIALIZING_UNREADY),
     # Other phases and statuses get no special treatment.
@@ -67,32 +72,32 @@ CASES = {
     "Pods metric, no start": (pod(started_s=None, ready=None), sample(), "", GroupReason.READY),
     "another resource, starting": (pod(started_s=0, ready="False"), sample(), "hugepages-2Mi", GroupReason.READY),
     # Boundaries.
-    "initialisation ends now": (pod(started_s=-300, ready="False"), sample(), "cpu", GroupReason.NEVER_READY),
-    "initialisation ends in a moment": (
+    "at end of initialization period": (pod(started_s=-300, ready="False"), sample(), "cpu", GroupReason.NEVER_READY),
+    "just before end of initialization period": (
         pod(started_s=-299.999, ready="False"),
         sample(),
         "cpu",
         GroupReason.INITIALIZING_UNREADY,
     ),
-    "window begins as it gets ready": (
+    "sample window starts at Ready transition": (
         pod(started_s=-100, ready_since_s=-60),
         sample(),
         "cpu",
         GroupReason.READY,
     ),
-    "window begins a moment before it gets ready": (
+    "sample window starts before Ready transition": (
         pod(started_s=-100, ready_since_s=-59.999),
         sample(),
         "cpu",
         GroupReason.SAMPLE_TOO_EARLY,
     ),
-    "unready as the delay ends": (
+    "unready at end of readiness delay": (
         pod(ready="False", ready_since_s=-3570),
         sample(),
         "cpu",
         GroupReason.READY,
     ),
-    "unready a moment before the delay ends": (
+    "unready just before end of readiness delay": (
         pod(ready="False", ready_since_s=-3570.001),
         sample(),
         "cpu",
@@ -123,7 +128,7 @@ def test_startup_periods_are_configurable() -> None:
     )
 
 
-def test_groups_keep_the_order_of_the_pods() -> None:
+def test_group_pods_preserves_order() -> None:
     pod_list = (*pods(2, phase="Pending"), *pods(2, first=2), *pods(2, first=4, deleted=True), *pods(2, first=6))
     grouping = group_pods(pod_list, {"web-6": sample(), "ghost": sample()}, "cpu", settings(), now())
     assert grouping.unready == ("web-0", "web-1")

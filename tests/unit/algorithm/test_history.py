@@ -24,7 +24,7 @@ SCALED: dict[str, tuple[list[ScaleEvent], int, list[ScaleEvent]]] = {
         5 * MINUTE,
         [event(1, -10 * MINUTE, outdated=True), event(7, 0), UPS[2]],
     ),
-    "at the edge is recent": (
+    "event at period boundary is retained": (
         [event(1, -60), event(2, -60.001)],
         60,
         [event(1, -60), event(7, 0)],

@@ -50,7 +50,7 @@ class Case:
 
 
 UP, DOWN, WITHIN = "ScaleUpLimit", "ScaleDownLimit", "DesiredWithinRange"
-DEFAULT_UP, DEFAULT_DOWN = DEFAULT_RULES_UP.policies, DEFAULT_RULES_DOWN.policies
+DEFAULT_UP = DEFAULT_RULES_UP.policies
 DISABLED = "Disabled"
 
 CASES = {
@@ -82,7 +82,7 @@ CASES = {
     "up to the limit": Case(10, 15, (by_pods(5),), 15, WITHIN),
     "down to the limit": Case(10, 5, (by_pods(5),), 5, WITHIN),
     "unchanged is never limited": Case(10, 10, (), 10, WITHIN, replicas_max=5),
-    "the minimum is not enforced upwards": Case(1, 3, DEFAULT_UP, 3, WITHIN, replicas_min=5),
+    "scale-up ignores minReplicas": Case(1, 3, DEFAULT_UP, 3, WITHIN, replicas_min=5),
     "Disabled, up": Case(10, 50, (by_pods(30),), 10, UP, select=DISABLED),
     "Disabled, down": Case(10, 1, (by_pods(5),), 10, DOWN, select=DISABLED),
     "Disabled, up at the maximum": Case(
@@ -97,7 +97,7 @@ CASES = {
     "Percent from zero": Case(0, 50, (by_percent(900),), 0, UP, replicas_min=0),
     "Pods beyond int32": Case(10, 2**31 - 1, (by_pods(2**31 - 1),), 2**31 - 1, WITHIN, replicas_max=2**31 - 1),
     "Percent beyond int32": Case(10**9, 2**31 - 1, (by_percent(900),), 2**31 - 1, WITHIN, replicas_max=2**31 - 1),
-    "an event at the edge of the period is over": Case(100, 500, (by_pods(5, 60),), 105, UP, ups=(event(50, -60),)),
+    "event at period boundary has expired": Case(100, 500, (by_pods(5, 60),), 105, UP, ups=(event(50, -60),)),
     "an event within the period": Case(100, 500, (by_pods(5, 60),), 100, UP, ups=(event(50, -59.999),)),
     "outdated events still count": Case(100, 500, (by_pods(60, 60),), 110, UP, ups=(event(50, -30, outdated=True),)),
     "each policy has its own period": Case(

@@ -72,7 +72,7 @@ def test_desired_respects_policies(inputs: DrawnInputs) -> None:
 
 @profile(60)
 @given(valid_inputs(st.none()))
-def test_without_behavior_down_is_not_limited(inputs: DrawnInputs) -> None:
+def test_scale_down_is_unlimited_without_behavior(inputs: DrawnInputs) -> None:
     decision, replicas = run_decide(inputs), current_replicas(inputs)
     assume(decision.path is Path.METRICS and decision.stabilization is not None and not decision.lifted_to_min)
     assert decision.desired is not None

@@ -33,12 +33,12 @@ def test_decide_and_conclude_never_raise() -> None:
 @given(arbitrary_inputs(), WRITES)
 def test_algorithm_is_pure(inputs: DrawnInputs, write: Write) -> None:
 
-    def decided() -> str:
+    def run_algorithm() -> str:
         decision = decide(inputs.autoscaler, inputs.observation, inputs.history, now())
         answer = write if decision.rescales else None
         return repr((decision, conclude(inputs.autoscaler, inputs.observation.status, decision, answer, now())))
 
     # Compare reprs, because NaN is not equal to itself.
     before = repr(inputs)
-    assert decided() == decided()
+    assert run_algorithm() == run_algorithm()
     assert repr(inputs) == before

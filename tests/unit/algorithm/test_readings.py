@@ -43,10 +43,10 @@ def sampled_values(metric: MetricSpec, *items: PodUsage) -> dict[str, int]:
     details = proposal(metric, ResourceReading(items)).details
     assert isinstance(details, PerPodDetails)
     found = [name for name, reason in details.grouping.reasons.items() if reason is not GroupReason.NO_SAMPLE]
-    return {name: _reported(metric, tuple(item for item in items if item.pod == name)) for name in found}
+    return {name: _get_reported_value(metric, tuple(item for item in items if item.pod == name)) for name in found}
 
 
-def _reported(metric: MetricSpec, items: tuple[PodUsage, ...]) -> int:
+def _get_reported_value(metric: MetricSpec, items: tuple[PodUsage, ...]) -> int:
     average = proposal(metric, ResourceReading(items)).status.average_value
     assert average is not None
     return average.milli()
@@ -72,7 +72,7 @@ PRESENT: dict[str, tuple[ResourceMetric | ContainerResourceMetric, tuple[PodUsag
         (usage_item("web-0", USED), usage_item("web-1", LACKING)),
         {"web-0": 150},
     ),
-    "its neighbour lacks the resource, container named": (OF_APP, (usage_item("web-1", LACKING),), {"web-1": 100}),
+    "unselected container lacks the resource": (OF_APP, (usage_item("web-1", LACKING),), {"web-1": 100}),
     "the named container lacks the resource": (
         container_metric("proxy", average_milli=100),
         (usage_item("web-0", USED), usage_item("web-1", LACKING)),
@@ -115,7 +115,7 @@ ZEROES: dict[str, tuple[MetricSpec, Reading]] = {
 
 
 @pytest.mark.parametrize(("metric", "reading"), ZEROES.values(), ids=ZEROES)
-def test_zero_is_a_value(metric: MetricSpec, reading: Reading) -> None:
+def test_zero_sample_is_valid(metric: MetricSpec, reading: Reading) -> None:
     assert proposal(metric, reading).replicas == 0
 
 
@@ -130,7 +130,7 @@ EMPTY: dict[str, tuple[MetricSpec, Reading, str]] = {
 
 
 @pytest.mark.parametrize(("metric", "reading", "text"), EMPTY.values(), ids=EMPTY)
-def test_an_empty_list_is_a_failure(metric: MetricSpec, reading: Reading, text: str) -> None:
+def test_empty_response_fails_metric(metric: MetricSpec, reading: Reading, text: str) -> None:
     assert text in failure(metric, reading).error
 
 

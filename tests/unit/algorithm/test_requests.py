@@ -55,8 +55,8 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
     "unknown container": (requests(), "cpu", "ghost", True, "container ghost not found in Pod web-0"),
     # Without pod-level requests.
     "explicit 0 is a request": (requests(container("z", {"cpu": 0})), "cpu", "", True, 0),
-    "ordinary init never counts": (requests(CPU_100, init=(container("i", {"cpu": 9000}),)), "cpu", "", True, 100),
-    "ordinary init needs no request": (requests(CPU_100, init=(BARE,)), "cpu", "", True, 100),
+    "init container is excluded": (requests(CPU_100, init=(container("i", {"cpu": 9000}),)), "cpu", "", True, 100),
+    "init container needs no request": (requests(CPU_100, init=(BARE,)), "cpu", "", True, 100),
     "sidecar needs a request": (
         requests(CPU_100, init=(container("s", {}, restartable=True),)),
         "cpu",
@@ -87,21 +87,21 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         True,
         5,
     ),
-    "named ordinary init is not found": (
+    "init container cannot be selected": (
         requests(CPU_100, init=(container("i", {"cpu": 5}),)),
         "cpu",
         "i",
         True,
         "container i not found in Pod web-0",
     ),
-    "named without request": (
+    "selected container has no request": (
         requests(CPU_100, BARE),
         "cpu",
         "bare",
         True,
         "missing request for cpu in container bare of Pod web-0",
     ),
-    "named beside one without request": (requests(CPU_100, BARE), "cpu", "a", True, 100),
+    "unselected container needs no request": (requests(CPU_100, BARE), "cpu", "a", True, 100),
     # With pod-level requests.
     "pod level and overhead": (
         requests(CPU_100, pod_level_milli={"cpu": 800}, overhead_milli={"cpu": 7}),
@@ -172,7 +172,7 @@ CASES: dict[str, tuple[PodRequests, str, str, bool, int | str]] = {
         True,
         150,
     ),
-    "peak beats the sum": (
+    "init container peak exceeds container sum": (
         requests(
             CPU_100,
             init=(

@@ -58,25 +58,33 @@ PER_POD = {
     "percentage is truncated into tolerance": Case(CPU_50, usage(559, 559, 559), Rule.WITHIN_TOLERANCE, 3),
     "percentage is truncated out of tolerance": Case(CPU_50, usage(449, 449, 449), Rule.RATIO_TIMES_READY, 3),
     # The ratio multiplies the ready pods, not the replicas.
-    "few ready pods above": Case(T, samples(2000, 2000), Rule.RATIO_TIMES_READY, 4, replicas=10, pod_list=pods(2)),
-    "many ready pods below": Case(T, samples(*[800] * 5), Rule.RATIO_TIMES_READY, 4, replicas=3, pod_list=pods(5)),
-    "unready pods are left out below": Case(
+    "above target with fewer ready pods than replicas": Case(
+        T, samples(2000, 2000), Rule.RATIO_TIMES_READY, 4, replicas=10, pod_list=pods(2)
+    ),
+    "below target with more ready pods than replicas": Case(
+        T, samples(*[800] * 5), Rule.RATIO_TIMES_READY, 4, replicas=3, pod_list=pods(5)
+    ),
+    "unready pods are excluded below target": Case(
         T, samples(500, 500, 9000), Rule.RATIO_TIMES_READY, 1, pod_list=TWO_AND_A_PENDING
     ),
-    "unready pods are left out at target": Case(
+    "unready pods are excluded at target": Case(
         T, samples(1000, 1000, 9000), Rule.WITHIN_TOLERANCE, 3, pod_list=TWO_AND_A_PENDING
     ),
     # Assumed values dampen the change.
-    "missing below: at target each": Case(T, samples(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 1000}, 3),
-    "missing above: 0 each": Case(T, samples(3000, 3000), Rule.FILLED_RATIO_TIMES_SAMPLES, 6, {"web-2": 0}, 3),
-    "missing at exactly 1: nothing": Case(T, samples(1000, 1000), Rule.FILLED_WITHIN_TOLERANCE, 3, {}, 2),
-    "missing within tolerance still fills": Case(
+    "missing pods count as the target on scale-down": Case(
+        T, samples(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 1000}, 3
+    ),
+    "missing pods count as 0 on scale-up": Case(
+        T, samples(3000, 3000), Rule.FILLED_RATIO_TIMES_SAMPLES, 6, {"web-2": 0}, 3
+    ),
+    "missing pods are excluded at ratio 1": Case(T, samples(1000, 1000), Rule.FILLED_WITHIN_TOLERANCE, 3, {}, 2),
+    "missing pods count even within tolerance": Case(
         T, samples(1050, 1050, None, None), Rule.FILLED_FLIPPED, 4, {"web-2": 0, "web-3": 0}, 4, replicas=4
     ),
-    "unready above: 0 each": Case(
+    "unready pods count as 0 on scale-up": Case(
         T, samples(3000, 3000, 9000), Rule.FILLED_RATIO_TIMES_SAMPLES, 6, {"web-2": 0}, 3, pod_list=TWO_AND_A_PENDING
     ),
-    "unready and missing above": Case(
+    "unready and missing pods count as 0 on scale-up": Case(
         T,
         samples(9000, None, 9000),
         Rule.FILLED_RATIO_TIMES_SAMPLES,
@@ -85,43 +93,45 @@ PER_POD = {
         3,
         pod_list=TWO_AND_A_PENDING,
     ),
-    "unready and missing below: only missing": Case(
+    "missing pods count on scale-down but unready pods do not": Case(
         T, samples(100, None, 9000), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-1": 1000}, 2, pod_list=TWO_AND_A_PENDING
     ),
-    "missing below by utilization: at request": Case(
+    "missing pods count as their request on scale-down": Case(
         CPU_50, usage(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 3, {"web-2": 1000}, 3
     ),
-    "missing below by utilization: at target above 100 %": Case(
+    "missing pods count as the target if it exceeds 100%": Case(
         cpu(250), usage(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 2500}, 3
     ),
     # Assumed values never reverse the change.
-    "filled into tolerance": Case(T, samples(1500, 1500), Rule.FILLED_WITHIN_TOLERANCE, 3, {"web-2": 0}, 3),
-    "flipped from above": Case(T, samples(1200, 1200), Rule.FILLED_FLIPPED, 3, {"web-2": 0}, 3),
-    "flipped from below": Case(CPU_50, usage(400, 400), Rule.FILLED_FLIPPED, 3, {"web-2": 1000}, 3),
-    "down would raise": Case(
+    "adjusted ratio is within tolerance": Case(
+        T, samples(1500, 1500), Rule.FILLED_WITHIN_TOLERANCE, 3, {"web-2": 0}, 3
+    ),
+    "adjusted ratio falls below 1": Case(T, samples(1200, 1200), Rule.FILLED_FLIPPED, 3, {"web-2": 0}, 3),
+    "adjusted ratio rises above 1": Case(CPU_50, usage(400, 400), Rule.FILLED_FLIPPED, 3, {"web-2": 1000}, 3),
+    "scale-down never adds replicas": Case(
         T, samples(100, 100), Rule.FILLED_AGAINST_DIRECTION, 1, {"web-2": 1000}, 3, replicas=1, pod_list=pods(3)
     ),
-    "up would lower": Case(
+    "scale-up never removes replicas": Case(
         T, samples(4000), Rule.FILLED_AGAINST_DIRECTION, 9, {"web-1": 0}, 2, replicas=9, pod_list=pods(2)
     ),
-    "down to replicas exactly": Case(
+    "scale-down proposal equals current replicas": Case(
         T, samples(100, 100), Rule.FILLED_RATIO_TIMES_SAMPLES, 2, {"web-2": 1000}, 3, replicas=2, pod_list=pods(3)
     ),
-    "up to replicas exactly": Case(
+    "scale-up proposal equals current replicas": Case(
         T, samples(4000), Rule.FILLED_RATIO_TIMES_SAMPLES, 4, {"web-1": 0}, 2, replicas=4, pod_list=pods(2)
     ),
     # Samples of unknown pods.
-    "unknown pods enter an average": Case(
+    "average includes unknown pods": Case(
         T, samples(1000, 1000, 1000, others={"ghost": 9000}), Rule.RATIO_TIMES_READY, 9
     ),
-    "unknown pods enter no utilization": Case(
+    "utilization excludes unknown pods": Case(
         CPU_50, usage(500, 500, 500, others={"ghost": 9000}), Rule.WITHIN_TOLERANCE, 3
     ),
     "unknown pods count as samples": Case(
         CPU_50, usage(2000, 2000, None, others={"ghost": 9000}), Rule.FILLED_RATIO_TIMES_SAMPLES, 11, {"web-2": 0}, 4
     ),
     # Terminating and failed pods.
-    "ignored pods are left out": Case(
+    "terminating pods are excluded": Case(
         T, samples(2000, 2000, 9000), Rule.RATIO_TIMES_READY, 4, pod_list=(*pods(2), *pods(1, first=2, deleted=True))
     ),
     # Invalid targets and extreme values.
@@ -303,7 +313,7 @@ FAILURES: dict[str, tuple[MetricSpec, Reading, tuple[Pod, ...], str]] = {
         pods(1, requests=requests(container("app", {"cpu": 0}))),
         f"failed to get cpu utilization: {NO_KNOWN}",
     ),
-    "requests are looked at after samples": (
+    "samples are checked before requests": (
         CPU_50,
         usage(5, resource="memory"),
         pods(1, requests=requests(container("app", {}))),
@@ -325,6 +335,6 @@ def test_calculation_error(metric: MetricSpec, reading: Reading, pod_list: tuple
     assert (result.grouping is None) is error.endswith(NO_PODS)
 
 
-def test_average_targets_never_look_at_requests() -> None:
+def test_average_value_target_ignores_requests() -> None:
     bare = pods(3, requests=requests(container("app", {})))
     assert proposal(cpu(average_milli=100), usage(200, 200, 200), pod_list=bare).replicas == 6

@@ -17,14 +17,14 @@ WITH: dict[str, tuple[int, int, Past, int, int, int, tuple[int, ...]]] = {
     "up": (300, 0, ((4, -120), (5, -60)), 1, 7, 4, (4, 5, 7)),
     "up, first slot": (300, 0, ((10, -6000), (6, -60), (5, -120), (9, -180)), 1, 100, 5, (100, 6, 5, 9)),
     "not up although it was higher": (300, 300, ((2, -6000), (3, -180)), 2, 1, 2, (1, 3)),
-    "not down although it was lower": (300, 300, ((2, -6000), (1, -180)), 2, 3, 2, (3, 1)),
+    "lower recommendation does not reverse scale-up": (300, 300, ((2, -6000), (1, -180)), 2, 3, 2, (3, 1)),
     # An entry exactly at the edge neither counts nor is overwritten.
-    "up edge": (60, 0, ((1, -60),), 5, 9, 9, (1, 9)),
-    "inside the up edge": (60, 0, ((1, -59.999),), 5, 9, 5, (1, 9)),
-    "outside the up edge": (60, 0, ((1, -60.001),), 5, 9, 9, (9,)),
-    "down edge": (0, 60, ((9, -60),), 9, 1, 1, (9, 1)),
-    "inside the down edge": (0, 60, ((9, -59.999),), 9, 1, 9, (9, 1)),
-    "outside the down edge": (0, 60, ((9, -60.001),), 9, 1, 1, (1,)),
+    "at scale-up window boundary": (60, 0, ((1, -60),), 5, 9, 9, (1, 9)),
+    "just inside scale-up window": (60, 0, ((1, -59.999),), 5, 9, 5, (1, 9)),
+    "just outside scale-up window": (60, 0, ((1, -60.001),), 5, 9, 9, (9,)),
+    "at scale-down window boundary": (0, 60, ((9, -60),), 9, 1, 1, (9, 1)),
+    "just inside scale-down window": (0, 60, ((9, -59.999),), 9, 1, 9, (9, 1)),
+    "just outside scale-down window": (0, 60, ((9, -60.001),), 9, 1, 1, (1,)),
     "outdated for one window only": (300, 60, ((9, -120),), 9, 1, 1, (9, 1)),
     # The result stays between the current and proposed counts.
     "down halfway": (0, 300, ((6, -60),), 9, 1, 6, (6, 1)),
@@ -32,7 +32,7 @@ WITH: dict[str, tuple[int, int, Past, int, int, int, tuple[int, ...]]] = {
     "higher than replicas": (0, 300, ((20, -60),), 9, 1, 9, (20, 1)),
     "lower than replicas": (300, 0, ((1, -60),), 3, 9, 3, (1, 9)),
     "unchanged": (300, 300, ((1, -60), (20, -60)), 5, 5, 5, (1, 20, 5)),
-    "unchanged, which no window moves": (300, 300, ((20, -60),), 5, 5, 5, (20, 5)),
+    "higher recommendation does not cause scale-up": (300, 300, ((20, -60),), 5, 5, 5, (20, 5)),
 }
 
 
@@ -57,11 +57,11 @@ WITHOUT: dict[str, tuple[Past, int, int, tuple[int, ...]]] = {
     "within the window": (((4, -40), (5, -20)), 3, 5, (4, 5, 3)),
     "outdated": (((10, -120), (9, -100)), 3, 3, (10, 3)),
     # An entry exactly at the edge counts.
-    "edge": (((9, -60),), 1, 9, (9, 1)),
-    "outside the edge": (((9, -60.001),), 1, 1, (1,)),
-    "the last outdated slot, wherever it is": (((7, -100), (2, -10), (9, -90), (3, -5)), 1, 3, (7, 2, 1, 3)),
-    "higher wins over wanted": (((5, -10),), 3, 5, (5, 3)),
-    "lower does not": (((2, -10),), 3, 3, (2, 3)),
+    "at window boundary": (((9, -60),), 1, 9, (9, 1)),
+    "just outside window": (((9, -60.001),), 1, 1, (1,)),
+    "last outdated slot is reused": (((7, -100), (2, -10), (9, -90), (3, -5)), 1, 3, (7, 2, 1, 3)),
+    "higher recommendation overrides proposal": (((5, -10),), 3, 5, (5, 3)),
+    "lower recommendation is ignored": (((2, -10),), 3, 3, (2, 3)),
     "one slot per sync": (((9, -100), (8, -90), (7, -80)), 1, 1, (9, 8, 1)),
 }
 
@@ -107,7 +107,7 @@ def test_scale_down_window_defaults_to_flag_in_whole_seconds(
     assert windows_ns == (expected_s[0] * 10**9, expected_s[1] * 10**9)
 
 
-def test_the_flag_is_not_truncated_without_behavior() -> None:
+def test_window_keeps_fractional_seconds_without_behavior() -> None:
     exact = settings(downscale_stabilization_s=90.9)
     result, _ = stabilize.stabilize_recommendation(1, history((9, -90.5)), exact, monotonic_ns())
     assert result.stabilized == 9

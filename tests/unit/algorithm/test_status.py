@@ -34,7 +34,7 @@ def steady_status() -> Status:
     return sync(hpa(cpu(50)), observed, history((3, -600))).status
 
 
-def test_a_steady_sync_writes_nothing() -> None:
+def test_unchanged_status_is_not_written() -> None:
     assert not needs_write(steady_status())
 
 
@@ -77,14 +77,14 @@ UPDATES: dict[str, tuple[tuple[ConditionUpdate, ...], tuple[Condition, ...]]] = 
     "nothing": ((), (A, B)),
     "same status: time stays": ((ConditionUpdate("A", "True", "R", "m"),), (entry("A", "True", -100), B)),
     "other status: time moves": ((ConditionUpdate("A", "False", "R", "m"),), (entry("A", "False", 0), B)),
-    "new: at the end": ((ConditionUpdate("C", "True", "R", "m"),), (A, B, entry("C", "True", 0))),
+    "new condition is appended": ((ConditionUpdate("C", "True", "R", "m"),), (A, B, entry("C", "True", 0))),
     "removed": ((ConditionUpdate("A", None),), (B,)),
-    "removed, not there": ((ConditionUpdate("C", None),), (A, B)),
+    "removing absent condition does nothing": ((ConditionUpdate("C", None),), (A, B)),
     "in order": (
         (ConditionUpdate("B", "True", "R", "m"), ConditionUpdate("A", "True", "R", "m")),
         (entry("A", "True", -100), entry("B", "True", 0)),
     ),
-    "removed and set again: at the end": (
+    "re-added condition is appended": (
         (ConditionUpdate("A", None), ConditionUpdate("A", "True", "R", "m")),
         (B, entry("A", "True", 0)),
     ),

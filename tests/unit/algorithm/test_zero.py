@@ -74,7 +74,7 @@ def build_hpa(case: Case, *, gate: bool) -> Autoscaler:
 
 @pytest.mark.parametrize("gate", [True, False], ids=["on", "off"])
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_from_and_to_zero(case: Case, *, gate: bool) -> None:
+def test_scale_to_and_from_zero(case: Case, *, gate: bool) -> None:
     observed = observation(scale(case.replicas), case.reading, status=case.stored)
     outcome = sync(build_hpa(case, gate=gate), observed, history((0, -600)))
     expected, zeroed = case.on if gate else case.off
@@ -132,7 +132,7 @@ def test_metrics_are_computed_at_zero(
     ],
     ids=["to zero", "to zero by an average", "without Object or External", "to one", "up"],
 )
-def test_a_rescale_sets_the_condition(
+def test_rescale_sets_scaled_to_zero_condition(
     metric: MetricSpec, reading: Reading, replicas_min: int, expected: tuple[str, str]
 ) -> None:
     autoscaler = hpa(metric, replicas_min=replicas_min, settings=ON)
@@ -191,7 +191,7 @@ def test_scale_up_from_zero_is_rate_limited(
         (behavior(), 0, BELOW_MIN),
         (behavior(up=rules(by_percent(100))), 5, "Service metric hits above target"),
     ],
-    ids=["lifted by the limit", "lifted afterwards", "lifted afterwards, with a reason"],
+    ids=["raised to minReplicas by limiting", "lifted afterwards", "raised to minReplicas after limiting"],
 )
 def test_rescale_reason_after_raising_min_replicas(hpa_behavior: Behavior | None, wanted: int, reason: str) -> None:
     autoscaler = hpa(OBJECT, replicas_min=2, behavior=hpa_behavior, settings=ON)

@@ -211,7 +211,7 @@ OBJECTS: dict[str, tuple[LabelSelector, str, str]] = {
 
 
 @pytest.mark.parametrize(("written", "text", "debug_text"), OBJECTS.values(), ids=OBJECTS)
-def test_from_an_object(written: LabelSelector, text: str, debug_text: str) -> None:
+def test_convert_label_selector(written: LabelSelector, text: str, debug_text: str) -> None:
     parsed = selectors.from_object(written)
     assert parsed.text == text
     for labels in (WEB, {"a": "1", "b": "x", "c": ""}, {"a": "y"}, {}):

@@ -14,7 +14,7 @@ from controller.api.observed import ReadFailure
 from controller.api.spec import Gates
 from tests.support.builders import cpu, hpa, observation, scale
 from tests.support.cli import run_cli
-from tests.support.recordings.v1 import HEADER, encoded, paths, tick
+from tests.support.recordings.v1 import HEADER, encode_lines, paths, tick
 from tests.support.recordings.v2 import CPU, header, rising_and_falling, ticks
 
 LINES = rising_and_falling()
@@ -51,7 +51,7 @@ def both(tmp_path: Path) -> Path:
 def inputs_only(tmp_path: Path) -> Path:
     """A version 1 recording without outcomes."""
     path = tmp_path / "written.jsonl"
-    path.write_bytes(encoded(HEADER, tick(15), tick(30, wanted=4)))
+    path.write_bytes(encode_lines(HEADER, tick(15), tick(30, wanted=4)))
     return path
 
 
@@ -73,7 +73,7 @@ def test_timeline_of_both_formats(live: Path, inputs_only: Path) -> None:
 
 def test_namespace_defaults_to_default(tmp_path: Path) -> None:
     path = tmp_path / "bare.jsonl"
-    path.write_bytes(encoded(HEADER | {"hpa": HEADER["hpa"] | {"metadata": {"name": "web"}}}, tick(15)))
+    path.write_bytes(encode_lines(HEADER | {"hpa": HEADER["hpa"] | {"metadata": {"name": "web"}}}, tick(15)))
     assert run_cli("replay", path, "--name=default/web").code == 0
 
 

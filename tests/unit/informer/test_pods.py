@@ -227,12 +227,12 @@ def test_namespace_replace_leaves_other_namespaces_alone() -> None:
         store.put(watched_pod("old", namespace=namespace))
     relist(part, [watched_pod("new")])
     part.put(watched_pod("newer"))
-    assert names_in(store) == {"shop": ["new", "newer"], "bank": ["old"]}
+    assert list_names(store) == {"shop": ["new", "newer"], "bank": ["old"]}
     part.remove("shop/newer")
-    assert names_in(store) == {"shop": ["new"], "bank": ["old"]}
+    assert list_names(store) == {"shop": ["new"], "bank": ["old"]}
 
 
-def names_in(store: PodStore) -> dict[str, list[str]]:
+def list_names(store: PodStore) -> dict[str, list[str]]:
     everything = selectors.parse("app=web")
     return {within: [pod.name for pod in store.matching(within, everything)] for within in NAMESPACES}
 
@@ -248,9 +248,9 @@ def test_staged_pods_are_invisible_before_commit() -> None:
     staged.remove("shop/gone again")
     staged.remove("bank/gone again")
     staged.remove("bank/never there")
-    assert names_in(store) == {"shop": ["old"], "bank": ["old"]}
+    assert list_names(store) == {"shop": ["old"], "bank": ["old"]}
     staged.commit()
-    assert names_in(store) == {"shop": ["new"], "bank": []}
+    assert list_names(store) == {"shop": ["new"], "bank": []}
     assert (len(store), set(store._namespaces)) == (1, {"shop"})
 
 
@@ -259,7 +259,7 @@ def test_empty_list_removes_namespace() -> None:
     for namespace in NAMESPACES:
         store.put(watched_pod("old", namespace=namespace))
     relist(NamespaceStore(store, "shop"), [])
-    assert (names_in(store), set(store._namespaces)) == ({"shop": [], "bank": ["old"]}, {"bank"})
+    assert (list_names(store), set(store._namespaces)) == ({"shop": [], "bank": ["old"]}, {"bank"})
 
 
 def all_labels() -> Iterator[dict[str, str]]:

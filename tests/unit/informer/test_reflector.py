@@ -29,7 +29,7 @@ class RecordingHandler:
         self.snapshots: list[set[FakeObject]] = []
         self._store = store
 
-    def changed(self, old: FakeObject | None, new: FakeObject | None) -> None:
+    def on_change(self, old: FakeObject | None, new: FakeObject | None) -> None:
         action = "added" if old is None else "deleted" if new is None else "changed"
         self.events.append((action, (new or old or FakeObject("")).name))
         self.snapshots.append(set(self._store))
@@ -312,7 +312,7 @@ async def test_expired_version_on_resume_relists_atomically() -> None:
 
 async def test_failing_handler_does_not_affect_watch_or_other_handlers() -> None:
     class Broken:
-        def changed(self, old: FakeObject | None, new: FakeObject | None) -> None:
+        def on_change(self, old: FakeObject | None, new: FakeObject | None) -> None:
             raise LookupError(old, new)
 
     async with run_reflector(MemoryServer(), A) as harness:

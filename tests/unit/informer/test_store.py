@@ -22,7 +22,7 @@ class Mirror:
         self.items: dict[str, FakeObject] = {}
         self.events: list[tuple[FakeObject | None, FakeObject | None]] = []
 
-    def changed(self, old: FakeObject | None, new: FakeObject | None) -> None:
+    def on_change(self, old: FakeObject | None, new: FakeObject | None) -> None:
         self.events.append((old, new))
         if old is not None:
             assert self.items.pop(old.name) == old

@@ -12,7 +12,7 @@ from controller.kube import errors
 from controller.kube.flowcontrol import CONCURRENT_MAX, RequestClass
 from controller.kube.rest.client import ATTEMPTS_MAX
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, error_from_response
-from controller.kube.rest.framing import Lines, LineTooLong
+from controller.kube.rest.framing import LineSplitter, LineTooLong
 from controller.kube.rest.urls import path_of
 from controller.kube.retry import ExponentialBackoff
 from tests.support.kube_clients import FakeLeadership, Recorder, StubRequest, StubResponse, half, stub_client
@@ -169,14 +169,14 @@ def test_path_segments_cannot_escape() -> None:
 def test_lines_do_not_depend_on_chunk_size() -> None:
     data = b"first\n\n \nsecond\nrest"
     for size in range(1, len(data) + 1):
-        lines = Lines()
+        lines = LineSplitter()
         complete = [line for start in range(0, len(data), size) for line in lines.feed(data[start : start + size])]
         assert (complete, bytes(lines.rest)) == ([b"first", b"second"], b"rest")
 
 
 def test_line_length_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("controller.kube.rest.framing.LINE_BYTES_MAX", 5)
-    lines = Lines()
+    lines = LineSplitter()
     lines.feed(b"12345")
     with pytest.raises(LineTooLong):
         lines.feed(b"6")

@@ -95,14 +95,14 @@ def test_owner_with_stale_uid_does_not_keep_dependent(cluster: Cluster) -> None:
     assert names(cluster) == []
 
 
-def _scheduled(**options: Any) -> dict[str, Any]:
+def _make_scheduled_pod(**options: Any) -> dict[str, Any]:
     desired = pod("a")
     desired["spec"] |= {"nodeName": "node-1", **options}
     return desired
 
 
 def test_scheduled_pod_gets_grace_period(cluster: Cluster, clock: ManualClock) -> None:
-    cluster.create("pods", _scheduled(terminationGracePeriodSeconds=45))
+    cluster.create("pods", _make_scheduled_pod(terminationGracePeriodSeconds=45))
     changes = _record_changes(cluster, "pods")
     clock.now_s = 10
     assert not cluster.delete("pods", "a")
@@ -121,7 +121,7 @@ def test_scheduled_pod_gets_grace_period(cluster: Cluster, clock: ManualClock) -
     assert [kind for kind, _ in changes] == ["MODIFIED", "MODIFIED", "MODIFIED", "DELETED"]
 
 
-@pytest.mark.parametrize("unbound", [pod("a"), {**_scheduled(), "status": {"phase": "Succeeded"}}])
+@pytest.mark.parametrize("unbound", [pod("a"), {**_make_scheduled_pod(), "status": {"phase": "Succeeded"}}])
 def test_unscheduled_or_finished_pod_is_deleted_immediately(cluster: Cluster, unbound: dict[str, Any]) -> None:
     cluster.create("pods", unbound, with_status=True)
     assert cluster.delete("pods", "a")

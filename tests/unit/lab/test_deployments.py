@@ -117,12 +117,12 @@ def test_stuck_rollout_exceeds_progress_deadline() -> None:
     sim.run_until(lambda: is_rolled_out(sim))
     start_stuck_rollout(sim)
 
-    def exceeded() -> bool:
+    def is_deadline_exceeded() -> bool:
         result = sim.status(DEPLOYMENTS, "web")["conditions"]
         return "ProgressDeadlineExceeded" in [item["reason"] for item in result]
 
     # Times in conditions are whole seconds, rounded down.
-    assert sim.run_until(exceeded) >= 29
+    assert sim.run_until(is_deadline_exceeded) >= 29
     assert conditions(sim.cluster.get(DEPLOYMENTS, "web")) == {"Available": "True", "Progressing": "False"}
     healed: dict[str, str | None] = {"lab.hpa-controller.io/trouble": None}
     sim.cluster.modify(DEPLOYMENTS, "web", lambda obj: annotate(obj, healed))

@@ -10,7 +10,7 @@ from controller.lab.controllers.scheduler import Scheduler, Unschedulable, make_
 from tests.support.lab.clock import ManualClock
 
 
-def cluster_of(*nodes: dict[str, Any]) -> Cluster:
+def make_cluster(*nodes: dict[str, Any]) -> Cluster:
     cluster = Cluster(LabClock(ManualClock()))
     for node in nodes:
         cluster.create("nodes", node, with_status=True)
@@ -26,7 +26,7 @@ def pod(name: str = "a", cpu: str = "0", memory: str = "0", **spec: Any) -> dict
 
 
 def test_least_allocated_node_is_chosen() -> None:
-    scheduler = Scheduler(cluster_of(make_node(1, cpu="4"), make_node(2, cpu="8"), make_node(3, cpu="2")))
+    scheduler = Scheduler(make_cluster(make_node(1, cpu="4"), make_node(2, cpu="8"), make_node(3, cpu="2")))
     chosen = []
     for number in range(6):
         item = pod(str(number), cpu="1")
@@ -38,7 +38,7 @@ def test_least_allocated_node_is_chosen() -> None:
 
 
 def test_capacity_is_reserved_and_released() -> None:
-    scheduler = Scheduler(cluster_of(make_node(1, cpu="1")))
+    scheduler = Scheduler(make_cluster(make_node(1, cpu="1")))
     for number in range(10):
         item = pod(str(number), cpu="100m")
         assert scheduler.choose(item) == "node-1"
@@ -66,12 +66,12 @@ def test_failure_counts_nodes_by_reason(item: dict[str, Any], message: str) -> N
     fast["metadata"]["labels"]["disk"] = "fast"
     cordoned = make_node(3, cpu="64")
     cordoned["spec"] = {"unschedulable": True}
-    scheduler = Scheduler(cluster_of(fast, make_node(2, cpu="2", memory="2Gi"), cordoned))
+    scheduler = Scheduler(make_cluster(fast, make_node(2, cpu="2", memory="2Gi"), cordoned))
     assert scheduler.choose(item) == Unschedulable(message)
 
 
 def test_pod_limit_is_enforced() -> None:
-    scheduler = Scheduler(cluster_of(make_node(1, pods="1")))
+    scheduler = Scheduler(make_cluster(make_node(1, pods="1")))
     scheduler.reserve(pod("a"), "node-1")
     assert isinstance(scheduler.choose(pod("b")), Unschedulable)
-    assert Scheduler(cluster_of()).choose(pod()) == Unschedulable("there are no nodes")
+    assert Scheduler(make_cluster()).choose(pod()) == Unschedulable("there are no nodes")

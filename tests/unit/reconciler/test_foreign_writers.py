@@ -165,7 +165,7 @@ async def test_write_before_modes_are_loaded_is_not_foreign() -> None:
         LoopClock(), fixture.recorder, fixture.modes, fixture.election, shadow=False, silence_ns=NANOSECONDS
     )
     before = autoscaler()
-    detector.changed(before, msgspec.structs.replace(before, version="2", status=Status(2, 4, last_scale_ns=1)))
+    detector.on_change(before, msgspec.structs.replace(before, version="2", status=Status(2, 4, last_scale_ns=1)))
     assert detector.pending_rescales(KEY) == ()
 
 
@@ -217,7 +217,7 @@ async def test_zero_silence_period_disables_blocking() -> None:
     detector = ForeignWriterDetector(LoopClock(), sink, orders, FakeLeadership(), shadow=False, silence_ns=0)
     before = autoscaler()
     after = msgspec.structs.replace(before, foreign_writes=(StatusWrite("kcm", "2026-01-01T00:00:00Z"),))
-    detector.changed(before, after)
+    detector.on_change(before, after)
     assert detector.block_reason(after) is None
 
 
@@ -304,9 +304,9 @@ async def test_zero_silence_period_disables_duplicate_detection() -> None:
     own = msgspec.structs.replace(
         before, version="2", status=msgspec.structs.replace(before.status, replicas_desired=4)
     )
-    detector.changed(before, own)
+    detector.on_change(before, own)
     duplicate = msgspec.structs.replace(
         own, version="3", status=msgspec.structs.replace(own.status, replicas_desired=5)
     )
-    detector.changed(own, duplicate)
+    detector.on_change(own, duplicate)
     assert (detector.duplicates, fixture.recorder.events) == ([], [])

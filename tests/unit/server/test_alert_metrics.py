@@ -81,7 +81,7 @@ def test_undecodable_hpa_is_inactive() -> None:
     metrics(sync(observe_usage(3, 200), bounds=(1, 3)))
     assert [name for name in scrape(metrics) if "held_at_max" in name]
     healthy = sync(observe_usage(3, 100)).autoscaler
-    metrics.changed(healthy, replace(healthy, problem="spec.maxReplicas is missing"))
+    metrics.on_change(healthy, replace(healthy, problem="spec.maxReplicas is missing"))
     labels = 'condition="AbleToScale",hpa_name="web",namespace="shop",reason="NotUnderstood"'
     assert {name: value for name, value in scrape(metrics).items() if "rescales" not in name} == {
         f"hpa_controller_inactive{{{labels}}}": 1
@@ -202,9 +202,9 @@ def test_deleted_or_recreated_hpa_has_no_series() -> None:
     last = sync(observe_usage(3, 200), bounds=(1, 5))
     metrics(last)
     assert scrape(metrics)
-    metrics.changed(last.autoscaler, last.autoscaler)
+    metrics.on_change(last.autoscaler, last.autoscaler)
     assert scrape(metrics)
     for replacement in (None, replace(last.autoscaler, uid="recreated")):
         metrics(last)
-        metrics.changed(last.autoscaler, replacement)
+        metrics.on_change(last.autoscaler, replacement)
         assert scrape(metrics) == {}

@@ -127,14 +127,14 @@ async def run_active_controller(*loads: int, hpa: HorizontalPodAutoscaler | None
     return fixture.status()
 
 
-def fields_of(written: Status) -> dict[str, Any]:
+def get_fields(written: Status) -> dict[str, Any]:
     return msgspec.structs.asdict(written)
 
 
 async def test_write_can_match_the_next_period() -> None:
     theirs = await run_active_controller(100, 200)
     fixture = await start_steady_shadow()
-    write_foreign_status(fixture, **fields_of(theirs))
+    write_foreign_status(fixture, **get_fields(theirs))
     await fixture.sync()
     fixture.set_usage(200, 200)
     await fixture.sync_periods(1)
@@ -148,7 +148,7 @@ async def test_write_can_match_the_preceding_sync() -> None:
     fixture.set_usage(200, 200)
     await fixture.sync_periods(1)
     fixture.set_usage(100, 100)
-    await write_and_sync(fixture, **fields_of(theirs))
+    await write_and_sync(fixture, **get_fields(theirs))
     assert dict(fixture.shadow.counts) == {"agree": 1}
 
 
@@ -162,7 +162,7 @@ async def test_foreign_rescale_does_not_count_against_its_own_policy() -> None:
     fixture.set_usage(100, 100)
     await fixture.sync()
     fixture.set_usage(200, 200)
-    await write_and_sync(fixture, **fields_of(theirs))
+    await write_and_sync(fixture, **get_fields(theirs))
     assert dict(fixture.shadow.counts) == {"agree": 1}
 
 

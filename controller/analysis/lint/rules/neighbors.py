@@ -64,7 +64,7 @@ class Neighbors:
             effect = f"HPA {admission.document.name} counts them as its own"
             fix = f"add a label that only {target.name} has to its selector and pod template (and recreate it)"
             if other in self._targets:
-                effect = "the HPAs of both fail with AmbiguousSelector"
+                effect = "HPAs that target these workloads fail with AmbiguousSelector"
             else:
                 fix += ", or enable the owned-pods safeguard"
             count = _convert(other, ("spec", "replicas"), int)

@@ -151,18 +151,18 @@ def check_missing_target(admission: Admission, unscaled: Sequence[Document]) -> 
     reference, hpa = admission.stored["spec"]["scaleTargetRef"], admission.document
     by_name = {item.name: item for item in unscaled}
     similar = difflib.get_close_matches(reference["name"], by_name, n=1, cutoff=_SIMILAR)
-    meant = by_name.get(similar[0] if similar else hpa.name)
-    if meant is None or admission.errors:
+    intended = by_name.get(similar[0] if similar else hpa.name)
+    if intended is None or admission.errors:
         return
-    actual = {"apiVersion": meant.api_version, "kind": meant.kind, "name": meant.name}
+    actual = {"apiVersion": intended.api_version, "kind": intended.kind, "name": intended.name}
     fixes = [f"{field}: {value}" for field, value in actual.items() if reference.get(field) != value]
-    if hpa.namespace and meant.namespace not in ("", hpa.namespace):
-        fixes.append(f"metadata.namespace: {meant.namespace}")
+    if hpa.namespace and intended.namespace not in ("", hpa.namespace):
+        fixes.append(f"metadata.namespace: {intended.namespace}")
     if fixes:
         yield LintWarning(
             "target-missing",
             ("spec", "scaleTargetRef"),
-            f"the target is not in these manifests; to scale {_format_workload(meant)} ({meant.location}), "
+            f"the target is not in these manifests; to scale {_format_workload(intended)} ({intended.location}), "
             f"use {' and '.join(fixes)}",
         )
 

@@ -134,7 +134,7 @@ BUILDS: tuple[Build, ...] = (
         ("ambiguous-selector",),
     ),
     Build("smallest-is-largest", behavior, "_select_policy", _smallest_is_largest, ("smallest-policy",)),
-    Build("percent-cut-off", behavior, "_bound_up", _percent_cut_off, ("percent-policies",)),
+    Build("percent-cut-off", behavior, "_limit_scale_up", _percent_cut_off, ("percent-policies",)),
     Build(
         "every-pod-ready",
         arithmetic,

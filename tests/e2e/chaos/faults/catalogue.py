@@ -74,7 +74,7 @@ def _metrics(name: str, fault: MetricsFault, *apis: MetricsApi) -> Fault:
 
 
 @asynccontextmanager
-async def _api_server_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
+async def _kill_api_server(testbed: FaultTestbed) -> AsyncIterator[None]:
     testbed.plane.api_server.kill()
     testbed.kills.append(now())
     try:
@@ -85,7 +85,7 @@ async def _api_server_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _etcd_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
+async def _kill_etcd(testbed: FaultTestbed) -> AsyncIterator[None]:
     testbed.plane.etcd.kill()
     try:
         await asyncio.sleep(_DOWN_S)
@@ -96,7 +96,7 @@ async def _etcd_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _leader_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
+async def _kill_leader(testbed: FaultTestbed) -> AsyncIterator[None]:
     leader = await testbed.leader()
     leader.controller.process.kill()
     try:
@@ -106,7 +106,7 @@ async def _leader_killed(testbed: FaultTestbed) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _leader_paused(testbed: FaultTestbed) -> AsyncIterator[None]:
+async def _pause_leader(testbed: FaultTestbed) -> AsyncIterator[None]:
     leader = await testbed.leader()
     pause(leader)
     try:
@@ -116,7 +116,7 @@ async def _leader_paused(testbed: FaultTestbed) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _leader_partitioned(testbed: FaultTestbed) -> AsyncIterator[None]:
+async def _partition_leader(testbed: FaultTestbed) -> AsyncIterator[None]:
     leader = await testbed.leader()
     with leader.proxy.injecting(ProxyFaults(partitioned=True)):
         yield
@@ -170,11 +170,11 @@ FAULTS: tuple[Fault, ...] = (
     _metrics("all-metrics-down", MetricsFault.INTERNAL_ERROR, MetricsApi.CUSTOM, MetricsApi.EXTERNAL),
     Fault("conflicts", "conflicts", _conflicts),
     Fault("clock-jumps", "clock", _clock_jumps),
-    Fault("leader-killed", "leader lost", _leader_killed, PAST_LEASE_S),
-    Fault("leader-paused", "leader stopped", _leader_paused, PAST_LEASE_S),
-    Fault("leader-partitioned", "leader lost", _leader_partitioned, PAST_LEASE_S),
-    Fault("api-server-killed", "control plane", _api_server_killed, 0.0),
-    Fault("etcd-killed", "control plane", _etcd_killed, 0.0),
+    Fault("leader-killed", "leader lost", _kill_leader, PAST_LEASE_S),
+    Fault("leader-paused", "leader stopped", _pause_leader, PAST_LEASE_S),
+    Fault("leader-partitioned", "leader lost", _partition_leader, PAST_LEASE_S),
+    Fault("api-server-killed", "control plane", _kill_api_server, 0.0),
+    Fault("etcd-killed", "control plane", _kill_etcd, 0.0),
 )
 
 

@@ -130,9 +130,9 @@ class FaultyProxy:
             raise ResetError
         if self._should_inject(faults.duplicate_rate):
             await self._forward_and_discard(request, body)
-        return await self._trapped(request, body)
+        return await self._forward_with_trap(request, body)
 
-    async def _trapped(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
+    async def _forward_with_trap(self, request: web.BaseRequest, body: bytes) -> web.StreamResponse:
         trap = self.trap
         if trap is None:
             return await self._forwarder.forward(request, body)

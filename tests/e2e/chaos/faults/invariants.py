@@ -160,7 +160,7 @@ def check_scale_downs(
         elif request.resource == SCALED and request.verb == "update" and request.accepted:
             expected = int(request.request_object.get("spec", {}).get("replicas", 0))
             read = reads.get((item.user, f"guard-{request.name}"))
-            if expected < known.get(request.name, expected) and (read is None or _failed(read, corrupt_intervals)):
+            if expected < known.get(request.name, expected) and (read is None or _has_failed(read, corrupt_intervals)):
                 why = "guard metric was not read" if read is None else f"guard metric failed (HTTP {read.code})"
                 found.append(Violation("held", f"{_describe(item)} from {known[request.name]} to {expected}: {why}"))
             known[request.name] = expected
@@ -255,7 +255,7 @@ def _metric(request: AuditedRequest) -> str | None:
     return request.resource.rpartition("/")[2]
 
 
-def _failed(read: AuditedRequest, corrupt_intervals: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
+def _has_failed(read: AuditedRequest, corrupt_intervals: Sequence[tuple[dt.datetime, dt.datetime]]) -> bool:
     # A response that completed after the interval may be valid.
     return not read.accepted or any(
         since <= read.received and read.completed <= until for since, until in corrupt_intervals

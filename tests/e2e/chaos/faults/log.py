@@ -37,9 +37,9 @@ def read(
         known = opened.get(identity)
         ended = request.completed if entry["stage"] == "ResponseComplete" else None
         since = request.received if known is None else known.since
-        opened[identity] = WatchSpan(user, request.resource, since, ended or _killed(since, kills))
+        opened[identity] = WatchSpan(user, request.resource, since, ended or _get_kill_time(since, kills))
     return list(seen.values()), list(opened.values())
 
 
-def _killed(since: dt.datetime, kills: Sequence[dt.datetime]) -> dt.datetime | None:
+def _get_kill_time(since: dt.datetime, kills: Sequence[dt.datetime]) -> dt.datetime | None:
     return min((moment for moment in kills if moment > since), default=None)

@@ -139,13 +139,13 @@ class FaultTestbed:
     async def leader(self, timeout_s: float = 30.0) -> Replica:
         """Wait for a leader and return it."""
 
-        async def found() -> Replica | None:
+        async def find_leader() -> Replica | None:
             for replica in self.replicas:
                 if await replica.is_leading():
                     return replica
             return None
 
-        leader = await wait_until(found, "a leader", timeout_s=timeout_s)
+        leader = await wait_until(find_leader, "a leader", timeout_s=timeout_s)
         assert leader is not None
         return leader
 
@@ -182,10 +182,10 @@ class FaultTestbed:
             *invariants.check_scale_downs(seen, replicas, self.corrupt_intervals),
             *self._late,
             # Replay in a thread to keep the proxies responsive.
-            *await asyncio.to_thread(self._recorded),
+            *await asyncio.to_thread(self._check_recordings),
         ]
 
-    def _recorded(self) -> list[Violation]:
+    def _check_recordings(self) -> list[Violation]:
         return [
             violation for item in self.replicas for violation in recorded.check_directory(item.controller.recordings)
         ]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Self
 from tests.support.cluster import autoscalers
 from tests.support.cluster.metrics_values import DescribedObject, PodUsage, Series
 from tests.support.cluster.namespaces import create_namespace
-from tests.support.cluster.pods import pod_of, running_status
+from tests.support.cluster.pods import build_pod, running_status
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import STATEFUL_SET
 
@@ -140,7 +140,7 @@ class Workloads:
         manifest = STATEFUL_SET.manifest(name, PODS, requests={"cpu": f"{_REQUEST_MILLI}m"})
         target = await admin.create(STATEFUL_SET.path(namespace), manifest)
         for pod in _pods(name) if _kind(name) == "cpu" else ():
-            created = await admin.create(f"/api/v1/namespaces/{namespace}/pods", pod_of(target, pod))
+            created = await admin.create(f"/api/v1/namespaces/{namespace}/pods", build_pod(target, pod))
             path = f"/api/v1/namespaces/{namespace}/pods/{pod}/status"
             await admin.patch(path, {"status": running_status(created)})
         self._set_load(name)

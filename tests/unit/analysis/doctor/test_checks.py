@@ -269,10 +269,10 @@ def test_disabled_gate_lists_affected_hpas() -> None:
 
 def test_unrelated_findings_do_not_hide_inactive_hpa() -> None:
     with_warning = cluster(
-        failing("web", "no answer"), targets={WEB.target: replace(target("web"), replicas_from="argocd")}
+        make_failing_hpa("web", "no answer"), targets={WEB.target: replace(target("web"), replicas_from="argocd")}
     )
     assert [item.code for item in check(with_warning)] == ["scaling-inactive", "replicas-set"]
-    unavailable = cluster(failing("web", "the server is currently unable to handle the request"))
+    unavailable = cluster(make_failing_hpa("web", "the server is currently unable to handle the request"))
     frozen = {"shop/web": Row("shop", "web", not_written="frozen")}
     assert [item.code for item in check(replace(unavailable, rows=frozen))] == ["frozen", "scaling-inactive"]
 
@@ -302,26 +302,30 @@ def test_missing_api_lists_only_hpas_that_use_it() -> None:
     assert finding.hpas == ("shop/api", "shop/mail")
 
 
-def failing(name: str, message: str) -> CheckedHPA:
+def make_failing_hpa(name: str, message: str) -> CheckedHPA:
     broken = condition("ScalingActive", "False", reason="FailedGetResourceMetric", message=message)
     return make_hpa(name, hpa_status=status(broken))
 
 
 def test_unavailable_api_is_reported_once() -> None:
     message = "unable to fetch metrics from resource metrics API: the server is currently unable to handle the request"
-    hpas = [failing("web", message), failing("api", message), failing("mail", "no metrics known for pod")]
+    hpas = [
+        make_failing_hpa("web", message),
+        make_failing_hpa("api", message),
+        make_failing_hpa("mail", "no metrics known for pod"),
+    ]
     snapshot = replace(cluster(*hpas), unavailable={"metrics.k8s.io/v1beta1": "no endpoints"})
     api, other = check(snapshot)
     assert (api.code, api.hpas) == ("api-unavailable", ("shop/web", "shop/api", "shop/mail"))
     assert (other.code, other.about) == ("scaling-inactive", "shop/mail")
     snapshot = replace(
-        cluster(*(failing(name, "it says: no endpoints") for name in "ab")), unavailable=snapshot.unavailable
+        cluster(*(make_failing_hpa(name, "it says: no endpoints") for name in "ab")), unavailable=snapshot.unavailable
     )
     assert [item.code for item in check(snapshot)] == ["api-unavailable"]
 
 
 def test_hpas_with_same_cause_are_grouped() -> None:
-    hpas = [failing(f"web-{number}", "no answer") for number in range(5)]
+    hpas = [make_failing_hpa(f"web-{number}", "no answer") for number in range(5)]
     [finding] = check(cluster(*hpas))
     assert finding.code == "scaling-inactive"
     assert finding.hpas == tuple(item.key for item in hpas)

@@ -308,7 +308,7 @@ def test_integral_float_is_accepted_as_integer() -> None:
         ({"kind": "HorizontalPodAutoScaler"}, "kind", "use HorizontalPodAutoscaler"),
     ],
 )
-def test_undecodable(changes: dict[str, Any], path: str, fragment: str) -> None:
+def test_type_mismatch_is_reported(changes: dict[str, Any], path: str, fragment: str) -> None:
     failure = try_admit(v2(changes))
     assert isinstance(failure, DecodeFailure)
     (mismatch,) = failure.mismatches

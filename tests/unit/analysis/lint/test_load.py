@@ -54,7 +54,7 @@ def _describe(item: Loaded) -> tuple[str, int]:
         ("{apiVersion: v1, kind: AList, items: null}", []),
     ],
 )
-def test_documents(text: str, expected: list[tuple[str, int]]) -> None:
+def test_stream_is_split_into_documents(text: str, expected: list[tuple[str, int]]) -> None:
     assert _parse(text) == expected
 
 
@@ -206,7 +206,7 @@ def test_nested_list_is_rejected() -> None:
     ],
     ids=lambda value: str(value)[:30],
 )
-def test_undecodable(text: str, line: int, fragment: str) -> None:
+def test_malformed_document_is_reported(text: str, line: int, fragment: str) -> None:
     first = next(item for item in parse_documents("file", text.encode()) if isinstance(item, Undecodable))
     assert fragment in first.message
     assert (first.file, first.line) == ("file", line)

@@ -54,13 +54,13 @@ JSON = st.recursive(
 )
 
 
-def _matching(kind: Kind) -> SearchStrategy[Any]:
+def _generate_matching(kind: Kind) -> SearchStrategy[Any]:
     """Generate values that match a schema type."""
     match kind:
         case Record():
             return _record(kind)
         case ListOf():
-            return st.lists(_mostly_matching(kind.item), max_size=3)
+            return st.lists(_generate_mostly_matching(kind.item), max_size=3)
         case StringMap():
             return st.dictionaries(WORDS, WORDS, max_size=2)
         case Scalar.STRING | Scalar.TIME:
@@ -78,18 +78,20 @@ def _matching(kind: Kind) -> SearchStrategy[Any]:
 def _record(kind: Record) -> SearchStrategy[Any]:
     needed = {name: field for name, field in kind.fields.items() if field.presence is Presence.ALWAYS}
     return st.fixed_dictionaries(
-        {name: _mostly_matching(field.kind) for name, field in needed.items()},
-        optional={name: _mostly_matching(field.kind) for name, field in kind.fields.items() if name not in needed},
+        {name: _generate_mostly_matching(field.kind) for name, field in needed.items()},
+        optional={
+            name: _generate_mostly_matching(field.kind) for name, field in kind.fields.items() if name not in needed
+        },
     )
 
 
-def _mostly_matching(kind: Kind) -> SearchStrategy[Any]:
+def _generate_mostly_matching(kind: Kind) -> SearchStrategy[Any]:
     """Generate mostly matching values, and occasionally arbitrary JSON."""
-    matching = _matching(kind)
+    matching = _generate_matching(kind)
     return st.integers(0, 60).flatmap(lambda roll: JSON if roll == 0 else matching)
 
 
-def _annotated(manifest: dict[str, Any], metrics: Any, behavior: Any) -> dict[str, Any]:
+def _annotate(manifest: dict[str, Any], metrics: Any, behavior: Any) -> dict[str, Any]:
     metadata = manifest.get("metadata")
     if isinstance(metadata, dict):
         prefix = "autoscaling.alpha.kubernetes.io/"
@@ -106,7 +108,10 @@ def _autoscalers(version: str) -> SearchStrategy[Any]:
 
 
 PLAUSIBLE = _autoscalers(V2) | st.builds(
-    _annotated, _autoscalers(V1), _mostly_matching(METRICS_V1), _mostly_matching(AUTOSCALERS[V2].fields["spec"].kind)
+    _annotate,
+    _autoscalers(V1),
+    _generate_mostly_matching(METRICS_V1),
+    _generate_mostly_matching(AUTOSCALERS[V2].fields["spec"].kind),
 )
 
 

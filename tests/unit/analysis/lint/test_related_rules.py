@@ -151,7 +151,7 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
     ),
     ("limits become requests", _deployment(_container("app", limits={"cpu": 1})), _utilization(50), []),
     (
-        "explicit zero beside another",
+        "one of two requests is zero",
         _deployment(_container("a", {"cpu": 0}), _container("b", {"cpu": 1})),
         _utilization(),
         [],
@@ -207,7 +207,7 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
         [("container-missing", "container")],
     ),
     (
-        "no such container for an amount",
+        "unknown container with AverageValue target",
         _deployment(_container("a")),
         v2(
             {
@@ -295,7 +295,9 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], list[tuple[str, str]]]] =
 @pytest.mark.parametrize(
     ("workload", "autoscaler", "expected"), [row[1:] for row in CASES], ids=[row[0] for row in CASES]
 )
-def test_requests(workload: dict[str, Any], autoscaler: dict[str, Any], expected: list[tuple[str, str]]) -> None:
+def test_request_and_limit_warnings(
+    workload: dict[str, Any], autoscaler: dict[str, Any], expected: list[tuple[str, str]]
+) -> None:
     (found,) = _findings(workload, autoscaler)
     assert [finding.kind for finding in found] == [kind for kind, _ in expected]
     for finding, (_, where) in zip(found, expected, strict=True):

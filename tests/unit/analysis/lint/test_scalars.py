@@ -38,7 +38,7 @@ TABLE = {
 
 
 @pytest.mark.parametrize("text", TABLE, ids=lambda text: text[:30])
-def test_scalar(text: str) -> None:
+def test_yaml_scalar_is_resolved(text: str) -> None:
     node = yaml_reader.read(f"value: {text}\n")
     assert node is not None
     assert _plain(node) == {"value": _numbers(TABLE[text])}
@@ -83,7 +83,7 @@ def test_invalid_scalar_is_rejected(text: str) -> None:
         (['"<<": 5'], {"<<": 5}),
     ],
 )
-def test_merge(lines: list[str], expected: dict[str, Any]) -> None:
+def test_yaml_merge_keys(lines: list[str], expected: dict[str, Any]) -> None:
     text = "x: &x {p: 1, q: 2}\ny: &y {q: 3}\nm:\n" + "".join(f"  {line}\n" for line in lines)
     node = yaml_reader.read(text)
     assert node is not None

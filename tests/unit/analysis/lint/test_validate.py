@@ -46,23 +46,23 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ("name with a dash at its end", {"metadata.name": "web-"}, [("metadata.name", "Invalid")]),
     ("name with 253 characters", {"metadata.name": "a" * 253}, []),
     ("name with 254 characters", {"metadata.name": "a" * 254}, [("metadata.name", "Invalid")]),
-    ("name wrong and long", {"metadata.name": "A" * 254}, [("metadata.name", "Invalid")] * 2),
-    ("long in bytes", {"metadata.name": "é" * 127}, [("metadata.name", "Invalid")] * 2),
+    ("name invalid and too long", {"metadata.name": "A" * 254}, [("metadata.name", "Invalid")] * 2),
+    ("length is measured in bytes", {"metadata.name": "é" * 127}, [("metadata.name", "Invalid")] * 2),
     ("generated name", {"metadata": {"generateName": "web-"}}, []),
-    ("generated from a character and a dash", {"metadata": {"generateName": "a-"}}, []),
+    ("generateName of one character and a dash", {"metadata": {"generateName": "a-"}}, []),
     (
-        "generated from a dash",
+        "generateName of only a dash",
         {"metadata": {"generateName": "-"}},
         [("metadata.generateName", "Invalid"), ("metadata.name", "Invalid")],
     ),
     (
-        "generated and bad",
+        "invalid generateName",
         {"metadata": {"generateName": "We-"}},
         [("metadata.generateName", "Invalid"), ("metadata.name", "Invalid")],
     ),
-    ("generated and dash masked", {"metadata": {"generateName": "we_-"}}, [("metadata.name", "Invalid")]),
+    ("trailing dash of generateName is masked", {"metadata": {"generateName": "we_-"}}, [("metadata.name", "Invalid")]),
     ("generateName too long", {"metadata": {"generateName": "a" * 254}}, [("metadata.generateName", "Invalid")]),
-    ("name beside generateName", {"metadata.generateName": "A"}, [("metadata.generateName", "Invalid")]),
+    ("both name and generateName", {"metadata.generateName": "A"}, [("metadata.generateName", "Invalid")]),
     ("namespace", {"metadata.namespace": "a.b"}, [("metadata.namespace", "Invalid")]),
     ("generation", {"metadata.generation": -1}, [("metadata.generation", "Invalid")]),
     ("label key", {"metadata.labels": {"a b": "", "": ""}}, [("metadata.labels", "Invalid")] * 3),
@@ -103,7 +103,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         [("metadata.ownerReferences.apiVersion", "Invalid")],
     ),
     (
-        "owner an event",
+        "owner is an Event",
         {"metadata.ownerReferences": [{"apiVersion": "v1", "kind": "Event", "name": "a", "uid": "1"}]},
         [("metadata.ownerReferences", "Invalid")],
     ),
@@ -155,9 +155,13 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         {"spec.scaleTargetRef.apiVersion": "a/b/c"},
         [("spec.scaleTargetRef.apiVersion", "Invalid")],
     ),
-    ("controller without group", {"spec.scaleTargetRef": {"kind": "ReplicationController", "name": "a"}}, []),
     (
-        "controller two slashes",
+        "ReplicationController without group",
+        {"spec.scaleTargetRef": {"kind": "ReplicationController", "name": "a"}},
+        [],
+    ),
+    (
+        "ReplicationController apiVersion with two slashes",
         {"spec.scaleTargetRef": {"kind": "ReplicationController", "name": "a", "apiVersion": "//"}},
         [("spec.scaleTargetRef.apiVersion", "Invalid")],
     ),
@@ -241,7 +245,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
     ),
     ("resource of any name", {METRICS: [metric("resource", UTILIZATION, name="a b/c/d")]}, []),
     (
-        "target type lower",
+        "lowercase target type",
         {METRICS: [metric("resource", UTILIZATION | {"type": "utilization"}, name="cpu")]},
         [(f"{M0}.resource.target.type", "Invalid")],
     ),
@@ -266,7 +270,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
         [(f"{M0}.resource.target.averageUtilization", "Invalid")],
     ),
     (
-        "utilization beside pods",
+        "Pods metric with utilization",
         {METRICS: [metric("pods", AVERAGE | {"averageUtilization": 0}, metric=NAMED)]},
         [(f"{M0}.pods.target.averageUtilization", "Invalid")],
     ),
@@ -365,7 +369,7 @@ TABLE: list[tuple[str, dict[str, Any], list[tuple[str, str]]]] = [
 
 
 @pytest.mark.parametrize(("changes", "expected"), [row[1:] for row in TABLE], ids=[row[0] for row in TABLE])
-def test_validation(changes: dict[str, Any], expected: list[tuple[str, str]]) -> None:
+def test_validation_reports_field_errors(changes: dict[str, Any], expected: list[tuple[str, str]]) -> None:
     assert errors(v2(changes)) == sorted(expected)
 
 

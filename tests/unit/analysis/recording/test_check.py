@@ -27,7 +27,7 @@ def without(field: str) -> Outcome:
     return replace(OUTCOME, status={name: value for name, value in STATUS.items() if name != field})
 
 
-def reporting(average: str | None) -> Outcome:
+def make_outcome(average: str | None) -> Outcome:
     current = {} if average is None else {"averageValue": average}
     return with_status(currentMetrics=[{"type": "Pods", "pods": {"metric": {"name": "m"}, "current": current}}])
 
@@ -43,8 +43,8 @@ EQUAL: dict[str, tuple[Outcome, Outcome]] = {
     "absent and null": (with_status(conditions=None), without("conditions")),
     "absent and zero": (with_status(currentReplicas=0), without("currentReplicas")),
     "absent and empty string": (OUTCOME, with_status(conditions=[CONDITION | {"message": ""}])),
-    "undefined average, any value": (reporting(UNDEFINED_AVERAGE), reporting("5")),
-    "undefined average, absent": (reporting(UNDEFINED_AVERAGE), reporting(None)),
+    "undefined average, any value": (make_outcome(UNDEFINED_AVERAGE), make_outcome("5")),
+    "undefined average, absent": (make_outcome(UNDEFINED_AVERAGE), make_outcome(None)),
 }
 
 
@@ -61,8 +61,8 @@ def test_equivalent_outcomes(recorded: Outcome, decided: Outcome) -> None:
         (OUTCOME, replace(OUTCOME, events=[("Warning", "SuccessfulRescale")]), "events"),
         (OUTCOME, without("desiredReplicas"), "desiredReplicas"),
         (OUTCOME, with_status(observedGeneration=0), "observedGeneration"),
-        (reporting("500m"), reporting("0.5"), "currentMetrics[0].pods.current.averageValue"),
-        (reporting("5"), reporting(UNDEFINED_AVERAGE), "averageValue"),
+        (make_outcome("500m"), make_outcome("0.5"), "currentMetrics[0].pods.current.averageValue"),
+        (make_outcome("5"), make_outcome(UNDEFINED_AVERAGE), "averageValue"),
         (OUTCOME, with_status(currentMetrics=[METRIC]), "currentMetrics"),
         (OUTCOME, with_status(conditions=[CONDITION | {"reason": "Other"}]), "conditions[0].reason"),
         (OUTCOME, with_status(conditions=[CONDITION | {"lastTransitionTime": "2026-01-31Tnoon"}]), "Time"),

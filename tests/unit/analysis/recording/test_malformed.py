@@ -14,9 +14,9 @@ from controller.analysis.recording.format_v1 import Recording
 from controller.analysis.recording.lines import RecordingError, find
 from controller.analysis.recording.source import Frame, V1Source, group_recordings
 from controller.analysis.recording.variants import AS_RECORDED
-from tests.support.recordings.v1 import HEADER, encoded, tick
+from tests.support.recordings.v1 import HEADER, encode_lines, tick
 
-GOOD = encoded(HEADER, tick(15), tick(30))
+GOOD = encode_lines(HEADER, tick(15), tick(30))
 
 
 def frames(path: Path) -> Iterator[Frame]:
@@ -54,9 +54,9 @@ def test_valid_file_is_read(tmp_path: Path, name: str, data: bytes) -> None:
     assert read(path) == 2
 
 
-def test_a_recording_may_have_no_ticks(tmp_path: Path) -> None:
+def test_recording_without_ticks_is_valid(tmp_path: Path) -> None:
     path = tmp_path / "header.jsonl"
-    path.write_bytes(encoded(HEADER))
+    path.write_bytes(encode_lines(HEADER))
     assert read(path) == 0
 
 
@@ -70,7 +70,7 @@ def hpa(**fields: object) -> dict[str, Any]:
 
 def second(**fields: object) -> bytes:
     """A good tick, then one with these fields."""
-    return encoded(HEADER, tick(15), tick(30) | fields)
+    return encode_lines(HEADER, tick(15), tick(30) | fields)
 
 
 LATER = {"format": "hpa-recording/3", "name": "later", "start": 0.5, "settings": {"syncPeriod": 1.5}}
@@ -79,17 +79,17 @@ MALFORMED: dict[str, tuple[bytes, str]] = {
     "blank": (b"\n \n", ": .*empty"),
     "truncated tick": (GOOD[:-20], ":3: .*truncated"),
     "truncated header": (GOOD[:40], ":1: .*truncated"),
-    "newer format": (encoded(LATER), ":1: .*hpa-recording/3.*newer"),
-    "no header": (encoded(tick()), ":1: .*not a recording"),
+    "newer format": (encode_lines(LATER), ":1: .*hpa-recording/3.*newer"),
+    "no header": (encode_lines(tick()), ":1: .*not a recording"),
     "plain text": (b"hello", ":1: not a recording"),
-    "setting": (encoded(header(settings={"tolerance": "0.1"})), ":1: .*settings.tolerance"),
-    "version": (encoded(header(kubernetes=1.37)), ":1: .*kubernetes"),
-    "start": (encoded(header(start="noon")), ":1: 'noon'.*start"),
-    "metadata": (encoded(hpa(metadata="web")), ":1: .*hpa.metadata"),
-    "generation": (encoded(hpa(metadata={"generation": "1"})), ":1: .*hpa.metadata.generation"),
-    "no spec": (encoded(header(hpa={})), ":1: .*hpa.spec"),
-    "status": (encoded(hpa(status={"conditions": [{"type": "A"}]})), ":1: .*hpa.status.conditions"),
-    "no scale": (encoded(HEADER, {"t": 15}), ":2: .*scale"),
+    "setting": (encode_lines(header(settings={"tolerance": "0.1"})), ":1: .*settings.tolerance"),
+    "version": (encode_lines(header(kubernetes=1.37)), ":1: .*kubernetes"),
+    "start": (encode_lines(header(start="noon")), ":1: 'noon'.*start"),
+    "metadata": (encode_lines(hpa(metadata="web")), ":1: .*hpa.metadata"),
+    "generation": (encode_lines(hpa(metadata={"generation": "1"})), ":1: .*hpa.metadata.generation"),
+    "no spec": (encode_lines(header(hpa={})), ":1: .*hpa.spec"),
+    "status": (encode_lines(hpa(status={"conditions": [{"type": "A"}]})), ":1: .*hpa.status.conditions"),
+    "no scale": (encode_lines(HEADER, {"t": 15}), ":2: .*scale"),
     "wrong type without final newline": (second(t="30")[:-1], ":3: Expected `int`"),
     "duplicate time": (second(t=15), ":3: .*in order"),
     "huge time": (second(t=10**12), r":3: .*\$\.t"),
@@ -97,8 +97,8 @@ MALFORMED: dict[str, tuple[bytes, str]] = {
     "edited spec": (second(hpaSpec={}), ":3: .*hpaSpec"),
     "request": (second(pods={"a": {"podRequests": {"cpu": "lots"}}}), ":3: 'lots'.*pods.a"),
     "value": (second(metrics={"external": {"backlog": {"values": ["lots"]}}}), ":3: 'lots'.*external.backlog"),
-    "deep nesting": (encoded(HEADER) + b'{"t":15,"outcome":' + b'{"status":' * 100_000 + b"\n", ":2: "),
-    "invalid UTF-8": (encoded(HEADER) + b'{"t":15,"scale":{"selector":"\xff"}}\n', ":2: 'utf-8'"),
+    "deep nesting": (encode_lines(HEADER) + b'{"t":15,"outcome":' + b'{"status":' * 100_000 + b"\n", ":2: "),
+    "invalid UTF-8": (encode_lines(HEADER) + b'{"t":15,"scale":{"selector":"\xff"}}\n', ":2: 'utf-8'"),
 }
 
 
@@ -122,7 +122,7 @@ def test_error_locates_problem(tmp_path: Path, data: bytes, pattern: str) -> Non
 )
 def test_hpa_key_defaults(tmp_path: Path, metadata: object, named: str) -> None:
     path = tmp_path / "named.jsonl"
-    path.write_bytes(encoded(hpa(metadata=metadata), tick()))
+    path.write_bytes(encode_lines(hpa(metadata=metadata), tick()))
     [open_source] = group_recordings([path])
     source = open_source()
     assert [source.hpa, *(frame.hpa for frame in source.frames((AS_RECORDED,)))] == [named, named]
@@ -146,7 +146,7 @@ def test_ticks_before_error_are_replayed(tmp_path: Path) -> None:
         next(ticks)
 
 
-def test_no_such_file(tmp_path: Path) -> None:
+def test_unreadable_path_is_reported(tmp_path: Path) -> None:
     with pytest.raises(RecordingError, match=r"nowhere.jsonl: no such file or directory"):
         Recording(tmp_path / "nowhere.jsonl")
     with pytest.raises(RecordingError, match="is a directory"):
@@ -163,7 +163,7 @@ def test_find_skips_unrelated_files(tmp_path: Path) -> None:
     (tmp_path / "log.jsonl").write_text(json.dumps({"message": "this version reads hpa-recording/2"}) + "\n")
     (tmp_path / "table.jsonl").write_text(json.dumps({"format": "table/1"}) + "\n")
     (tmp_path / "empty.jsonl").touch()
-    (tmp_path / "later.jsonl").write_bytes(encoded(LATER))
+    (tmp_path / "later.jsonl").write_bytes(encode_lines(LATER))
     # A corrupt file is included so that its error is reported.
     (tmp_path / "damaged.jsonl.gz").write_bytes(GOOD)
     assert [path.relative_to(tmp_path).as_posix() for path in find([tmp_path])] == [

@@ -21,7 +21,7 @@ from controller.api import selectors
 from controller.api.codec.autoscalers import parse_spec
 from controller.api.spec import MetricSpec, Spec, UnknownMetric
 from controller.util.timestamps import parse_rfc3339
-from tests.support.recordings.v1 import open_recordings, replayed
+from tests.support.recordings.v1 import open_recordings, replay_ticks
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ def decisions() -> Iterator[Replayed]:
     for recording in open_recordings(every=5):
         spec = parse_spec(recording.header.hpa["spec"])
         pods = RecordedPods(parse_rfc3339(recording.header.start))
-        for tick, _, decision in replayed(recording):
+        for tick, _, decision in replay_ticks(recording):
             spec = spec if tick.hpa_spec is None else parse_spec(tick.hpa_spec)
             pods.update(tick.pods or {})
             try:
@@ -53,7 +53,7 @@ def ceil_replicas(count: float) -> int:
 
 
 def recompute_per_pod(details: PerPodDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation) -> int:
-    target = target_of(metric, average=details.usage.requested_milli is None)
+    target = get_target(metric, average=details.usage.requested_milli is None)
     for usage in filter(None, (details.usage, details.refilled)):
         if usage.requested_milli is None:
             assert usage.average_milli == int(usage.total_milli / usage.counted)
@@ -83,7 +83,7 @@ def recompute_per_pod(details: PerPodDetails, replicas: int, metric: MetricSpec,
 def recompute_single_value(
     details: SingleValueDetails, replicas: int, metric: MetricSpec, evaluation: Evaluation
 ) -> int:
-    assert details.target_milli == target_of(metric, average=details.replicas is not None)
+    assert details.target_milli == get_target(metric, average=details.replicas is not None)
     whole = details.target_milli * (1 if details.replicas is None else details.replicas)
     if whole:
         assert details.ratio == details.usage_milli / whole
@@ -102,7 +102,7 @@ def recompute_single_value(
             return replicas if details.replicas is None else details.replicas
 
 
-def target_of(metric: MetricSpec, *, average: bool) -> int:
+def get_target(metric: MetricSpec, *, average: bool) -> int:
     assert not isinstance(metric, UnknownMetric)
     target = metric.target
     per_pod = target.average_value_milli if target.average_value_milli is not None and average else None
@@ -127,7 +127,7 @@ def recompute_proposal(evaluation: Evaluation, replicas: int, metrics: tuple[Met
     return max(proposals)
 
 
-def stabilized(reasons: Stabilization, replicas: int) -> int:
+def recompute_stabilized(reasons: Stabilization, replicas: int) -> int:
     lowest = reasons.desired if reasons.lowest is None else reasons.lowest.replicas
     highest = reasons.desired if reasons.highest is None else reasons.highest.replicas
     if reasons.up_window_ns is None:
@@ -135,7 +135,7 @@ def stabilized(reasons: Stabilization, replicas: int) -> int:
     return min(max(replicas, lowest), highest)
 
 
-def limited(reasons: Limit, replicas: int, spec: Spec) -> int:
+def recompute_limited(reasons: Limit, replicas: int, spec: Spec) -> int:
     match reasons.reason:
         case "DesiredWithinRange":
             return reasons.stabilized
@@ -181,9 +181,9 @@ def recompute_desired(item: Replayed) -> int | None:
     assert decision.stabilization is not None
     assert decision.limit is not None
     assert decision.stabilization.desired == max(best, 0)
-    assert decision.stabilization.stabilized == stabilized(decision.stabilization, replicas)
+    assert decision.stabilization.stabilized == recompute_stabilized(decision.stabilization, replicas)
     assert decision.limit.stabilized == decision.stabilization.stabilized
-    assert decision.limit.limited == limited(decision.limit, replicas, spec)
+    assert decision.limit.limited == recompute_limited(decision.limit, replicas, spec)
     return spec.replicas_min if decision.lifted_to_min else decision.limit.limited
 
 

@@ -21,7 +21,7 @@ def step(replay: Replay, **fields: Any) -> tuple[Outcome, Decision]:
     return replay.step(msgspec.convert(tick(**fields), Tick))
 
 
-def scale_of(replicas: int = 1, **fields: object) -> dict[str, object]:
+def make_scale(replicas: int = 1, **fields: object) -> dict[str, object]:
     return {"spec": replicas, "status": replicas, "selector": "app=web"} | fields
 
 
@@ -38,10 +38,14 @@ def test_spec_override_ignores_recorded_edits() -> None:
 
 
 def test_settings_override() -> None:
-    def decided(replay: Replay) -> int | None:
-        return step(replay, wanted=11, scale=scale_of(10))[1].desired
+    def get_desired(replay: Replay) -> int | None:
+        return step(replay, wanted=11, scale=make_scale(10))[1].desired
 
     tight = {"tolerance": 0.05, "downscaleStabilization": 0}
     wide = header(hpa=HEADER["hpa"] | {"spec": HEADER["hpa"]["spec"] | {"maxReplicas": 50}})
     strict = header(settings=tight, hpa=wide.hpa)
-    assert [decided(Replay(wide)), decided(Replay(strict)), decided(Replay(strict, settings()))] == [10, 11, 10]
+    assert [get_desired(Replay(wide)), get_desired(Replay(strict)), get_desired(Replay(strict, settings()))] == [
+        10,
+        11,
+        10,
+    ]

@@ -252,7 +252,7 @@ RECORDED_READINGS: tuple[tuple[MetricSpec, Reading], ...] = (
 )
 
 
-def spec_of(*metrics: MetricSpec) -> Spec:
+def make_spec(*metrics: MetricSpec) -> Spec:
     return Spec(Reference("Deployment", "web"), 10, metrics=metrics)
 
 
@@ -277,9 +277,9 @@ LOOKUPS: dict[str, tuple[MetricSpec, Reading]] = {
 @pytest.mark.parametrize(("metric", "expected"), LOOKUPS.values(), ids=LOOKUPS)
 def test_remap_readings_matches_query(metric: MetricSpec, expected: Reading) -> None:
     metrics, readings = zip(*RECORDED_READINGS, strict=True)
-    assert remap_readings(spec_of(*metrics), readings, spec_of(metric)) == (expected,)
+    assert remap_readings(make_spec(*metrics), readings, make_spec(metric)) == (expected,)
 
 
 def test_remap_readings_follows_spec_order() -> None:
     metrics, readings = zip(*RECORDED_READINGS, strict=True)
-    assert remap_readings(spec_of(*metrics), readings, spec_of(*reversed(metrics))) == readings[::-1]
+    assert remap_readings(make_spec(*metrics), readings, make_spec(*reversed(metrics))) == readings[::-1]

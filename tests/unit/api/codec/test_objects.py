@@ -18,19 +18,19 @@ from controller.api.codec.objects import (
 )
 
 
-def test_a_list_keeps_its_items_encoded() -> None:
+def test_decode_list_leaves_items_raw() -> None:
     found = decode_list(b'{"metadata":{"resourceVersion":"5","continue":"x"},"items":[{"a":1},5]}')
     assert (found.metadata.resource_version, found.metadata.continue_) == ("5", "x")
     assert [bytes(item) for item in found.items or ()] == [b'{"a":1}', b"5"]
 
 
 @pytest.mark.parametrize("body", [b'{"metadata":{}}', b'{"metadata":{},"items":null}'])
-def test_an_empty_list(body: bytes) -> None:
+def test_decode_empty_list(body: bytes) -> None:
     found = decode_list(body)
     assert (found.items, found.metadata.resource_version, found.metadata.continue_) == (None, "", None)
 
 
-def test_a_watch_line_keeps_its_object_encoded() -> None:
+def test_decode_watch_line_leaves_object_raw() -> None:
     line = decode_watch_line(b'{"type":"ADDED","object":{"a":1}}\n')
     assert (line.type, bytes(line.object)) == ("ADDED", b'{"a":1}')
 
@@ -46,7 +46,7 @@ def test_decode_bookmark(annotations: dict[str, str] | None, *, ends: bool) -> N
     assert decode_bookmark(body) == ("7", ends)
 
 
-def test_a_bookmark_without_version() -> None:
+def test_bookmark_without_resource_version_is_rejected() -> None:
     with pytest.raises(DecodeError, match="a bookmark without resourceVersion"):
         decode_bookmark(b'{"metadata":{}}')
 

@@ -16,7 +16,7 @@ AT_NS = parse_rfc3339(AT)
 METADATA = {"name": "web-0", "namespace": "shop", "resourceVersion": "17"}
 
 
-def encoded(*, metadata: dict[str, object] | None = None, **fields: object) -> bytes:
+def encode_pod(*, metadata: dict[str, object] | None = None, **fields: object) -> bytes:
     return msgspec.json.encode({"metadata": METADATA | (metadata or {})} | fields)
 
 
@@ -33,24 +33,24 @@ READY = {"type": "Ready", "status": "True", "lastTransitionTime": AT}
 OTHER = {"type": "PodScheduled", "status": "False", "lastTransitionTime": AT}
 
 PODS: dict[str, tuple[bytes, Pod]] = {
-    "minimal": (encoded(), pod()),
-    "null parts": (encoded(spec=None, status=None, metadata={"labels": None}), pod()),
-    "labels": (encoded(metadata={"labels": {"app": "web"}}), pod(labels={"app": "web"})),
-    "being deleted": (encoded(metadata={"deletionTimestamp": AT}), pod(deleted=True)),
-    "phase": (encoded(status={"phase": "Running"}), pod(phase="Running")),
-    "start time": (encoded(status={"startTime": AT}), pod(started_ns=AT_NS)),
-    "ready": (encoded(status={"conditions": [OTHER, READY]}), pod(ready=Readiness("True", AT_NS))),
+    "minimal": (encode_pod(), pod()),
+    "null parts": (encode_pod(spec=None, status=None, metadata={"labels": None}), pod()),
+    "labels": (encode_pod(metadata={"labels": {"app": "web"}}), pod(labels={"app": "web"})),
+    "being deleted": (encode_pod(metadata={"deletionTimestamp": AT}), pod(deleted=True)),
+    "phase": (encode_pod(status={"phase": "Running"}), pod(phase="Running")),
+    "start time": (encode_pod(status={"startTime": AT}), pod(started_ns=AT_NS)),
+    "ready": (encode_pod(status={"conditions": [OTHER, READY]}), pod(ready=Readiness("True", AT_NS))),
     "the first Ready condition": (
-        encoded(status={"conditions": [READY | {"status": "Unknown"}, READY]}),
+        encode_pod(status={"conditions": [READY | {"status": "Unknown"}, READY]}),
         pod(ready=Readiness("Unknown", AT_NS)),
     ),
     "no transition time": (
-        encoded(status={"conditions": [READY | {"lastTransitionTime": None}]}),
+        encode_pod(status={"conditions": [READY | {"lastTransitionTime": None}]}),
         pod(ready=Readiness("True", ZERO_TIME_NS)),
     ),
-    "not ready condition": (encoded(status={"conditions": [OTHER]}), pod()),
+    "not ready condition": (encode_pod(status={"conditions": [OTHER]}), pod()),
     "requests": (
-        encoded(
+        encode_pod(
             spec={
                 "containers": [container("app", cpu="250m", memory="1Ki"), {"name": "bare"}],
                 "initContainers": [container("side", "Always", cpu=1), container("init", cpu="1n")],
@@ -68,7 +68,7 @@ PODS: dict[str, tuple[bytes, Pod]] = {
         ),
     ),
     "other restart policies": (
-        encoded(spec={"initContainers": [container("init", "OnFailure")]}),
+        encode_pod(spec={"initContainers": [container("init", "OnFailure")]}),
         pod(PodRequests((), (Container("init", {}),))),
     ),
 }
@@ -81,18 +81,24 @@ def test_decode_pod(body: bytes, expected: Pod) -> None:
 
 def test_pods_of_one_template_share_their_requests() -> None:
     spec = {"containers": [container("app", cpu="250m")]}
-    first, second = (decode_pod(encoded(metadata={"name": name}, spec=spec))[1] for name in ("web-0", "web-1"))
+    first, second = (decode_pod(encode_pod(metadata={"name": name}, spec=spec))[1] for name in ("web-0", "web-1"))
     assert first.requests is second.requests
 
 
 INVALID: dict[str, tuple[bytes, str]] = {
     "no metadata": (b"{}", "Object missing required field `metadata`"),
     "no name": (b'{"metadata":{}}', "Object missing required field `name` - at `$.metadata`"),
-    "phase": (encoded(status={"phase": 5}), "status.phase"),
-    "start time": (encoded(status={"startTime": "noon"}), "status.startTime"),
-    "request": (encoded(spec={"containers": [container("app", cpu="lots")]}), "containers[0].resources.requests.cpu"),
-    "ready since": (encoded(status={"conditions": [READY | {"lastTransitionTime": "noon"}]}), "status.conditions[0]"),
-    "overhead": (encoded(spec={"overhead": {"cpu": "lots"}}), "spec.overhead.cpu"),
+    "phase": (encode_pod(status={"phase": 5}), "status.phase"),
+    "start time": (encode_pod(status={"startTime": "noon"}), "status.startTime"),
+    "request": (
+        encode_pod(spec={"containers": [container("app", cpu="lots")]}),
+        "containers[0].resources.requests.cpu",
+    ),
+    "ready since": (
+        encode_pod(status={"conditions": [READY | {"lastTransitionTime": "noon"}]}),
+        "status.conditions[0]",
+    ),
+    "overhead": (encode_pod(spec={"overhead": {"cpu": "lots"}}), "spec.overhead.cpu"),
 }
 
 

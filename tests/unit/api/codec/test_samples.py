@@ -70,7 +70,7 @@ ITEMS: dict[str, tuple[dict[str, object], PodUsage]] = {
 
 
 @pytest.mark.parametrize(("item", "expected"), ITEMS.values(), ids=ITEMS)
-def test_pod_metrics(item: dict[str, object], expected: PodUsage) -> None:
+def test_decode_pod_metrics(item: dict[str, object], expected: PodUsage) -> None:
     assert all_pod_metrics(encode_list(item)) == [expected]
 
 
@@ -139,7 +139,7 @@ VALUES: dict[str, tuple[dict[str, object], Sample]] = {
 
 
 @pytest.mark.parametrize(("item", "expected"), VALUES.values(), ids=VALUES)
-def test_metric_values(item: dict[str, object], expected: Sample) -> None:
+def test_decode_metric_values(item: dict[str, object], expected: Sample) -> None:
     assert decode_metric_values(encode_list(item)) == [("a", expected)]
 
 
@@ -152,15 +152,15 @@ def test_metric_values(item: dict[str, object], expected: Sample) -> None:
         ([{"value": None, "timestamp": AT}, {"timestamp": AT}], ExternalReading((0, 0), AT_NS)),
         ([], ExternalReading((), None)),
     ],
-    ids=["several", "the oldest counts", "one without", "null and absent are 0", "none"],
+    ids=["several", "oldest timestamp is used", "one without", "null and absent are 0", "none"],
 )
-def test_external_values(items: list[dict[str, object]], expected: ExternalReading) -> None:
+def test_decode_external_values(items: list[dict[str, object]], expected: ExternalReading) -> None:
     assert decode_external_values(encode_list(*items)) == expected
 
 
 @pytest.mark.parametrize("decode", [all_pod_metrics, decode_metric_values])
 @pytest.mark.parametrize("body", [b'{"items":null}', b"{}", b'{"items":[]}'])
-def test_no_items(decode: Any, body: bytes) -> None:
+def test_decode_empty_metrics_list(decode: Any, body: bytes) -> None:
     assert decode(body) == []
 
 

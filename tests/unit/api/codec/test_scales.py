@@ -12,7 +12,7 @@ from controller.api.observed import Scale
 METADATA = {"name": "web", "namespace": "shop", "uid": "u-1", "resourceVersion": "17"}
 
 
-def encoded(**fields: object) -> bytes:
+def encode_object(**fields: object) -> bytes:
     return msgspec.json.encode({"metadata": METADATA} | fields)
 
 
@@ -27,10 +27,10 @@ def encoded(**fields: object) -> bytes:
         ({"spec": None, "status": None}, Scale(0, 0, "", "u-1", "17")),
         ({}, Scale(0, 0, "", "u-1", "17")),
     ],
-    ids=["whole", "zero is left out", "null", "absent"],
+    ids=["whole", "omitted replicas mean zero", "null", "absent"],
 )
 def test_decode_scale(fields: dict[str, object], expected: Scale) -> None:
-    assert decode_scale(encoded(**fields)) == expected
+    assert decode_scale(encode_object(**fields)) == expected
 
 
 @pytest.mark.parametrize(
@@ -45,13 +45,13 @@ def test_decode_scale(fields: dict[str, object], expected: Scale) -> None:
     ],
 )
 def test_selector_round_trips_through_label_selector(selector: str, read: str) -> None:
-    assert decode_scale(encoded(status={"selector": selector})).selector == read
+    assert decode_scale(encode_object(status={"selector": selector})).selector == read
 
 
 @pytest.mark.parametrize("selector", ["app=we b", "app!=web", "version>1"])
 def test_unconvertible_selector_is_rejected(selector: str) -> None:
     with pytest.raises(DecodeError, match=r"status\.selector"):
-        decode_scale(encoded(status={"selector": selector}))
+        decode_scale(encode_object(status={"selector": selector}))
 
 
 LABELS = {"matchLabels": {"tier": "front", "app": "web"}, "matchExpressions": [{"key": "x", "operator": "Exists"}]}
@@ -62,7 +62,7 @@ WORKLOADS: dict[str, tuple[Literal["Deployment", "ReplicationController"], dict[
         {"spec": {"replicas": 3, "selector": LABELS}, "status": {"replicas": 4}},
         Scale(3, 4, "app=web,tier=front,x", "u-1", "17"),
     ),
-    "replicas left out are 1": (
+    "replicas default to 1": (
         "Deployment",
         {"spec": {"selector": LABELS}},
         Scale(1, 0, "app=web,tier=front,x", "u-1", "17"),
@@ -83,13 +83,13 @@ WORKLOADS: dict[str, tuple[Literal["Deployment", "ReplicationController"], dict[
 def test_decode_workload(
     kind: Literal["Deployment", "ReplicationController"], fields: dict[str, object], expected: Scale
 ) -> None:
-    assert decode_workload(encoded(**fields), kind) == NamedScale("shop", "web", expected)
+    assert decode_workload(encode_object(**fields), kind) == NamedScale("shop", "web", expected)
 
 
 INVALID: dict[str, tuple[bytes, str]] = {
     "no metadata": (b"{}", "Object missing required field `metadata`"),
-    "text": (encoded(spec={"replicas": "3"}), "Expected `int | null`, got `str` - at `$.spec.replicas`"),
-    "beyond int32": (encoded(spec={"replicas": 2**31}), "Expected `int` <= 2147483647 - at `$.spec.replicas`"),
+    "text": (encode_object(spec={"replicas": "3"}), "Expected `int | null`, got `str` - at `$.spec.replicas`"),
+    "beyond int32": (encode_object(spec={"replicas": 2**31}), "Expected `int` <= 2147483647 - at `$.spec.replicas`"),
     "no object": (b"[]", "Expected `object`, got `array`"),
     "invalid JSON": (b"{", "Input data was truncated"),
 }
@@ -123,5 +123,5 @@ def test_invalid_workload_selector_is_rejected(
     kind: Literal["Deployment", "ReplicationController"], selector: object
 ) -> None:
     with pytest.raises(DecodeError) as raised:
-        decode_workload(encoded(spec={"selector": selector}), kind)
+        decode_workload(encode_object(spec={"selector": selector}), kind)
     assert raised.value.path == "spec.selector"

@@ -73,7 +73,7 @@ def test_items_may_start_with_different_keys() -> None:
 
 
 @pytest.mark.parametrize("body", [b'{"items":null}', b"{}", b'{"items":[]}', b' {"kind":"x","items": [ ]} '])
-def test_a_list_may_be_empty(body: bytes) -> None:
+def test_empty_list_yields_no_items(body: bytes) -> None:
     assert split_list(body, 5) == ([], 0)
 
 

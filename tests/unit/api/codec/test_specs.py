@@ -43,13 +43,12 @@ def test_minimal_spec_is_defaulted(absent: dict[str, object]) -> None:
     assert spec.behavior is None
 
 
-def test_zero_is_not_absent() -> None:
+def test_explicit_zero_is_not_defaulted() -> None:
     assert parse_spec(body(minReplicas=0)).replicas_min == 0
 
 
 UTILIZED = {"type": "Utilization", "averageUtilization": 50}
 AVERAGE = {"type": "AverageValue", "averageValue": "100m"}
-IDENTIFIED = {"metric": {"name": "hits"}}
 
 METRICS: dict[str, tuple[dict[str, object], MetricSpec]] = {
     "Object": (
@@ -113,7 +112,7 @@ METRICS: dict[str, tuple[dict[str, object], MetricSpec]] = {
     "source absent": ({"type": "Pods"}, UnknownMetric("Pods")),
     "source null": ({"type": "Pods", "pods": None}, UnknownMetric("Pods")),
     "source of another type": ({"type": "Pods", "resource": {"name": "cpu"}}, UnknownMetric("Pods")),
-    "fields that are not known": (
+    "unknown fields": (
         metric("Resource", name="cpu", target=UTILIZED | {"x": 1}, y={}),
         cpu(50),
     ),
@@ -147,7 +146,7 @@ BEHAVIORS: dict[str, tuple[dict[str, object], Behavior]] = {
         {"scaleDown": {"stabilizationWindowSeconds": 0}},
         Behavior(UP, Rules(0, DOWN.policies)),
     ),
-    "policies as a whole": (
+    "policies replace the defaults": (
         {"scaleUp": {"policies": [FIVE]}},
         Behavior(Rules(0, (Policy("Pods", 5, 30),)), DOWN),
     ),

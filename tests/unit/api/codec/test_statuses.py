@@ -41,7 +41,7 @@ WRITTEN: dict[str, tuple[Status, dict[str, object]]] = {
             ]
         },
     ),
-    "condition without anything": (
+    "empty condition": (
         status(Condition("A", "Unknown", "", "", ZERO_TIME_NS)),
         BLANK | {"conditions": [{"type": "A", "status": "Unknown", "lastTransitionTime": None}]},
     ),

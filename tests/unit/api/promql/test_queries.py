@@ -16,7 +16,7 @@ FORCED = 'namespace="shop"'
 
 @settings(max_examples=120, deadline=None)
 @given(queries(), st.from_regex(r"[a-z0-9]([-a-z0-9]{0,20}[a-z0-9])?", fullmatch=True))
-def test_every_selector_of_every_query_is_confined(query: str, namespace: str) -> None:
+def test_every_selector_is_restricted_to_namespace(query: str, namespace: str) -> None:
     text = restrict_to_namespace(query, namespace).text
     assert len(find_selectors(text)) == len(find_selectors(query))
     assert is_confined(text, namespace)
@@ -35,10 +35,10 @@ def test_normalization_preserves_meaning(query: str) -> None:
 def _bare(query: str) -> str:
     """Format a query with the parser, without parentheses."""
 
-    def shed(node: promql_parser.Expr) -> promql_parser.Expr | None:
+    def unwrap(node: promql_parser.Expr) -> promql_parser.Expr | None:
         return node.expr if isinstance(node, promql_parser.ParenExpr) else None
 
-    return str(promql_parser.transform(promql_parser.parse(query), post_visit=shed))
+    return str(promql_parser.transform(promql_parser.parse(query), post_visit=unwrap))
 
 
 @settings(max_examples=100, deadline=None)

@@ -94,13 +94,15 @@ def window_violations(cluster: RestartFixture) -> list[str]:
         up = write.replicas > write.before
         # The decision precedes its write by up to SYNC_MAX_S.
         begin_s = write.at_s - (up_s if up else down_s) + SYNC_MAX_S
-        asked = [
+        requested = [
             item.replicas for item in cluster.proposals if item.name == write.name and begin_s < item.at_s <= write.at_s
         ]
-        if up and up_s and write.replicas > min(asked, default=write.replicas):
-            violations.append(f"{write.name} at {write.at_s:.0f} s: up to {write.replicas}, asked for {min(asked)}")
-        if not up and write.replicas < max(asked, default=0):
-            violations.append(f"{write.name} at {write.at_s:.0f} s: down to {write.replicas}, asked for {max(asked)}")
+        if up and up_s and write.replicas > min(requested, default=write.replicas):
+            violations.append(f"{write.name} at {write.at_s:.0f} s: up to {write.replicas}, asked for {min(requested)}")
+        if not up and write.replicas < max(requested, default=0):
+            violations.append(
+                f"{write.name} at {write.at_s:.0f} s: down to {write.replicas}, asked for {max(requested)}"
+            )
     return violations
 
 

@@ -22,7 +22,7 @@ from tests.unit.reconciler.checkpoint.helpers import (
 pytestmark = pytest.mark.looptime
 
 
-def recommended(cluster: RestartFixture) -> list[int]:
+def list_recommendations(cluster: RestartFixture) -> list[int]:
     return [entry.replicas for entry in last_history(cluster).recommendations or ()]
 
 
@@ -30,7 +30,7 @@ async def test_clean_shutdown_adds_no_initial_recommendation() -> None:
     cluster = await scale_up_and_stop()
     cluster.start(first_s=1)
     await asyncio.sleep(13)
-    assert 9 not in recommended(cluster)
+    assert 9 not in list_recommendations(cluster)
     await cluster.stop()
 
 
@@ -43,7 +43,7 @@ async def test_incomplete_flush_adds_initial_recommendation() -> None:
     await cluster.kill()
     cluster.start(first_s=1)
     await asyncio.sleep(13)
-    assert 9 in recommended(cluster)
+    assert 9 in list_recommendations(cluster)
     await cluster.kill()
 
 
