@@ -35,12 +35,16 @@ class RolloutState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     Attributes:
         replicas, ratio: The replica count and usage ratio of the last sync in which all pods were warm.
         spikes: The usage ratio of each starting pod's spike by pod name, or 0 for a pod without a spike.
+        fading: The pods whose spike fell by half within the sample in which they became ready.
+        needed: The replicas that the last samples without start-up usage proved necessary, or 0.
         warm: The start time of each pod that has been warm, by pod name. StatefulSets reuse names.
     """
 
     replicas: int = 0
     ratio: float = 0.0
     spikes: Mapping[str, float] = {}
+    fading: tuple[str, ...] = ()
+    needed: int = 0
     warm: Mapping[str, int | None] = {}
 
 

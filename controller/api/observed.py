@@ -203,7 +203,7 @@ class ExtensionInputs(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=T
     Attributes:
         created_ns: The HPA's creationTimestamp, for the legacy algorithm.
         replica_set_owners: The controller (or None) of each pod's ReplicaSet, by the ReplicaSet's uid. ReplicaSets
-            that were not read are absent.
+            that were not read are absent. Without the owned-pods safeguard, this is an estimate from their names.
         has_exclusive_target: Whether all overlapping HPAs are known to scale other targets.
     """
 

@@ -174,7 +174,7 @@ class Components:
             self.metrics,
             selector_index,
             query_annotations=options.sources.query_annotations,
-            ownership=OwnershipReader(ReplicaSetOwners(self.informers), self.autoscalers, scale_informers is not None),
+            ownership=OwnershipReader(ReplicaSetOwners(self.informers), self.autoscalers),
         )
         gate = WriteGate(self.autoscalers, self.informers.is_fresh, self._leadership, self.foreign_writers)
         observers = (*self.observers.observers, *extra_observers)

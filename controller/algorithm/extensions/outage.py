@@ -16,7 +16,7 @@ from controller.api.spec import Autoscaler
 from controller.util.timestamps import NANOSECONDS, Now
 
 SYNC_GAP_MAX_NS: Final = 60 * NANOSECONDS
-"""The most that one sync uses of the window. Longer gaps, such as an API server outage, are time without metrics."""
+"""A gap between syncs that exceeds the `sync-period` annotation by more than this is time without metrics."""
 
 
 def hold_recommendations(
@@ -28,7 +28,7 @@ def hold_recommendations(
     synced_ns = before.extensions.synced_ns or max((entry.at_ns for entry in known), default=now.monotonic_ns)
     gap_ns = now.monotonic_ns - synced_ns
     is_outage = decision.desired is None or _describe_unready(decision, pods) is not None
-    lost_ns = gap_ns if is_outage else gap_ns - SYNC_GAP_MAX_NS
+    lost_ns = gap_ns if is_outage else gap_ns - SYNC_GAP_MAX_NS - autoscaler.spec.extensions.sync_period_ns
     if lost_ns > 0:
         latest = {entry.replicas: entry.at_ns for entry in sorted(known, key=lambda entry: entry.at_ns)}
         held = tuple(Recommendation(replicas, at_ns + lost_ns) for replicas, at_ns in latest.items())

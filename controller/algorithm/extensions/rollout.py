@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from controller.algorithm.details import SingleValueDetails
 from controller.algorithm.extensions.owned_pods import FINISHED_PHASES
-from controller.algorithm.extensions.startup import SampledPod, find_spikes, get_ready_fraction, is_ready, is_starting
+from controller.algorithm.extensions.startup import SampledPod, get_ready_fraction, is_ready, is_starting, track_spikes
 from controller.algorithm.history import RolloutState
 from controller.algorithm.replica_calculator.arithmetic import MetricContext, ceil_to_int32, get_per_pod_metric_replicas
 from controller.algorithm.replica_calculator.pods import MetricError, calculate_requests, get_pod_metrics
@@ -87,19 +87,18 @@ def _correct_per_pod(
     current, threshold, live = context.scale.replicas, 1 + context.tolerance.up, _get_live_pods(context.pods)
     if not pods:
         return None, state
-    # A warm pod stays warm. If it becomes ready a second time, it is probably overloaded.
-    pods = [
-        replace(entry, is_starting=False) if (entry.pod.name, entry.pod.started_ns) in state.warm.items() else entry
-        for entry in pods
-    ]
+    # A warm pod stays warm, also while it has no sample. If it becomes ready a second time, it is probably overloaded.
+    known = {pod.name: pod.started_ns for pod in live if (pod.name, pod.started_ns) in state.warm.items()}
+    pods = [replace(entry, is_starting=False) if entry.pod.name in known else entry for entry in pods]
     warm = [entry for entry in pods if not entry.is_starting]
-    state = replace(state, warm={entry.pod.name: entry.pod.started_ns for entry in warm})
+    state = replace(state, warm=known | {entry.pod.name: entry.pod.started_ns for entry in warm})
     if len(warm) == len(live) == current:
         ratio = fmean(entry.ratio for entry in warm)
+        needed = _scale_by(ratio, context)
         # For an AverageValue target, upstream also counts the last samples of pods that no longer exist.
-        return _scale_by(ratio, context) if counted > current else None, RolloutState(current, ratio, warm=state.warm)
+        return needed if counted > current else None, RolloutState(current, ratio, needed=needed, warm=state.warm)
 
-    state = replace(state, spikes=find_spikes(pods, state.spikes, threshold, is_cpu=resource == "cpu"))
+    state = track_spikes(pods, state, threshold, resource)
     serving = {pod.name for pod in live if is_ready(pod)} | {entry.pod.name for entry in warm}
     starting = [entry for entry in pods if entry.is_starting and entry.pod.name in serving]
     trusted = warm
@@ -108,7 +107,8 @@ def _correct_per_pod(
         starting = [entry for entry in starting if state.spikes[entry.pod.name]]
     if not trusted:
         # Workers can report a custom metric, such as their backlog, without ever being ready.
-        return None if not resource and not serving and any(state.spikes.values()) else current, state
+        is_worker = not resource and not serving and not state.replicas and any(state.spikes.values())
+        return None if is_worker else max(current, state.needed), state
 
     ratio = fmean(entry.ratio for entry in trusted)
     loads = [entry.ratio for entry in trusted]
@@ -121,8 +121,9 @@ def _correct_per_pod(
     # When the surge pods go, their requests move to the other pods but their memory does not. The ratio after the
     # rollout therefore lies between two bounds. The lower one takes the busiest pods, because a canary may be idle.
     lowest, highest = sum(sorted(loads)[-current:]) / current, ratio * max(len(serving), current) / current
-    if lowest > threshold:
-        return _scale_by(lowest, context), state
+    state = replace(state, needed=_scale_by(lowest, context) if lowest > threshold else 0)
+    if state.needed:
+        return state.needed, state
     if state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR:
         return max(current, _scale_by(ratio if resource == "memory" else highest, context)), state
     # Right after a pod becomes ready, the other samples still reflect the previous number of pods.

@@ -5,18 +5,22 @@ replaced every warm pod, leaving out all samples would hide real load. A sample 
 continues a spike that the same pod showed earlier.
 """
 
-from collections.abc import Mapping
 from statistics import fmean
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from controller.algorithm.history import RolloutState
 from controller.api.observed import Pod, Sample
 from controller.api.spec import Settings
 from controller.util.timestamps import NANOSECONDS
 
-_FIRST_READY_MAX_NS: Final = 300 * NANOSECONDS
+_FIRST_READY_MAX_NS: Final = 900 * NANOSECONDS
 """A pod that became ready later than this after its start may be recovering from overload instead of starting."""
+
+_FADING_READY_MIN: Final = 0.5
+"""If a pod was ready for less than this part of a window, noise can look like the end of its spike."""
 
 
 class SampledPod(msgspec.Struct, frozen=True):
@@ -26,11 +30,6 @@ class SampledPod(msgspec.Struct, frozen=True):
     sample: Sample
     ratio: float
     is_starting: bool
-
-    @property
-    def was_ready_throughout(self) -> bool:
-        """Whether the pod was ready during the whole window of the sample."""
-        return get_ready_fraction(self.pod, self.sample) == 1
 
 
 def is_ready(pod: Pod) -> bool:
@@ -57,39 +56,48 @@ def get_ready_fraction(pod: Pod, sample: Sample) -> float:
     return min(1, (sample.timestamp_ns - pod.ready.since_ns) / sample.window_ns) if sample.window_ns > 0 else 1
 
 
-def find_spikes(
-    pods: list[SampledPod], previous: Mapping[str, float], threshold: float, *, is_cpu: bool
-) -> dict[str, float]:
-    """Return the usage ratio of each starting pod's spike by pod name, or 0 for a pod without a spike.
+def track_spikes(pods: list[SampledPod], state: RolloutState, threshold: float, resource: str) -> RolloutState:
+    """Return the state with updated `spikes` and `fading`.
 
     Args:
         pods: The target's sampled pods.
-        previous: The result of the previous sync.
+        state: The result of the previous sync.
         threshold: The ratio above which usage would cause a scale-up.
-        is_cpu: Whether the metric is CPU usage, which is expected to spike before a pod is ready.
+        resource: The resource name, or empty for a Pods metric.
     """
     warm = [entry.ratio for entry in pods if not entry.is_starting and is_ready(entry.pod)]
     warm_ratio = fmean(warm) if warm else None
-    spikes = {entry.pod.name: 0.0 for entry in pods if entry.is_starting}
+    spikes, fading = {entry.pod.name: 0.0 for entry in pods if entry.is_starting}, []
     for entry in pods:
         if not entry.is_starting or entry.ratio <= threshold:
             continue
-        spike = previous.get(entry.pod.name, 0)
-        if get_ready_fraction(entry.pod, entry.sample) == 0:
-            is_spike = entry.sample.timestamp_ns >= (entry.pod.started_ns or 0)  # Else it is a predecessor's sample.
+        name, ready = entry.pod.name, get_ready_fraction(entry.pod, entry.sample)
+        if resource == "memory" and ready > 0:
+            ready = 1  # Memory is measured at the end of the window, not averaged over it.
+        spike = state.spikes.get(name, 0)
+        if ready == 0:
+            is_own_sample = entry.sample.timestamp_ns >= (entry.pod.started_ns or 0)  # StatefulSets reuse names.
+            is_spike = is_own_sample and (name in state.spikes or _is_first_readiness(entry.pod))
         elif warm_ratio is not None:
             is_spike = entry.ratio > warm_ratio * threshold
-        elif entry.pod.name in previous:
-            # Normal load adds at most one target to a spike. A drop by half means that the spike is over.
-            is_spike = entry.ratio <= spike + threshold and (entry.ratio > spike / 2 or not entry.was_ready_throughout)
+        elif name not in state.spikes:
+            is_spike = resource == "cpu" and ready < 1 and _is_first_readiness(entry.pod)
+        elif ready < 1:
+            # Start-up usage is uneven, and often peaks just before the pod is ready.
+            is_spike = entry.ratio <= spike * (2 - ready) + threshold
         else:
-            is_spike = is_cpu and not entry.was_ready_throughout and _is_first_readiness(entry.pod)
-        if is_spike and not entry.was_ready_throughout:
-            spikes[entry.pod.name] = max(spike, entry.ratio)
-        elif is_spike:
-            spikes[entry.pod.name] = entry.ratio if warm else min(spike, entry.ratio)
-    return spikes
+            # Normal load adds at most one target to a spike. A drop by half means that the spike is over.
+            is_spike = name not in state.fading and spike / 2 < entry.ratio <= spike + threshold
+        if not is_spike:
+            continue
+        if ready == 1:
+            spikes[name] = entry.ratio if warm else min(spike, entry.ratio)
+        else:
+            spikes[name] = max(spike, entry.ratio) if warm or ready == 0 else spike or entry.ratio
+            if ready >= _FADING_READY_MIN and entry.ratio <= spike * (1 - ready / 2):
+                fading.append(name)
+    return replace(state, spikes=spikes, fading=tuple(fading))
 
 
 def _is_first_readiness(pod: Pod) -> bool:
-    return pod.ready is not None and pod.ready.since_ns - (pod.started_ns or 0) < _FIRST_READY_MAX_NS
+    return pod.ready is None or pod.started_ns is None or pod.ready.since_ns - pod.started_ns < _FIRST_READY_MAX_NS

@@ -96,7 +96,8 @@ def restore_history(
         missing = replicas - record.replicas - _compute_net_change(initial)
         history = _add_missing_event(autoscaler, status, replicas, missing, record.synced_ns, history, now)
     gap = now.wall_ns - record.synced_ns > max(GAP_PERIODS * period_ns, GAP_MIN_NS)
-    if gap or record.partial or not history.recommendations:
+    # Records lack the recommendations that the outage safeguard holds, so its scale-down window starts again.
+    if gap or record.partial or not history.recommendations or "outage" in autoscaler.safeguards:
         return history.with_recommendation(Recommendation(replicas, now.monotonic_ns), None)
     return history
 

@@ -28,6 +28,7 @@ class Harness:
     lab: Lab
     activity: Activity
     logs: list[Any]
+    recordings: Path
 
     def replicas(self) -> dict[str, int]:
         return {view.name: view.replicas for view in self.lab.snapshot()}
@@ -65,7 +66,7 @@ async def start_lab(scenario: Scenario, *flags: str, faults: Sequence[str] = ())
             controller = asyncio.create_task(build_manager(lab, options, activity).run(stop))
             simulation = asyncio.create_task(lab.run())
             try:
-                yield Harness(lab, activity, logs)
+                yield Harness(lab, activity, logs, recordings)
                 assert not controller.done()
                 assert not lab.server.requests.select(lambda request: request.status == 500), "the lab has a bug"
             finally:

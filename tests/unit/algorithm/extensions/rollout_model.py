@@ -85,6 +85,7 @@ class Rollout:
     spike_after_ready_s: int = 0
     warm_up_s: int = 0
     replicas_min: int = REPLICAS
+    failover_s: float = math.inf
 
     def find_first_rescale(self, safeguards: str, until_s: int = 330) -> tuple[float, int]:
         """Return the time and size of the first rescale, or infinity and `REPLICAS`."""
@@ -108,7 +109,7 @@ class Rollout:
                 pods = self._roll(pods, replicas, at_s)
             scale = b.scale(replicas, status=sum(pod.deleted_s > at_s for pod in pods))
             observation = b.observation(scale, reading, pods=tuple(pod.observe(at_s) for pod in pods))
-            decision = decide(hpa, observation, history, b.now(at_s))
+            decision = decide(hpa, observation, History() if at_s == self.failover_s else history, b.now(at_s))
             replicas, history = decision.desired or replicas, decision.history
             yield at_s, replicas
 

@@ -12,6 +12,7 @@ from controller.analysis.explain.report import explain_sync
 from controller.api.observed import ReadFailure
 from controller.api.spec import Autoscaler
 from controller.api.status import Status
+from controller.reconciler.checkpoint.records import WINDOW_MAX_NS, restore_history, to_record
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339, parse_rfc3339
 from tests.support import builders as b
 from tests.support.strategies.arbitrary import DrawnInputs, arbitrary_inputs
@@ -136,6 +137,29 @@ def test_outage_covers_time_without_syncs() -> None:
     loop.at_s += 3600
     assert loop.run(0) == [16]
     assert explain_sync(loop.inputs, None).alternatives[0].desired == 2
+
+
+@pytest.mark.parametrize("keeps_history", [False, True])
+@pytest.mark.parametrize("last_demand", [None, 0])
+def test_outage_survives_a_failover(*, keeps_history: bool, last_demand: int | None) -> None:
+    loop = Loop(HPA, 16, safeguards="outage")
+    loop.run(16, *[None] * 10, last_demand)
+    now = b.now(loop.at_s)
+    record = to_record(loop.history, 16, now.monotonic_ns, now, WINDOW_MAX_NS)
+    restored = restore_history(
+        record, autoscaler=loop.hpa, status=loop.status, replicas=16, initial=History(), now=now, period_ns=0
+    )
+    loop.history = restored if keeps_history else History()
+    assert loop.run(0, 0, 0) == [16, 16, 16]
+    assert loop.run(0, 0, 0, 0)[-1] == 2
+
+
+def test_long_sync_period_is_not_an_outage() -> None:
+    loop = Loop(HPA, 16, safeguards="outage", sync_period="3m")
+    for demand in (16, 3, 3):
+        loop.run(demand)
+        loop.at_s += 120
+    assert loop.replicas == 3
 
 
 def test_flaky_metric_still_scales_down() -> None:

@@ -20,7 +20,7 @@ def test_constant_load_keeps_replicas(metric: str) -> None:
     assert any(rollout.find_first_rescale("none") != NO_RESCALE for rollout in rollouts)
 
 
-@pytest.mark.parametrize("strategy", ["default", "surge", "blue-green", "stateful-set"])
+@pytest.mark.parametrize("strategy", ["default", "surge", "blue-green", "stateful-set", "recreate"])
 @pytest.mark.parametrize("metric", ["cpu", "memory", "pods"])
 @pytest.mark.parametrize("warm_up_s", [0, 60])
 def test_startup_usage_keeps_replicas(metric: str, strategy: str, warm_up_s: int) -> None:
@@ -83,3 +83,48 @@ def test_metric_without_distortion_still_decides() -> None:
     decision = decide(hpa, observation, History(), b.now())
     assert (decision.desired, decision.builtin_desired) == (5, 7)
     assert decision.rescale_reason.startswith("external metric")
+
+
+@pytest.mark.parametrize(
+    ("metric", "strategy", "triples_s", "spike"),
+    [
+        ("memory", "recreate", 90, 7),
+        ("cpu", "blue-green", 75, 3),  # Only the old pods showed the load.
+        ("cpu", "recreate", 120, 3),  # The load is as high as the spike that has just ended.
+        ("pods", "default", 120, 7),
+    ],
+)
+def test_load_next_to_a_spike_scales_up_in_time(metric: str, strategy: str, triples_s: int, spike: int) -> None:
+    rollout = Rollout(metric, strategy, triples_s=triples_s, spike=spike, warm_up_s=600)
+    without_spike_s, _ = replace(rollout, spike=0).find_first_rescale("none")
+    assert triples_s < rollout.find_first_rescale("rollout")[0] <= without_spike_s + SYNC_S < math.inf
+
+
+@pytest.mark.parametrize("strategy", ["default", "blue-green", "recreate"])
+def test_failover_during_a_rollout_keeps_replicas(strategy: str) -> None:
+    for failover_s in range(60, 180, SYNC_S):
+        rollout = Rollout("cpu", strategy, spike=7, replicas_min=1, failover_s=failover_s)
+        assert rollout.find_first_rescale("rollout") == NO_RESCALE
+
+
+def test_spike_that_peaks_before_readiness_is_not_load() -> None:
+    hpa = b.annotate(b.hpa(b.cpu(50)), safeguards="rollout")
+    starting = b.observation(b.scale(1), b.usage(2000, at_s=-30), pods=b.pods(1, started_s=-400, ready="False"))
+    ready = b.observation(b.scale(1), b.usage(3000), pods=b.pods(1, started_s=-400, ready_since_s=-3))
+    decision = decide(hpa, ready, decide(hpa, starting, History(), b.now(-15)).history, b.now())
+    assert (decision.desired, decision.builtin_desired) == (1, 4)
+
+
+def test_flapping_old_pods_count_as_load_after_a_failover() -> None:
+    hpa = b.annotate(b.hpa(b.cpu(50)), safeguards="rollout", warm_up="5m")
+    observation = b.observation(b.scale(2), b.usage(1000, 1000, at_s=-20), pods=b.pods(2, ready_since_s=-10))
+    assert decide(hpa, observation, History(), b.now()).desired == 4
+
+
+def test_warm_pod_stays_warm_without_a_sample() -> None:
+    hpa, history = b.annotate(b.hpa(b.cpu(50)), safeguards="rollout", warm_up="5m"), History()
+    for reading in (b.usage(500, 500), b.usage(500, None)):
+        history = decide(hpa, b.observation(b.scale(2), reading), history, b.now()).history
+    pods = (b.pod("web-0"), b.pod("web-1", ready_since_s=10))
+    observation = b.observation(b.scale(2), b.usage(500, 1500, at_s=60), pods=pods)
+    assert decide(hpa, observation, history, b.now(60)).desired == 4
