@@ -36,7 +36,7 @@ class Manifest:
         file: str,
         gates_hint: str = "use --set to override the recorded feature gates",
         *,
-        loaded: Sequence[Loaded] = (),
+        loaded: Sequence[Loaded] | None = None,
     ) -> None:
         """Load the manifest. `gates_hint` is appended to errors caused by a disabled feature gate.
 
@@ -46,7 +46,7 @@ class Manifest:
         """
         self.file = file
         self._gates_hint = gates_hint
-        loaded = loaded or load([file], sys.stdin.buffer)
+        loaded = load([file], sys.stdin.buffer) if loaded is None else loaded
         self._loaded, notes = drop_replaced(lint.drop_non_manifests(loaded) or loaded)
         for note in notes:
             print_error(f"note: {note}", EXIT_OK)

@@ -187,18 +187,6 @@ class AppendList(argparse.Action):
             setattr(namespace, self.dest, tuple(dict.fromkeys((*before, *values))))
 
 
-class StoreOnce(argparse.Action):
-    """An action that rejects a repeated flag instead of keeping the last value."""
-
-    def __call__(
-        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, _: Any = None
-    ) -> None:
-        """Store the value, or exit with a usage error if the flag is already set."""
-        if getattr(namespace, self.dest) is not None:
-            parser.error(f"argument {'/'.join(self.option_strings)}: takes one value, and was given twice")
-        setattr(namespace, self.dest, values)
-
-
 def output_file(text: str) -> Path:
     """Validate an output path early, so that a long command does not fail at its end."""
     path = file_path(text)

@@ -32,6 +32,9 @@ def test_doctor_and_explain_find_missing_request(capsys: pytest.CaptureFixture[s
             problems = [(item["about"], item["code"]) for item in findings if item["severity"] == "problem"]
             assert problems == [("shop/legacy", "request-missing")]
 
+            await asyncio.to_thread(run_cli, [*doctor, "--output=yaml"])
+            assert "\nfindings:\n- " in capsys.readouterr().out
+
             assert await asyncio.to_thread(run_cli, [*doctor, "--namespace=nope"]) == 2
             assert 'namespace "nope" not found' in capsys.readouterr().err
 

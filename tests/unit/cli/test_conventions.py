@@ -92,6 +92,14 @@ def test_input_is_never_overwritten(command: str) -> None:
     assert json.loads(Path("web.yaml").read_text()) == v2()
 
 
+def test_simulate_applies_manifests_in_order() -> None:
+    Path("overlays/prod").mkdir(parents=True)
+    Path("overlays/prod/web.json").write_text(json.dumps(v2({"spec.minReplicas": 7})))
+    result = run_cli("simulate", "-f=web.yaml", "-f=overlays", "-R", "--load=1", "--duration=30s", "-ojson")
+    result.assert_error(0, "replaces the one at web.yaml:1")
+    assert '"desired":7' in result.output
+
+
 def test_redirected_input_is_never_overwritten(monkeypatch: pytest.MonkeyPatch) -> None:
     with Path("web.yaml").open() as manifest:
         monkeypatch.setattr(sys, "stdin", manifest)

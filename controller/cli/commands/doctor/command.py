@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import shutil
-import sys
 import textwrap
 from typing import Final
 
@@ -14,7 +13,15 @@ from controller.analysis.doctor.findings import Finding
 from controller.analysis.explain.formatting import plural
 from controller.api.codec.errors import printable
 from controller.cli.commands.doctor.collect import NamespaceNotFoundError, collect_snapshot
-from controller.cli.output import EXIT_FAILED, EXIT_OK, EXIT_UNREACHABLE, EXIT_USAGE, print_error, print_lines
+from controller.cli.output import (
+    EXIT_FAILED,
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    print_error,
+    print_lines,
+    print_object,
+)
 from controller.cli.remote.flags import build_location
 from controller.cli.remote.location import UnreachableError
 from controller.kube.errors import ConfigurationError
@@ -46,8 +53,8 @@ def run(args: argparse.Namespace) -> int:
         return print_error(str(error), EXIT_UNREACHABLE)
     findings = run_checks(snapshot, SystemClock().now().wall_ns)
     report = Report(len(snapshot.hpas), findings, snapshot.missing)
-    if args.output == "json":
-        sys.stdout.write(msgspec.json.format(msgspec.json.encode(report), indent=2).decode() + "\n")
+    if args.output != "text":
+        print_object(report, args.output)
     else:
         print_lines(*format_report(report, shutil.get_terminal_size((100, 40)).columns))
     return EXIT_FAILED if any(finding.severity == "problem" for finding in findings) else EXIT_OK

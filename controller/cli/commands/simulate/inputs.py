@@ -41,7 +41,7 @@ def load_subject(args: argparse.Namespace) -> Subject:
     if problem := validate_hpa_arguments(args):
         raise UsageError(problem)
     if args.filename:
-        return select_hpa(args.filename, args.hpa or "", args.namespace)
+        return select_hpa(args.filename, args.hpa or "", args.namespace, recursive=args.recursive)
     if not args.hpa:
         raise UsageError("expected the name of an HPA, or -f FILE")
     from controller.cli.commands.simulate.remote import read_subject  # noqa: PLC0415  # Imports aiohttp.

@@ -1,5 +1,6 @@
 """Select the HPA to simulate, and build its variants."""
 
+import sys
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final
@@ -7,7 +8,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from controller.analysis.lint.load import LoadError
+from controller.analysis.lint.load import LoadError, load
 from controller.analysis.recording.variants import NAMES, Variant, VariantError, override_settings
 from controller.analysis.simulation.curve import Samples
 from controller.analysis.simulation.loop import TICK_NS
@@ -122,9 +123,10 @@ def _build_label(parts: Sequence[str]) -> str:
     return ", ".join(by_name.values()).encode("utf-8", "backslashreplace").decode()
 
 
-def select_hpa(file: str, name: str, namespace: str) -> Subject:
+def select_hpa(files: Sequence[str], name: str, namespace: str, *, recursive: bool) -> Subject:
     """Find an HPA in a manifest. `name` is `[NAMESPACE/]NAME`, and may be empty if there is only one HPA."""
-    manifest = Manifest(file, _GATES)
+    file = ", ".join(files)
+    manifest = Manifest(file, _GATES, loaded=load(files, sys.stdin.buffer, recursive=recursive))
     prefix, _, name = name.rpartition("/")
     namespace = prefix or namespace
     keys = [item if "/" in item else f"{namespace or NAMESPACE}/{item}" for item in manifest.names or [name]]

@@ -7,7 +7,7 @@ from controller.analysis.simulation.curve import DAY_NS
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
 from controller.cli.remote.flags import add_connection_flags, add_hpa_arguments
 from controller.metrics.options import add_server_flags
-from controller.util.flags import StoreOnce, add_flag, duration, file_name, number, output_file, positive_duration
+from controller.util.flags import add_flag, duration, file_name, number, output_file, positive_duration
 
 DAYS_MAX = 90
 _FACTOR_MAX = 1e12
@@ -19,11 +19,12 @@ def add_shared_flags(parser: argparse.ArgumentParser, *, since: str) -> None:
     parser.add_argument(
         "-f",
         "--filename",
-        action=StoreOnce,
+        action="append",
         type=file_name,
         metavar="FILE",
-        help="manifest of the HPA and its workload, or - for standard input",
+        help="file or directory with the HPA and its workload, or - for standard input (repeatable)",
     )
+    parser.add_argument("-R", "--recursive", action="store_true", help="include subdirectories")
     add_output_flag(parser)
     parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
     add_emulated_version_flag(parser)
