@@ -42,6 +42,7 @@ nav:
       - guides/safeguards.md
       - guides/modes.md
       - guides/large-clusters.md
+      - guides/dashboard.md
       - guides/explain.md
       - guides/lint.md
       - guides/simulate.md

@@ -75,6 +75,8 @@ modesConfigMap: null
 statusUpdateInterval: null
 # -- Lower bound for the `hpa-controller.io/sync-period` annotation. Defaults to `3s`.
 minSyncPeriod: null
+# -- Memory in MiB for the recent syncs that `explain` and the dashboard show. Defaults to `20`.
+syncLogMib: null
 # -- Number of shards that divide the namespaces. Each has its own Deployment and Lease.
 shards: 1
 

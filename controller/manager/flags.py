@@ -269,6 +269,13 @@ def _add_monitoring_flags(parser: argparse.ArgumentParser) -> None:
         "127.0.0.1:8082",
         "listen address for the dashboard and the CLI's endpoints, which have no authentication; 0 disables it",
     )
+    add_flag(
+        monitoring,
+        "--sync-log-mib",
+        positive_int,
+        "20",
+        "memory in MiB for the recent syncs that `explain` and the dashboard show",
+    )
     monitoring.add_argument(
         "--log-level",
         type=lambda name: {"warn": "warning"}.get(name, name),

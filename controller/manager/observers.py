@@ -48,7 +48,8 @@ class SyncObservers:
         self._foreign_writers = foreign_writers
         self._clock = clock
         self._get_settings = get_settings
-        self._sync_log, self._summaries, self._alert_metrics = SyncLog(), top.SummaryStore(), AlertMetrics()
+        self._sync_log = SyncLog(capacity_bytes=options.sync_log_mib * 2**20)
+        self._summaries, self._alert_metrics = top.SummaryStore(), AlertMetrics()
         self._trends = TrendStore()
         self._comparator = ShadowComparator(period_s=options.sync_period_s)
         foreign_writers.add_listener(self._comparator.on_foreign_write)
@@ -88,12 +89,14 @@ class SyncObservers:
         self, lease: LeaderStatus | None, client: RestClient, informers: InformerFactory
     ) -> LocalSource:
         """Build the dashboard's data source."""
-        options, counts = self._options, self._comparator.counts
+        options, comparator = self._options, self._comparator
         availability = Availability(self._autoscalers.get, lease, options.identity, options.shard)
 
         def get_status() -> ControllerStatus:
             standby = availability.check_leader()
             role = "Shadow" if options.shadow else "Standby" if standby else "Leader"
+            if options.shard is not None:
+                role += f" of shard {options.shard.index} (of {options.shard.total})"
             notes = tuple(
                 filter(
                     None,
@@ -103,7 +106,9 @@ class SyncObservers:
             name = options.identity.rpartition("_")[0]
             if options.shard is not None:
                 name += f" (shard {options.shard.index} of {options.shard.total})"
-            return ControllerStatus(role, name, notes, counts.total(), counts["agree"])
+            compared = comparator.counts.total()
+            agreed = compared - comparator.replica_differences_total
+            return ControllerStatus(role, name, notes, compared, agreed)
 
         return LocalSource(
             self._autoscalers,

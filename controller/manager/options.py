@@ -62,6 +62,7 @@ class Options(msgspec.Struct, frozen=True):
     log_format: str
     metrics_secure: bool
     metrics_cert_dir: str
+    sync_log_mib: int
     record: RecordSettings | None = None
     # Checkpoints; None without --keep-history
     keep_history_interval_s: float | None = None
@@ -124,6 +125,7 @@ def from_arguments(arguments: argparse.Namespace) -> Options:
         log_level=flags["log_level"],
         log_format=flags["log_format"],
         record=recording_flags.from_flags(flags),
+        sync_log_mib=flags["sync_log_mib"],
         metrics_secure=flags["metrics_secure"],
         metrics_cert_dir=flags["metrics_cert_dir"],
         keep_history_interval_s=flags["keep_history_interval"] / NANOSECONDS if flags["keep_history"] else None,

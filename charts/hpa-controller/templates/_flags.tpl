@@ -10,6 +10,7 @@ concurrentHorizontalPodAutoscalerSyncs: concurrent-horizontal-pod-autoscaler-syn
 algorithm: algorithm
 safeguards: safeguards
 statusUpdateInterval: status-update-interval
+syncLogMib: sync-log-mib
 minSyncPeriod: min-sync-period
 kubeApiQps: kube-api-qps
 kubeApiBurst: kube-api-burst

@@ -32,7 +32,7 @@ _MARKERS: Final = {
     "failure": ("Failure", "x", "--red"),
 }
 _UNITS: Final = {"%": ("% of requests", 1), "cpu": ("cores", 1), "memory": ("MiB", 2**20)}
-_AXIS: Final = {"gridcolor": "--grid", "zerolinecolor": "--border", "automargin": True}
+_AXIS: Final = {"gridcolor": "--grid", "zerolinecolor": "--border", "automargin": True, "ticklabelstandoff": 6}
 
 
 def timeline_figure(points: Sequence[Point], extra: Mapping[str, Values], *, elapsed: bool = False) -> Figure:

@@ -37,6 +37,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
         at_ms: Unix time in milliseconds.
         floor: The highest minimum set by an extension, such as a schedule or a prediction.
         revisions: The template hashes of the pods. A new hash indicates a rollout.
+        extensions: The names of the active extensions, such as `pause`.
     """
 
     at_ms: int
@@ -49,6 +50,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
     tolerance: Tolerance | None
     revisions: tuple[str, ...]
     error: str
+    extensions: tuple[str, ...] = ()
 
     @property
     def replicas(self) -> int | None:
@@ -80,6 +82,7 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
         tolerance=evaluation.tolerance if evaluation else None,
         revisions=tuple(hashes),
         error=write.message if isinstance(write, WriteFailed) else decision.error or "",
+        extensions=tuple(effect.name for effect in decision.effects),
     )
 
 

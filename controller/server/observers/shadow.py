@@ -101,6 +101,7 @@ class ShadowComparator:
         self.counts: Counter[Kind] = Counter()
         self.by_key: dict[str, Counter[Kind]] = {}
         self.replica_differences: Counter[str] = Counter()
+        self.replica_differences_total = 0  # Like `counts`, this includes deleted HPAs.
         self.latest: deque[Disagreement] = deque(maxlen=DISAGREEMENTS_MAX)
 
     def on_foreign_write(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
@@ -221,6 +222,7 @@ class ShadowComparator:
         if comparison.kind == "agree":
             return
         self.replica_differences[outcome.key] += comparison.replicas_differ
+        self.replica_differences_total += comparison.replicas_differ
         self.latest.append(outcome)
         write = _log.warning if comparison.kind == "logic" else _log.info
         write(

@@ -38,8 +38,11 @@ def load_fleet(directory: Path, prefix: str = "") -> DataSource:
     for key, replicas in FLEET.items():
         if key.startswith(prefix):
             namespace, name = key.split("/")
+            spec = replace(CPU.spec, target=replace(CPU.spec.target, name=name))
             reading = ReadFailure("it is down") if name == "broken" else usage(*[500] * replicas)
-            lines += ticks(replace(CPU, namespace=namespace, name=name), [observation(scale(replicas), reading)])
+            lines += ticks(
+                replace(CPU, namespace=namespace, name=name, spec=spec), [observation(scale(replicas), reading)]
+            )
     (directory / "fleet.jsonl").write_bytes(b"".join(lines))
     return load_recordings([directory / "fleet.jsonl"])
 
@@ -165,4 +168,4 @@ async def test_shards_are_merged_and_missing_shard_is_reported(tmp_path: Path) -
 
 def test_unreadable_recording_is_a_usage_error(tmp_path: Path) -> None:
     (tmp_path / "bad.jsonl").write_text("not json\n")
-    run_cli("dashboard", tmp_path).assert_error(2, "bad.jsonl")
+    run_cli("dashboard", tmp_path / "bad.jsonl").assert_error(2, "bad.jsonl")

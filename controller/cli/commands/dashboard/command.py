@@ -1,51 +1,94 @@
 """`hpa-controller dashboard`: serve the web dashboard for a cluster or for recordings."""
 
 import argparse
-from typing import Final
+import asyncio
+import signal
+import sys
+import threading
+import webbrowser
+from contextlib import AsyncExitStack
+from functools import partial
 
-from controller.cli.output import EXIT_USAGE, print_error
-from controller.cli.remote.flags import add_connection_flags, int_between
-from controller.util.flags import file_path, namespace
-
-USAGE: Final = "[RECORDING...] [-n NAMESPACE] [--port PORT] [FLAGS]"
-
-
-def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags of `dashboard`."""
-    parser.add_argument(
-        "paths",
-        nargs="*",
-        type=file_path,
-        metavar="RECORDING",
-        help="files or directories to show instead of a cluster",
-    )
-    scope = parser.add_mutually_exclusive_group()
-    scope.add_argument(
-        "-n",
-        "--namespace",
-        type=namespace,
-        metavar="NAME",
-        help="namespace to open; without an installed controller, no other namespace is read",
-    )
-    scope.add_argument("-A", "--all-namespaces", action="store_true", help="show all namespaces (the default)")
-    parser.add_argument(
-        "--port", type=int_between(0, 65535), default=0, help="port on 127.0.0.1 (default: any free port)"
-    )
-    parser.add_argument("--no-browser", action="store_true", help="print the URL without opening a browser")
-    add_connection_flags(parser)
+from controller.analysis.recording.lines import RecordingError
+from controller.cli.commands.dashboard.recordings import load_recordings
+from controller.cli.commands.dashboard.remote import RemoteSource
+from controller.cli.output import EXIT_OK, EXIT_USAGE, print_error, print_lines
+from controller.cli.remote.client import connect_cluster, connect_controller, describe_fallback
+from controller.cli.remote.flags import build_location
+from controller.cli.remote.location import UnreachableError
+from controller.cli.remote.request import run_request
+from controller.kube.config import RestConfig
+from controller.kube.errors import ClusterUnreachable
+from controller.manager.flags import add_flags
+from controller.manager.manager import Manager
+from controller.manager.options import from_arguments
+from controller.manager.wiring import Components
+from controller.server.browser_security import protect_routes
+from controller.server.dashboard.model import DataSource
+from controller.server.dashboard.routes import dashboard_routes
+from controller.server.listener import BindError, Listener
+from controller.telemetry import log
 
 
 def run(args: argparse.Namespace) -> int:
     """Serve the dashboard until SIGINT or SIGTERM."""
-    from controller.analysis.recording.lines import RecordingError  # noqa: PLC0415 - keeps --help fast
-    from controller.cli.commands.dashboard.recordings import load_recordings  # noqa: PLC0415
-    from controller.cli.commands.dashboard.serve import serve  # noqa: PLC0415
-    from controller.cli.remote.request import run_request  # noqa: PLC0415
-    from controller.server.listener import BindError  # noqa: PLC0415
-    from controller.telemetry import log  # noqa: PLC0415
-
-    log.configure("error", "text")
     try:
-        return run_request(serve(args, load_recordings(args.paths) if args.paths else None))
+        recordings = load_recordings(args.paths) if args.paths else None
+        log.configure("error", "text")
+        return run_request(_serve(args, recordings))
     except (BindError, RecordingError) as error:
         return print_error(str(error), EXIT_USAGE)
+
+
+async def _serve(args: argparse.Namespace, source: DataSource | None) -> None:
+    """Serve `source`, or else the cluster, until a signal arrives.
+
+    Raises:
+        BindError: The port is in use.
+        ConfigurationError, UnreachableError, ResponseError: The cluster or the controller cannot be used.
+    """
+    stop, shadow = asyncio.Event(), None
+    async with AsyncExitStack() as stack:
+        if source is None:
+            source, shadow = await _connect(args, stack)
+        listener = Listener(f"127.0.0.1:{args.port}", protect_routes(dashboard_routes(source)), flag="--port")
+        await listener.start()
+        stack.push_async_callback(listener.stop)
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        url = f"http://{listener.address}/" + (f"?namespace={args.namespace}" if args.namespace else "")
+        print_lines(f"Dashboard: {url} (Ctrl-C to quit)")
+        sys.stdout.flush()
+        if not args.no_browser and sys.stdout.isatty():
+            # The call blocks until some browsers exit.
+            threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
+        try:
+            await (stop.wait() if shadow is None else shadow.run(stop))
+        except ClusterUnreachable as error:
+            raise UnreachableError(str(error)) from error
+
+
+async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> tuple[DataSource, Manager | None]:
+    """Return a source for the installed controller, or for a local shadow controller that the caller must run."""
+    location = build_location(args)
+    cluster = None if location.address else await stack.enter_async_context(connect_cluster(location))
+    remote = RemoteSource(partial(connect_controller, location, cluster))
+    try:
+        await remote.check()
+    except UnreachableError as error:
+        if cluster is None:
+            raise
+        reason = describe_fallback(error, location)
+        print_error(f"running a read-only shadow controller locally; hpa-controller was not queried: {reason}", EXIT_OK)
+        components = _build_shadow(cluster[0].config, args.namespace)
+        return components.dashboard, Manager(components)
+    return remote, None
+
+
+def _build_shadow(config: RestConfig, namespace: str | None) -> Components:
+    parser = argparse.ArgumentParser()
+    add_flags(parser)
+    flags = ["--shadow", *(f"--{name}-bind-address=0" for name in ("metrics", "health-probe", "introspection"))]
+    if namespace:
+        flags.append(f"--namespaces={namespace}")
+    return Components(from_arguments(parser.parse_args(flags)), config)

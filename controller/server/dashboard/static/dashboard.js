@@ -128,7 +128,7 @@ byId("filters")?.addEventListener("input", ({ target }) => {
 });
 byId("pause").addEventListener("click", ({ target }) => {
   isPaused = !isPaused;
-  target.textContent = isPaused ? "Resume" : "Pause";
+  target.textContent = isPaused ? "Resume updates" : "Pause updates";
   update();
 });
 
