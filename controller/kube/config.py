@@ -59,7 +59,7 @@ class RestConfig(msgspec.Struct, frozen=True):
 def load(
     kubeconfig: str | None, *, environment: Mapping[str, str], context: str | None = None, master: str | None = None
 ) -> RestConfig:
-    """Load the first of `kubeconfig`, $KUBECONFIG, the pod's ServiceAccount and ~/.kube/config.
+    """Load the first of `kubeconfig`, $KUBECONFIG, ~/.kube/config and the pod's ServiceAccount, like kubectl.
 
     `context` overrides the current context, and `master` overrides the server URL.
 
@@ -70,10 +70,12 @@ def load(
 
     if paths := kubeconfig or environment.get("KUBECONFIG"):
         config = load_kubeconfig(paths, context)
-    elif environment.get("KUBERNETES_SERVICE_HOST"):
-        config = load_in_cluster(environment, SERVICE_ACCOUNT)
     elif os.path.lexists(os.path.expanduser(DEFAULT_PATH)):  # noqa: PTH111 - Path raises if there is no home
         config = load_kubeconfig(DEFAULT_PATH, context)
+    elif context:
+        raise ConfigurationError(f"context {context!r} does not exist: pass --kubeconfig or set KUBECONFIG")
+    elif environment.get("KUBERNETES_SERVICE_HOST"):
+        config = load_in_cluster(environment, SERVICE_ACCOUNT)
     elif master:
         config = RestConfig(master, "--master")
     else:

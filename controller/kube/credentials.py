@@ -4,6 +4,7 @@ import asyncio
 import math
 import os
 import signal
+import termios
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -184,6 +185,7 @@ class _ExecProvider(ExecProvider):
         if "cluster" in self._config:
             spec["cluster"] = self._config["cluster"]
         info = msgspec.json.encode({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": spec})
+        terminal = termios.tcgetattr(0) if is_interactive else None
         try:
             process = await asyncio.create_subprocess_exec(
                 *self.args,
@@ -209,6 +211,9 @@ class _ExecProvider(ExecProvider):
                 with suppress(ProcessLookupError, TimeoutError):
                     (os.kill if has_terminal else os.killpg)(process.pid, signal.SIGKILL)
                     await asyncio.wait_for(process.communicate(), 1)
+                with suppress(termios.error):
+                    if terminal and termios.tcgetattr(0) != terminal:  # A killed password prompt leaves echo off.
+                        termios.tcsetattr(0, termios.TCSANOW, terminal)
         if process.returncode:
             raise CredentialsError(f"{self._name} failed with exit code {process.returncode}")
         return output

@@ -11,7 +11,7 @@ import structlog
 import tenacity
 from cachetools import TTLCache
 
-from controller.api.codec.objects import decode_git_version
+from controller.api.codec.objects import decode_server_version
 from controller.kube.config import RestConfig
 from controller.kube.errors import (
     ApiError,
@@ -211,7 +211,7 @@ def _map_kinds(group: str, version: str, entries: list[ResourceEntry]) -> Iterat
 
 
 class ServerInfo(msgspec.Struct, frozen=True):
-    """The API server's gitVersion and the group versions that it serves."""
+    """The API server's effective version and the group versions that it serves."""
 
     version: str
     served: frozenset[str]
@@ -229,7 +229,7 @@ class ServerInfoReader:
         return ServerInfo(await self.version(), await get_group_versions(self._client))
 
     async def version(self) -> str:
-        """Return the gitVersion, or "unknown" if /version is forbidden. A forbidden request is not repeated."""
+        """Return the effective version, or "unknown" if /version is forbidden. A 403 is not retried."""
         body = b""
         if not self._is_version_forbidden:
             try:
@@ -240,7 +240,7 @@ class ServerInfoReader:
                 if error.status != HTTPStatus.FORBIDDEN:
                     raise
                 self._is_version_forbidden = True
-        return decode_git_version(body)
+        return decode_server_version(body)
 
 
 async def wait_for_server(client: RestClient, config: RestConfig) -> dict[str, str]:

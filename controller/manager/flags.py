@@ -124,7 +124,7 @@ def _add_cluster_flags(parser: argparse.ArgumentParser) -> None:
         "--kubeconfig",
         str,
         "",
-        "path to a kubeconfig file (default: $KUBECONFIG, then the pod's ServiceAccount, then ~/.kube/config)",
+        "path to a kubeconfig file (default: $KUBECONFIG, then ~/.kube/config, then the pod's ServiceAccount)",
         "FILE",
     )
     add_flag(cluster, "--context", str, "", "kubeconfig context to use (default: the current context)", "NAME")

@@ -41,7 +41,7 @@ class VersionTracker:
         return self._settings
 
     def start(self, server_version: str) -> None:
-        """Select the initial gates for a `gitVersion` such as `v1.37.3`. Call this before the first sync.
+        """Select the initial gates for a server version such as `v1.37.3`. Call this before the first sync.
 
         Raises:
             OptionsError: `--feature-gates` is invalid for this version.

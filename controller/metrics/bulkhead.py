@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Hashable
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -11,6 +12,9 @@ from cachetools import LRUCache
 from controller.kube.errors import TransportError
 
 TIMEOUT_S: Final = 30.0
+SLOW_FAILURE_S: Final = 5.0
+"""A failure that takes this long usually is a timeout in another layer, such as an adapter or a proxy."""
+
 QUARANTINE_PERMITS: Final = 4
 QUARANTINED_MAX: Final = 20_000
 
@@ -21,14 +25,21 @@ class BulkheadError(TransportError):
     """A request timed out, or was not sent because other requests are timing out."""
 
 
+@dataclass
+class Outcome:
+    """The outcome of a request. Set `has_failed` for a failure that is not raised as an exception."""
+
+    has_failed: bool = False
+
+
 class Bulkhead:
     """The concurrency limit and request timeout of one metrics source.
 
     Requests wait for a permit in FIFO order. If a request times out and no response arrived meanwhile, the source
     is probably down, so the waiting requests fail immediately.
 
-    A query that times out is quarantined: it uses a few separate permits until it gets a response. A hanging query
-    therefore occupies a regular permit only once.
+    A query that times out or fails slowly is quarantined: it uses a few separate permits until it succeeds or fails
+    quickly. A hanging query therefore occupies a regular permit only once.
     """
 
     def __init__(self, permits: int, timeout_s: float = TIMEOUT_S, *, enforce_timeout: bool = True) -> None:
@@ -42,7 +53,7 @@ class Bulkhead:
         self._quarantined: LRUCache[Hashable, _Rank] = LRUCache(QUARANTINED_MAX)
 
     @asynccontextmanager
-    async def permit(self, key: Hashable, group: Hashable = None) -> AsyncIterator[None]:
+    async def permit(self, key: Hashable, group: Hashable = None) -> AsyncIterator[Outcome]:
         """Hold a permit for one request. The timeout starts when the permit is granted.
 
         Args:
@@ -52,23 +63,18 @@ class Bulkhead:
         Raises:
             BulkheadError: The request timed out or was not sent.
         """
-        time_s = asyncio.get_running_loop().time
         async with AsyncExitStack() as stack:
             pools = await self._acquire(stack, key, group)
-            start_s = time_s()
+            start_s, outcome = asyncio.get_running_loop().time(), Outcome()
             try:
                 async with asyncio.timeout(self._timeout_s if self._enforce_timeout else None):
-                    yield
+                    yield outcome
             except Exception as error:
-                # A slow failure usually is a timeout in another layer, such as a 504 from a proxy.
-                if time_s() - start_s >= self._timeout_s / 2:
-                    self._record_timeout(key, pools, start_s, time_s())
-                else:
-                    self._record_response(key, pools, time_s())
+                self._record(key, pools, start_s, has_failed=True)
                 if isinstance(error, TimeoutError):
                     raise BulkheadError(f"no response within {self._timeout_s:g} s") from None
                 raise
-            self._record_response(key, pools, time_s())
+            self._record(key, pools, start_s, has_failed=outcome.has_failed)
 
     async def _acquire(self, stack: AsyncExitStack, key: Hashable, group: Hashable) -> list["_Pool"]:
         """Acquire the request's permits on `stack`, and return the regular pools they came from."""
@@ -90,16 +96,18 @@ class Bulkhead:
             stack.callback(pool.release)
         return pools
 
-    def _record_response(self, key: Hashable, pools: list["_Pool"], now_s: float) -> None:
-        self._quarantined.pop(key, None)
+    def _record(self, key: Hashable, pools: list["_Pool"], start_s: float, *, has_failed: bool) -> None:
+        now_s = asyncio.get_running_loop().time()
+        is_timeout = has_failed and now_s - start_s >= self._timeout_s / 2
+        if is_timeout or (has_failed and now_s - start_s >= SLOW_FAILURE_S):
+            # Retry queries that timed out only once first, then the others in rotation.
+            self._quarantined[key] = (key in self._quarantined, now_s)
+        else:
+            self._quarantined.pop(key, None)
         for pool in pools:
-            pool.last_response_s = now_s
-
-    def _record_timeout(self, key: Hashable, pools: list["_Pool"], start_s: float, now_s: float) -> None:
-        # Retry queries that timed out only once first, then the others in rotation.
-        self._quarantined[key] = (key in self._quarantined, now_s)
-        for pool in pools:
-            if pool.last_response_s <= start_s:
+            if not is_timeout:
+                pool.last_response_s = now_s
+            elif pool.last_response_s <= start_s:
                 pool.reject_waiters()
 
 

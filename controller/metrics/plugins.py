@@ -111,10 +111,11 @@ class ThreadedPlugin:
     async def read(self, query: MetricQuery) -> MetricResult:
         """Call the plug-in's `read` and validate the result."""
         try:
-            async with self._bulkhead.permit(query):
+            async with self._bulkhead.permit(query) as outcome:
                 if len(self._pending) >= PENDING_MAX:
                     return ReadFailure(f"plug-in {self._name} is blocked: {PENDING_MAX} calls are unfinished")
                 result = await self._call(lambda: self._client.read(query))
+                outcome.has_failed = isinstance(result, ReadFailure)
         except (BulkheadError, RuntimeError) as error:
             return ReadFailure(f"plug-in {self._name} failed: {error}")
         return self._validate(query, result)

@@ -17,7 +17,7 @@ from controller.analysis.recording.source import group_recordings
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.annotations import read_queries
 from controller.api.codec.errors import DecodeError
-from controller.api.codec.objects import decode_bookmark, decode_git_version, decode_list, decode_watch_line
+from controller.api.codec.objects import decode_bookmark, decode_list, decode_server_version, decode_watch_line
 from controller.api.codec.samples import decode_external_values, decode_metric_values
 from controller.api.codec.scales import decode_scale, decode_workload
 from controller.api.codec.watched import decode_watched_autoscaler, decode_watched_pod
@@ -132,7 +132,7 @@ def _feed(lines: LineSplitter, *chunks: bytes) -> Iterator[bytes]:
 
 
 def _failure(data: bytes) -> Outcome:
-    decode_git_version(data)
+    decode_server_version(data)
     return Outcome(
         accepted=True, messages=(str(error_from_response(503, {"Retry-After": "1"}, data)),), needs_location=False
     )

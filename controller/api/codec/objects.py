@@ -157,14 +157,20 @@ def decode_bookmark(body: bytes) -> tuple[str, bool]:
 
 class _Version(msgspec.Struct, rename="camel"):
     git_version: str = "unknown"
+    emulation_major: str = ""
+    emulation_minor: str = ""
 
 
-def decode_git_version(body: bytes) -> str:
-    """Return the gitVersion in a `/version` response, or `unknown`."""
+def decode_server_version(body: bytes) -> str:
+    """Return the effective version in a `/version` response: `v1.37.3`, `v1.36 (emulated by v1.37.3)` or `unknown`."""
     try:
-        return msgspec.json.decode(body, type=_Version).git_version
+        info = msgspec.json.decode(body, type=_Version)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return "unknown"
+    emulated = f"v{info.emulation_major}.{info.emulation_minor.rstrip('+')}"
+    if not info.emulation_minor or info.git_version.startswith(f"{emulated}."):
+        return info.git_version
+    return f"{emulated} (emulated by {info.git_version})"
 
 
 class _Creation(msgspec.Struct, rename="camel"):

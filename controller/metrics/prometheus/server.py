@@ -12,7 +12,7 @@ from yarl import URL
 
 from controller.kube.rest.error_mapping import TRANSPORT_ERRORS, clear_tracebacks, to_transport_error
 from controller.kube.rest.sessions import CertificatesError
-from controller.metrics.bulkhead import Bulkhead, BulkheadError
+from controller.metrics.bulkhead import Bulkhead, BulkheadError, Outcome
 from controller.metrics.http import SecretError, build_sessions, read_secret
 from controller.metrics.prometheus.responses import (
     PrometheusError,
@@ -92,11 +92,11 @@ class PrometheusServer:
         await self._sessions.close()
 
     async def _request(
-        self, path: str, params: dict[str, str], bytes_max: int, permit: AbstractAsyncContextManager[None]
+        self, path: str, params: dict[str, str], bytes_max: int, permit: AbstractAsyncContextManager[Outcome]
     ) -> tuple[int, bytes]:
         """Return the response's status and body, which may be a Prometheus error document."""
         try:
-            async with permit, await self._sessions.current() as http:
+            async with permit as outcome, await self._sessions.current() as http:
                 headers = self._build_headers()
                 # Prefer GET, because some proxies reject POST.
                 use_get = sum(map(len, params.values())) <= _GET_QUERY_MAX
@@ -108,6 +108,7 @@ class PrometheusServer:
                     headers=headers,
                     allow_redirects=False,
                 ) as response:
+                    outcome.has_failed = not response.ok
                     return response.status, await self._read_body(response, bytes_max)
         except BulkheadError as error:
             raise PrometheusError(f"{self.name}: {error}", "timeout") from error

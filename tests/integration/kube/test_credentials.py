@@ -3,6 +3,9 @@
 import asyncio
 import json
 import os
+import select
+import termios
+import tty
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +14,9 @@ import pytest
 from controller.kube.credentials import RETRY_S, TOKEN_FILE_TTL_S, CredentialCache
 from controller.kube.errors import AuthError, CredentialsError, TransportError
 from controller.kube.flowcontrol import RequestClass
+from controller.util.clock import SystemClock
 from tests.integration.kube.kubeconfigs import exec_credential, exec_user, load_config
+from tests.support.control_loop.tasks import running
 from tests.support.kube_clients import ManualClock, connected
 from tests.support.raw_server import Received, http_response, serving, wait_until
 
@@ -130,3 +135,19 @@ async def test_nothing_is_sent_if_plugin_fails(tmp_path: Path, user: dict[str, A
         with pytest.raises(TransportError, match=message):
             await client.get("/x", RequestClass.LIST)
     assert server.connections == 0
+
+
+async def test_interrupted_password_prompt_restores_terminal_echo() -> None:
+    (keyboard, terminal), stdin = os.openpty(), os.dup(0)
+    os.dup2(terminal, 0)
+    cache = CredentialCache(exec_user("stty -echo; echo Password: >&0; read password"), SystemClock())
+    try:
+        async with running(cache.get()):
+            await asyncio.to_thread(select.select, [keyboard], [], [], 60)
+            assert not termios.tcgetattr(0)[tty.LFLAG] & termios.ECHO
+        await cache.close()
+        assert termios.tcgetattr(0)[tty.LFLAG] & termios.ECHO
+    finally:
+        os.dup2(stdin, 0)
+        for descriptor in (keyboard, terminal, stdin):
+            os.close(descriptor)

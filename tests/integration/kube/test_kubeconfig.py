@@ -126,6 +126,7 @@ def test_invalid_file_is_reported_without_secrets(tmp_path: Path, content: bytes
 
 
 def test_in_cluster_config_uses_service_account(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr("controller.kube.config.SERVICE_ACCOUNT", tmp_path)
     environment = {"KUBERNETES_SERVICE_HOST": "fd00::1", "KUBERNETES_SERVICE_PORT": "6443"}
     with pytest.raises(ConfigurationError, match="automountServiceAccountToken"):
@@ -135,3 +136,13 @@ def test_in_cluster_config_uses_service_account(tmp_path: Path, monkeypatch: pyt
     config = load(None, environment=environment)
     assert (config.server, config.namespace) == ("https://[fd00::1]:6443", "shop")
     assert (config.ca_file, config.user) == (str(tmp_path / "ca.crt"), {"tokenFile": str(tmp_path / "token")})
+
+
+def test_pod_does_not_override_context_or_home_kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    environment = {"KUBERNETES_SERVICE_HOST": "10.0.0.1", "KUBERNETES_SERVICE_PORT": "443"}
+    with pytest.raises(ConfigurationError, match="context 'staging' does not exist"):
+        load(None, environment=environment, context="staging")
+    (tmp_path / ".kube").mkdir()
+    write_kubeconfig(tmp_path / ".kube/config", {})
+    assert load(None, environment=environment).server == "https://api.example"

@@ -2,7 +2,8 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -33,20 +34,43 @@ QUERIES: dict[str, Callable[[str], MetricQuery]] = {
     "external": external_query,
     "http-json": external_query,
     "prometheus": lambda name: ExternalQuery("default", MetricIdentifier(name), promql=name),
+    "prometheus-rules": external_query,
 }
+
+TIMED_OUT = b'{"status": "error", "errorType": "timeout", "error": "query timed out"}'
+HANGING = [f"hanging{number}" for number in range(70)]
+SERIES = {"status": "success", "data": [{"__name__": name} for name in ("healthy", *HANGING)]}
+RULES = """
+externalRules:
+- seriesQuery: '{job="queue"}'
+  resources: {namespaced: false}
+  metricsQuery: <<.Series>>
+"""
 
 
 @asynccontextmanager
-async def open_router(source: str, qps: float = 0.0) -> AsyncIterator[MetricsRouter]:
+async def open_router(
+    source: str, directory: Path, *, qps: float = 0.0, fail_after_s: float = 3600
+) -> AsyncIterator[MetricsRouter]:
     async def handle(request: Received, writer: asyncio.StreamWriter) -> None:
         if "hanging" in request.target:
-            await asyncio.Event().wait()
-        writer.write(http_response(msgspec.json.encode(EMPTY)))
+            await asyncio.sleep(fail_after_s)
+            writer.write(http_response(TIMED_OUT, status="503 Service Unavailable"))
+        elif request.target in ("/api", "/api/v1", "/apis"):
+            writer.write(http_response(b'{"versions": ["v1"]}'))
+        else:
+            writer.write(http_response(msgspec.json.encode(SERIES if "/series" in request.target else EMPTY)))
 
-    async with serving(handle) as server, connected_to(server.url, qps=qps, burst=1) as client:
+    (directory / "rules.yaml").write_text(RULES)
+    external = {"http-json": "http-json", "prometheus-rules": "prometheus"}.get(source)
+    async with serving(handle) as server, AsyncExitStack() as stack:
+        # asyncio leaks connections that it is still accepting when the server closes.
+        stack.push_async_callback(asyncio.sleep, 1)
+        client = await stack.enter_async_context(connected_to(server.url, qps=qps, burst=1))
         settings = SourceSettings(
-            {"external": (source,)} if source == "http-json" else {},
+            {"external": (external,)} if external else {},
             ServerSettings(server.url),
+            rules_file=str(directory / "rules.yaml"),
             options={"http-json": {"url": server.url + "/{metric}", "value": "$.value"}},
             query_annotations=True,
         )
@@ -58,14 +82,18 @@ async def open_router(source: str, qps: float = 0.0) -> AsyncIterator[MetricsRou
 
 
 @pytest.mark.parametrize("source", QUERIES)
-def test_healthy_query_recovers_beside_hanging_queries(source: str) -> None:
+@pytest.mark.parametrize("fail_after_s", [3600, 9], ids=["no response", "server timeout"])
+def test_healthy_query_recovers_beside_hanging_queries(source: str, fail_after_s: float, tmp_path: Path) -> None:
     async def poll(router: MetricsRouter, name: str) -> None:
         while True:
             await asyncio.gather(router.read(QUERIES[source](name)), asyncio.sleep(15))
 
     async def main() -> None:
         count = 70 if source == "resource" else 40
-        async with open_router(source) as router, running(*(poll(router, f"hanging{i}") for i in range(count))):
+        async with (
+            open_router(source, tmp_path, fail_after_s=fail_after_s) as router,
+            running(*(poll(router, name) for name in HANGING[:count])),
+        ):
             await asyncio.sleep(60)
             for _ in range(10):
                 reading = await asyncio.wait_for(router.read(QUERIES[source]("healthy")), 2)
@@ -75,9 +103,9 @@ def test_healthy_query_recovers_beside_hanging_queries(source: str) -> None:
     run_in_virtual_time(main)
 
 
-def test_rate_limiting_does_not_count_as_timeout() -> None:
+def test_rate_limiting_does_not_count_as_timeout(tmp_path: Path) -> None:
     async def main() -> None:
-        async with open_router("external", qps=0.25) as router:
+        async with open_router("external", tmp_path, qps=0.25) as router:
             readings = await asyncio.gather(*(router.read(external_query(f"healthy{i}")) for i in range(12)))
         assert not any(isinstance(reading, ReadFailure) for reading in readings)
 

@@ -57,6 +57,7 @@ class StubCluster:
 
     Attributes:
         version: The `gitVersion`, or an HTTP error status for `/version`.
+        version_fields: Other fields of the `/version` response.
         hanging_metrics: The names whose metric requests get no response.
         hanging_writes: The names whose scale writes get no response.
         is_watch_lagging: If true, watches receive no updates.
@@ -65,6 +66,7 @@ class StubCluster:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, version: str | int = "v1.37.3") -> None:
         self.version = version
+        self.version_fields: dict[str, str] = {}
         self.demand: dict[str, int] = {}
         self.hanging_metrics: set[str] = set()
         self.hanging_writes: set[str] = set()
@@ -124,7 +126,9 @@ class StubCluster:
             case ["version"]:
                 version = self.version
                 return (
-                    StubResponse(status=version) if isinstance(version, int) else StubResponse({"gitVersion": version})
+                    StubResponse(status=version)
+                    if isinstance(version, int)
+                    else StubResponse({"gitVersion": version, **self.version_fields})
                 )
             case [*_, resource] if "watch" in request.url.query:
                 return self._watch(resource)

@@ -10,7 +10,7 @@ SETTLE_S: Final = 1e-4
 
 
 @asynccontextmanager
-async def running(*coroutines: Coroutine[Any, Any, None]) -> AsyncIterator[list[asyncio.Task[None]]]:
+async def running(*coroutines: Coroutine[Any, Any, Any]) -> AsyncIterator[list[asyncio.Task[Any]]]:
     """Run coroutines during the block, then cancel them and re-raise their first error."""
     tasks = [asyncio.create_task(coroutine) for coroutine in coroutines]
     try:

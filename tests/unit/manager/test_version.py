@@ -62,6 +62,16 @@ async def test_upgrade_enables_scale_to_zero_and_survives_response_from_old_serv
             assert cluster.replicas("web") == demand
 
 
+async def test_behavior_follows_version_that_server_emulates(cluster: StubCluster) -> None:
+    cluster.version_fields = {"emulationMajor": "1", "emulationMinor": "36"}
+    async with cluster.run_controller():
+        await asyncio.sleep(31)
+        assert not has_observed_generation(cluster)
+        cluster.version_fields["emulationMinor"] = "37"
+        await asyncio.sleep(31)
+        assert has_observed_generation(cluster)
+
+
 async def test_disabling_ga_gate_fails_at_startup(cluster: StubCluster) -> None:
     with pytest.raises(OptionsError, match="HPAConfigurableTolerance"):
         parse_options("--emulated-version=1.37", DISABLE_TOLERANCE)

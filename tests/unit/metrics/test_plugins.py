@@ -1,6 +1,7 @@
 """Plug-in startup, and isolation of plug-ins that misbehave."""
 
 import asyncio
+import concurrent.futures
 import sys
 import threading
 from collections.abc import Awaitable, Callable
@@ -11,7 +12,8 @@ from structlog.testing import capture_logs
 
 from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Sample
 from controller.metrics.client import MetricNotFound, MetricQuery
-from controller.metrics.plugins import PENDING_MAX, PluginError, ThreadedPlugin, load_plugin
+from controller.metrics.plugins import PENDING_MAX, PERMITS, PluginError, ThreadedPlugin, load_plugin
+from tests.support.control_loop.tasks import running
 from tests.support.metrics_clients import external_query, pods_query
 
 WAIT_S = 30.0
@@ -145,3 +147,39 @@ async def test_close_error_is_logged() -> None:
     with capture_logs() as logs:
         await ThreadedPlugin("odd", lambda: FailsToClose(returning(None))).close()
     assert [log["log_level"] for log in logs] == ["warning"]
+
+
+@pytest.mark.parametrize("has_own_timeout", [False, True])
+async def test_hanging_queries_do_not_block_healthy_query(
+    monkeypatch: pytest.MonkeyPatch, *, has_own_timeout: bool
+) -> None:
+    """The plug-in's thread cannot use virtual time, so the test moves the controller's clock forward."""
+    loop, offset_s = asyncio.get_running_loop(), 0.0
+    real_time_s = loop.time
+    monkeypatch.setattr(loop, "time", lambda: real_time_s() + offset_s)
+    healthy, hanging = external_query("healthy"), [external_query(f"hanging{i}") for i in range(PERMITS)]
+    release = concurrent.futures.Future[None]()
+    started = threading.Semaphore(0)
+
+    class HangingPlugin(StubPlugin):
+        async def read(self, query: MetricQuery) -> Any:
+            if query == healthy:
+                return await super().read(query)
+            started.release()
+            await asyncio.wrap_future(release)
+            return ReadFailure("timed out")
+
+    source = ThreadedPlugin("odd", lambda: HangingPlugin(returning(ExternalReading((1,)))), timeout_s=1000)
+    try:
+        reads = asyncio.gather(*map(source.read, hanging))
+        assert await asyncio.to_thread(lambda: all(started.acquire(timeout=WAIT_S) for _ in hanging))
+        offset_s = 9 if has_own_timeout else 1001
+        if has_own_timeout:
+            release.set_result(None)
+        assert all(isinstance(result, ReadFailure) for result in await reads)
+        release = concurrent.futures.Future[None]()
+        async with running(*map(source.read, hanging)):
+            assert await asyncio.to_thread(started.acquire, timeout=WAIT_S)
+            assert await asyncio.wait_for(source.read(healthy), WAIT_S) == ExternalReading((1,))
+    finally:
+        await source.close()

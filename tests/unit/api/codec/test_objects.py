@@ -11,8 +11,8 @@ from controller.api.codec.objects import (
     STATUS_MESSAGE_CHARACTERS_MAX,
     Status,
     decode_bookmark,
-    decode_git_version,
     decode_list,
+    decode_server_version,
     decode_status,
     decode_watch_line,
 )
@@ -86,13 +86,15 @@ def test_decode_status_accepts_any_body(body: bytes, expected: Status) -> None:
     ("body", "version"),
     [
         (b'{"gitVersion":"v1.36.3","major":"1"}', "v1.36.3"),
+        (b'{"gitVersion":"v1.37.3-eks-1","emulationMajor":"1","emulationMinor":"37+"}', "v1.37.3-eks-1"),
+        (b'{"gitVersion":"v1.37.3","emulationMajor":"1","emulationMinor":"36"}', "v1.36 (emulated by v1.37.3)"),
         (b"{}", "unknown"),
         (b"nothing", "unknown"),
         (b"[]", "unknown"),
     ],
 )
-def test_git_version(body: bytes, version: str) -> None:
-    assert decode_git_version(body) == version
+def test_decode_server_version(body: bytes, version: str) -> None:
+    assert decode_server_version(body) == version
 
 
 def test_metadata_is_preserved_except_managed_fields() -> None:
