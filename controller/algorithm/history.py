@@ -36,7 +36,7 @@ class RolloutState(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
         replicas, ratio: The replica count and usage ratio of the last sync in which all pods were warm.
         spikes: The usage ratio of each starting pod's spike by pod name, or 0 for a pod without a spike.
         fading: The pods whose spike fell by half within the sample in which they became ready.
-        needed: The replicas that the last samples without start-up usage proved necessary, or 0.
+        needed: The replicas that the last samples without start-up usage called for.
         warm: The start time of each pod that has been warm, by pod name. StatefulSets reuse names.
     """
 

@@ -27,7 +27,7 @@ def hold_recommendations(
     known = (*held, *(before.recommendations or ()))
     synced_ns = before.extensions.synced_ns or max((entry.at_ns for entry in known), default=now.monotonic_ns)
     gap_ns = now.monotonic_ns - synced_ns
-    is_outage = decision.desired is None or _describe_unready(decision, pods) is not None
+    is_outage = decision.desired is None or _describe_unready(autoscaler, decision, pods) is not None
     lost_ns = gap_ns if is_outage else gap_ns - SYNC_GAP_MAX_NS - autoscaler.spec.extensions.sync_period_ns
     if lost_ns > 0:
         latest = {entry.replicas: entry.at_ns for entry in sorted(known, key=lambda entry: entry.at_ns)}
@@ -37,24 +37,29 @@ def hold_recommendations(
     return tuple(entry for entry in held if entry.at_ns > now.monotonic_ns - window_ns)
 
 
-def get_effect(decision: Decision, pods: tuple[Pod, ...]) -> Effect | None:
+def get_effect(autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...]) -> Effect | None:
     """Return the minimum that prevents or limits this decision's scale-down, or None."""
     current, desired = decision.replicas or 0, decision.desired or 0
+    if decision.path is Path.BELOW_MIN and desired < current:  # The legacy algorithm counts existing pods.
+        return Effect("outage", "not scaling down because pods are missing", floor=current)
     if decision.path is not Path.METRICS or desired >= current:
         return None
-    if cause := _describe_unready(decision, pods):
+    if cause := _describe_unready(autoscaler, decision, pods):
         return Effect("outage", f"not scaling down because {cause}", floor=current)
     floor = min(current, max((entry.replicas for entry in decision.history.extensions.held), default=0))
     message = f"keeping {floor} replicas because the outage does not count towards the scale-down window"
     return Effect("outage", message, floor=floor) if floor > desired else None
 
 
-def _describe_unready(decision: Decision, pods: tuple[Pod, ...]) -> str | None:
+def _describe_unready(autoscaler: Autoscaler, decision: Decision, pods: tuple[Pod, ...]) -> str | None:
     """Return why pod readiness makes a low proposal meaningless, or None if it does not."""
     if pods and not get_ready_pods_count(pod for pod in pods if not pod.deleted):
         return "no pod is ready"
     for result in decision.evaluation.results if decision.evaluation else ():
         if isinstance(result, Proposal) and isinstance(details := result.details, SingleValueDetails):
+            # A custom resource may never have pods or report status.replicas.
+            if decision.replicas and details.replicas == 0 and autoscaler.spec.target.api_version.startswith("apps/"):
+                return "the target has no pods"
             is_above_target = details.pods_ready is not None and details.ratio > 1
             if is_above_target and result.replicas < (decision.replicas or 0):
                 return "a metric is above its target and too few pods are ready"

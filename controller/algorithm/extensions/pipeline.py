@@ -79,7 +79,7 @@ def _get_floors(
     """Yield the effect of each extension that raises the minimum. The highest floor wins."""
     extensions = autoscaler.spec.extensions
     if "outage" in autoscaler.safeguards:
-        yield outage.get_effect(decision, observation.pods)
+        yield outage.get_effect(autoscaler, decision, observation.pods)
     yield fallback.get_effect(extensions.fallback, decision.history.extensions.failing_since_ns, now)
     yield schedule.get_effect(extensions.schedule, now)
     yield predictive.get_effect(extensions.predictive, observation.extensions.forecast)

@@ -85,10 +85,12 @@ def _correct_per_pod(
     `resource` is empty for a Pods metric. `counted` is the number of samples that upstream used.
     """
     current, threshold, live = context.scale.replicas, 1 + context.tolerance.up, _get_live_pods(context.pods)
+    terminating = [entry.ratio for entry in pods if entry.pod.deleted and entry.pod.name in state.warm]
+    pods = [entry for entry in pods if not entry.pod.deleted]
     if not pods:
         return None, state
     # A warm pod stays warm, also while it has no sample. If it becomes ready a second time, it is probably overloaded.
-    known = {pod.name: pod.started_ns for pod in live if (pod.name, pod.started_ns) in state.warm.items()}
+    known = {pod.name: pod.started_ns for pod in context.pods if (pod.name, pod.started_ns) in state.warm.items()}
     pods = [replace(entry, is_starting=False) if entry.pod.name in known else entry for entry in pods]
     warm = [entry for entry in pods if not entry.is_starting]
     state = replace(state, warm=known | {entry.pod.name: entry.pod.started_ns for entry in warm})
@@ -98,7 +100,7 @@ def _correct_per_pod(
         # For an AverageValue target, upstream also counts the last samples of pods that no longer exist.
         return needed if counted > current else None, RolloutState(current, ratio, needed=needed, warm=state.warm)
 
-    state = track_spikes(pods, state, threshold, resource)
+    state = track_spikes(pods, state, threshold, resource, fmean(terminating or [0]))
     serving = {pod.name for pod in live if is_ready(pod)} | {entry.pod.name for entry in warm}
     starting = [entry for entry in pods if entry.is_starting and entry.pod.name in serving]
     trusted = warm
@@ -121,20 +123,21 @@ def _correct_per_pod(
     # When the surge pods go, their requests move to the other pods but their memory does not. The ratio after the
     # rollout therefore lies between two bounds. The lower one takes the busiest pods, because a canary may be idle.
     lowest, highest = sum(sorted(loads)[-current:]) / current, ratio * max(len(serving), current) / current
-    state = replace(state, needed=_scale_by(lowest, context) if lowest > threshold else 0)
-    if state.needed:
-        return state.needed, state
-    if state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR:
-        return max(current, _scale_by(ratio if resource == "memory" else highest, context)), state
-    # Right after a pod becomes ready, the other samples still reflect the previous number of pods.
-    return current if len(warm) < len(serving) else min(current, _scale_by(highest, context)), state
+    if lowest > threshold:
+        needed = _scale_by(lowest, context)
+    elif state.replicas == current and lowest > state.ratio * _GROWTH_FACTOR:
+        needed = max(current, _scale_by(ratio if resource == "memory" else highest, context))
+    else:
+        # Right after a pod becomes ready, the other samples still reflect the previous number of pods.
+        needed = current if len(warm) < len(serving) else min(current, _scale_by(highest, context))
+    return needed, replace(state, needed=needed)
 
 
 def _sample_pods(
     metric: MetricSpec, readings: tuple[Reading, ...], context: MetricContext, warm_up_ns: int
 ) -> list[SampledPod]:
-    """Return the live pods that have a sample and a positive target."""
-    pods = _get_live_pods(context.pods)
+    """Return the unfinished pods that have a sample and a positive target."""
+    pods = [pod for pod in context.pods if pod.phase not in FINISHED_PHASES]
     match metric, readings:
         case PodsMetric(target=target), [PodsReading(samples=samples)]:
             resource = container = ""

@@ -56,7 +56,9 @@ def get_ready_fraction(pod: Pod, sample: Sample) -> float:
     return min(1, (sample.timestamp_ns - pod.ready.since_ns) / sample.window_ns) if sample.window_ns > 0 else 1
 
 
-def track_spikes(pods: list[SampledPod], state: RolloutState, threshold: float, resource: str) -> RolloutState:
+def track_spikes(
+    pods: list[SampledPod], state: RolloutState, threshold: float, resource: str, terminating_ratio: float
+) -> RolloutState:
     """Return the state with updated `spikes` and `fading`.
 
     Args:
@@ -64,6 +66,7 @@ def track_spikes(pods: list[SampledPod], state: RolloutState, threshold: float, 
         state: The result of the previous sync.
         threshold: The ratio above which usage would cause a scale-up.
         resource: The resource name, or empty for a Pods metric.
+        terminating_ratio: The mean ratio of the warm pods that are now terminating, or 0.
     """
     warm = [entry.ratio for entry in pods if not entry.is_starting and is_ready(entry.pod)]
     warm_ratio = fmean(warm) if warm else None
@@ -87,7 +90,9 @@ def track_spikes(pods: list[SampledPod], state: RolloutState, threshold: float, 
             is_spike = entry.ratio <= spike * (2 - ready) + threshold
         else:
             # Normal load adds at most one target to a spike. A drop by half means that the spike is over.
-            is_spike = name not in state.fading and spike / 2 < entry.ratio <= spike + threshold
+            # Usage that the replaced pods also showed is load.
+            lowest = max(spike / 2, terminating_ratio * threshold)
+            is_spike = name not in state.fading and lowest < entry.ratio <= spike + threshold
         if not is_spike:
             continue
         if ready == 1:

@@ -179,6 +179,13 @@ def test_unready_pods_do_not_cause_a_scale_down(ready: int, value: int) -> None:
     assert decision.desired == 6 != decision.builtin_desired
 
 
+@pytest.mark.parametrize("algorithm", ["standard", "legacy"])
+def test_missing_pods_do_not_cause_a_scale_down(algorithm: str) -> None:
+    hpa = b.annotate(HPA, safeguards="outage", algorithm=algorithm)
+    decision = decide(hpa, b.observation(b.scale(6, status=0), b.series(0), pods=()), History(()), b.now())
+    assert (decision.desired, decision.builtin_desired) == (6, 2)
+
+
 def test_invalid_annotation_warns_once_and_leaves_the_others_in_effect() -> None:
     loop = Loop(HPA, 3, pause="sideways", schedule=ALWAYS % 7)
     assert loop.run(3, 3, 3) == [7, 7, 7]

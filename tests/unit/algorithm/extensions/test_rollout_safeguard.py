@@ -128,3 +128,18 @@ def test_warm_pod_stays_warm_without_a_sample() -> None:
     pods = (b.pod("web-0"), b.pod("web-1", ready_since_s=10))
     observation = b.observation(b.scale(2), b.usage(500, 1500, at_s=60), pods=pods)
     assert decide(hpa, observation, history, b.now(60)).desired == 4
+
+
+@pytest.mark.parametrize("triples_s", [105, 120, 135])
+def test_last_old_pods_reveal_load_that_resembles_the_spike(triples_s: int) -> None:
+    rollout = Rollout("cpu", "default", 0.6, triples_s, spike=1.5, warm_up_s=600)
+    without_spike_s, _ = replace(rollout, spike=0).find_first_rescale("none")
+    assert rollout.find_first_rescale("rollout")[0] <= without_spike_s + SYNC_S < math.inf
+
+
+def test_shutdown_usage_keeps_replicas() -> None:
+    hpa = b.annotate(b.hpa(b.cpu(50)), safeguards="rollout")
+    calm = decide(hpa, b.observation(b.scale(1), b.usage(500, at_s=-60)), History(), b.now(-60))
+    pods = (b.pod("web-0", deleted=True), b.pod("web-1", started_s=-400, ready_since_s=-5))
+    decision = decide(hpa, b.observation(b.scale(1), b.usage(2000, 2000), pods=pods), calm.history, b.now())
+    assert (decision.desired, decision.builtin_desired) == (1, 4)
