@@ -46,6 +46,8 @@ nav:
       - guides/explain.md
       - guides/lint.md
       - guides/simulate.md
+      - guides/tune.md
+      - guides/predictive.md
       - guides/record-and-replay.md
       - guides/lab.md
       - guides/plugins.md
@@ -53,6 +55,7 @@ nav:
   - Concepts:
       - architecture.md
       - concepts/performance.md
+      - concepts/scaling-quality.md
       - concepts/reliability.md
       - concepts/security.md
       - decisions/README.md

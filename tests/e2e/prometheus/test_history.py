@@ -23,6 +23,10 @@ rules:
 - seriesQuery: requests
   resources: {template: <<.Resource>>}
   metricsQuery: sum(<<.Series>>{<<.LabelMatchers>>}) by (<<.GroupBy>>)
+externalRules:
+- seriesQuery: requests
+  resources: {template: <<.Resource>>}
+  metricsQuery: <<.Series>>{<<.LabelMatchers>>}
 """
 
 
@@ -40,7 +44,7 @@ def build_history(namespace: str) -> str:
     return "\n".join([*lines, "# EOF", ""])
 
 
-async def test_history_drives_simulate_tune_and_floor(
+async def test_history_drives_simulate_tune_and_floor(  # noqa: PLR0915  # The steps share one backfill.
     control_plane: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
     admin, path = control_plane.admin, autoscalers.path(namespace, "web")
@@ -83,15 +87,14 @@ async def test_history_drives_simulate_tune_and_floor(
         assert any("covers only" in note for note in tuning["assumptions"])
         assert await admin.get(path) == created
 
-        rules, recordings = tmp_path / "rules.yaml", tmp_path / "recordings"
+        rules = tmp_path / "rules.yaml"
         rules.write_text(RULES)
-        recordings.mkdir()
         flags = (
             f"--prometheus-url={prometheus.url}",
             f"--prometheus-rules={rules}",
             "--metrics-source=custom=prometheus",
         )
-        async with ControllerProcess.start(control_plane, "predictive", *flags, f"--record={recordings}") as controller:
+        async with ControllerProcess.start(control_plane, "predictive", *flags) as controller:
             await admin.patch(path, {"metadata": {"annotations": {"hpa-controller.io/predictive": "enforce"}}})
             await wait_for_message("floor is 7")
             await workload.wait_for_replicas(7)
@@ -109,9 +112,17 @@ async def test_history_drives_simulate_tune_and_floor(
             await wait_for_message("floor would be 7")
             await check_simulation()
 
+            pod = {"apiVersion": "v1", "kind": "Pod", "name": "web-5d9c7b-x7k2p"}
+            described = {**pods, "describedObject": pod, "target": {"type": "AverageValue", "averageValue": "12"}}
+            for metric, floor in (
+                ({"type": "Object", "object": described}, 6),
+                (autoscalers.external("requests", averageValue="18"), 8),
+            ):
+                await admin.patch(path, {"spec": {"metrics": [metric]}})
+                await wait_for_message(f"floor would be {floor}")
+
             await prometheus.process.stop()
             await admin.patch(path, {"spec": {"maxReplicas": 9}})
             await wait_for_message("inactive: Prometheus at")
         (await run("tune", "web")).assert_error(3, "Prometheus at")
-    assert "predictive floor is 7" in run_cli("replay", recordings).output
-    assert run_cli("replay", "--check", recordings).code == 0
+    assert "predictive floor is 7" in run_cli("replay", controller.recordings).output

@@ -164,7 +164,7 @@ def test_name_selects_hpa_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:
         return run_cli("simulate", "-f", "-", "--duration", "15s", *arguments)
 
     assert simulate("shop/web").lines[0].startswith("shop/web: ")
-    simulate("--variant", "hpa=-").assert_error(2, "only once")
+    simulate("api", "--variant", "hpa=-").assert_error(2, "only once")
     assert simulate("default/api").lines[0].startswith("default/api: ")
     simulate().assert_error(2, "one of: api, shop/web")
 

@@ -61,7 +61,7 @@ def test_patched_manifest_gives_reported_figures() -> None:
 def test_keeps_settings_if_gain_disappears_on_unseen_days() -> None:
     result = tune(NOISY_DAY * 3 + [1] * 144)
     assert result.code == 0
-    assert "keep the current settings, because the best candidate cost" in result.output
+    assert "keep the current settings, because the gain on the validation days" in result.output
     assert "kubectl patch" not in result.output
 
 

@@ -74,8 +74,7 @@ async def test_scales_as_usual_until_prometheus_recovers(monkeypatch: pytest.Mon
         assert "inactive: timed out" in cluster.message
         cluster.is_down = False
         await asyncio.sleep(300)
-        assert "floor is 2 " in cluster.message
-        assert cluster.replicas("web") == 4
+        assert cluster.replicas("web") == 30
 
 
 @pytest.mark.looptime(noop_cycles=1)

@@ -1,0 +1,31 @@
+"""Selecting and decoding a workload's history."""
+
+import json
+import re
+
+import pytest
+
+from controller.api.spec import Reference
+from controller.metrics.prometheus.history import pod_name_pattern
+from controller.metrics.prometheus.responses import decode_totals
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "own", "other"),
+    [
+        ("Deployment", "web", "web-5d9c7b6f4d-x7k2p", "web-migrate-x7k2p"),
+        ("Deployment", "w" * 55, "w" * 55 + "-5dx7k2p", "w" * 55 + "-uix7k2p"),
+        ("StatefulSet", "db.eu", "db.eu-12", "db-eu-12"),
+        ("ReplicaSet", "web", "web-x7k2p", "web-admin-x7k2p"),
+    ],
+)
+def test_pattern_excludes_similarly_named_workloads(kind: str, name: str, own: str, other: str) -> None:
+    pattern = pod_name_pattern(Reference(kind, name))
+    assert re.fullmatch(pattern, own)
+    assert not re.fullmatch(pattern, other)
+
+
+def test_series_are_summed_and_nan_is_a_gap() -> None:
+    result = [{"values": [[60, "1"], [120, "NaN"]]}, {"values": [[0, "4"], [60, "2"], [120, "2"]]}]
+    body = json.dumps({"status": "success", "data": {"resultType": "matrix", "result": result}})
+    assert list(decode_totals(200, body.encode()).items()) == [(0, 4), (60, 3)]
