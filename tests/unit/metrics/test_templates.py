@@ -78,7 +78,7 @@ def test_output_matches_go(text: str, expected: str) -> None:
         ("<<else>>", 0, "else without"),
         ('<<template "x">>', 0, "not supported"),
         ("<<.Series | .GroupBy>>", 0, "must be a function"),
-        ("<<(.Series>>", 0, "not closed"),
+        ("<<(.Series>>", 0, "unclosed"),
         ("<<>>", 0, "a value is missing"),
         ("<<1.5>>", 0, "is invalid syntax"),
         ("<<range .GroupBySlice>><<break>><<end>>", 0, "break is not supported"),
