@@ -50,6 +50,7 @@ nav:
       - guides/predictive.md
       - guides/record-and-replay.md
       - guides/lab.md
+      - guides/legacy.md
       - guides/plugins.md
       - runbooks/README.md
   - Concepts:

@@ -120,13 +120,18 @@ metricsSources: {}
 metricsSourceOptions: {}
 # -- Treat samples older than this as missing, such as `2m`. Defaults to no limit.
 maxSampleAge: null
+# -- The `rules` block of the prometheus-adapter chart: `default`, `custom`, `external`, `resource` and `existing`.
+rules: {}
 
 prometheus:
   # -- URL of the Prometheus server to query, such as `http://prometheus-operated.monitoring:9090`. Also used by the predictive floor.
   url: ""
   # -- Allow PromQL in an HPA's `hpa-controller.io/queries` annotation. Queries are restricted to the HPA's namespace.
   queryAnnotations: false
+  # -- Read NaN as 0, as prometheus-adapter does. By default, NaN counts as a missing value.
+  nanAsZero: false
   # -- Metric rules in prometheus-adapter's format, with the keys `rules`, `externalRules` and `resourceRules`.
+  # Also accepts the keys of the top-level `rules` value.
   rules: {}
   # -- Existing ConfigMap with the rules under the key `rules.yaml`. Restart the pods after changing it.
   existingRulesConfigMap: ""

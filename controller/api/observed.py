@@ -107,6 +107,28 @@ class PodUsage(msgspec.Struct, frozen=True, gc=False):
     containers: tuple[ContainerUsage, ...]
 
 
+class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+    """A PromQL query as it was sent, and facts about its result. It never affects decisions.
+
+    Attributes:
+        rule_line: The rule's line in the rules file, or None for a query annotation.
+        series_count: The size of the result, or None if the request failed.
+        is_invalid: Whether the request failed because of the query rather than the server.
+        non_finite: `NaN` or `infinity` for each such value, by object name ("" for an External metric).
+        ignored: The label matchers that the rule does not use, by role: `namespace`, `objects` or `selector`.
+        unmatched: For an empty result, the role and text of the first matchers that select nothing, if known.
+            Otherwise `series` (no samples at all) or `expression` (samples match), and the series name.
+    """
+
+    promql: str
+    rule_line: int | None = None
+    series_count: int | None = None
+    is_invalid: bool = False
+    non_finite: Mapping[str, str] = {}
+    ignored: Mapping[str, str] = {}
+    unmatched: tuple[str, str] | None = None
+
+
 class ResourceReading(msgspec.Struct, frozen=True, tag="ResourceReading", omit_defaults=True, gc=False):
     """The resource usage of the target's pods. Only `items` affects decisions.
 
@@ -114,12 +136,14 @@ class ResourceReading(msgspec.Struct, frozen=True, tag="ResourceReading", omit_d
         origin: The data's source for `explain`, or empty for the Kubernetes metrics API.
         undated: Pods whose sample age is unknown. Their timestamp is the time of the response.
         left_out: The reason that a pod's sample was dropped, by pod name.
+        queries: The Prometheus queries that produced the reading.
     """
 
     items: tuple[PodUsage, ...]
     origin: str = ""
     undated: tuple[str, ...] = ()
     left_out: Mapping[str, str] = {}
+    queries: tuple[QueryTrace, ...] = ()
 
 
 class PodsReading(msgspec.Struct, frozen=True, tag="PodsReading", omit_defaults=True, gc=False):
@@ -129,6 +153,7 @@ class PodsReading(msgspec.Struct, frozen=True, tag="PodsReading", omit_defaults=
     origin: str = ""
     undated: tuple[str, ...] = ()
     left_out: Mapping[str, str] = {}
+    queries: tuple[QueryTrace, ...] = ()
 
 
 class ObjectReading(msgspec.Struct, frozen=True, tag="ObjectReading", omit_defaults=True, gc=False):
@@ -137,6 +162,7 @@ class ObjectReading(msgspec.Struct, frozen=True, tag="ObjectReading", omit_defau
     value_milli: int
     timestamp_ns: int | None = None
     origin: str = ""
+    queries: tuple[QueryTrace, ...] = ()
 
 
 class ExternalReading(msgspec.Struct, frozen=True, tag="ExternalReading", omit_defaults=True, gc=False):
@@ -145,6 +171,7 @@ class ExternalReading(msgspec.Struct, frozen=True, tag="ExternalReading", omit_d
     values_milli: tuple[int, ...]
     timestamp_ns: int | None = None
     origin: str = ""
+    queries: tuple[QueryTrace, ...] = ()
 
 
 class ReadFailure(msgspec.Struct, frozen=True, tag="ReadFailure", omit_defaults=True, gc=False):
@@ -152,6 +179,7 @@ class ReadFailure(msgspec.Struct, frozen=True, tag="ReadFailure", omit_defaults=
 
     message: str
     origin: str = ""
+    queries: tuple[QueryTrace, ...] = ()
 
 
 Reading = ResourceReading | PodsReading | ObjectReading | ExternalReading | ReadFailure

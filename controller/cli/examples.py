@@ -42,6 +42,12 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "Show all columns for one HPA": "hpa/web -n shop -o wide",
     },
     "doctor": {"Check one namespace": "-n shop", "Check the cluster from a script": "-A -o json"},
+    "rules": {
+        "List the metrics that the rules provide": "--prometheus-rules values.yaml --prometheus-url http://localhost:9090",
+        "Show the rule, query and result for each metric of an HPA": (
+            "hpa/web -n shop --prometheus-rules values.yaml --prometheus-url http://localhost:9090"
+        ),
+    },
     "shadow": {
         "Show how often the controllers agree": "",
         "Show the recent differences for one HPA": "hpa/web -n shop --last 20",

@@ -42,6 +42,7 @@ COMMANDS: Final = {
     "top": ("top.command", "List HPAs with their metrics, replicas and limits"),
     "dashboard": ("dashboard.command", "Open the web dashboard for a cluster or for recordings"),
     "doctor": ("doctor.command", "Check a cluster's HPAs for problems and suggest fixes"),
+    "rules": ("rules.command", "List the metrics of a Prometheus rules file, or run the queries of one HPA"),
     "pause": ("pause.command", "Pause the scaling of one HPA"),
     "resume": ("pause.command", "Resume the scaling of a paused HPA"),
     "shadow": ("shadow.command", "Compare decisions with another HPA controller"),

@@ -102,16 +102,23 @@ def add_source_flags(parser: argparse.ArgumentParser) -> None:
         "0s",
         "treat samples as missing if they are older than this or have no timestamp; 0 disables the limit",
     )
-    add_server_flags(group)
-    add_flag(group, "--prometheus-rules", str, "", "rules file in prometheus-adapter format", "FILE")
+    add_prometheus_flags(group)
     add_flag(group, "--metrics-relist-interval", seconds, "1m0s", "interval of Prometheus series discovery")
+
+
+def add_prometheus_flags(group: argparse._ArgumentGroup) -> None:
+    """Add the flags for the connection to Prometheus and for its rules."""
+    add_server_flags(group)
     add_flag(
         group,
-        "--metrics-max-age",
-        seconds,
-        "10m0s",
-        "how far back Prometheus series discovery looks",
+        "--prometheus-rules",
+        str,
+        "",
+        "prometheus-adapter rules: its config file, Helm values or manifests",
+        "FILE",
     )
+    add_switch(group, "--prometheus-nan-as-zero", "read NaN as 0, as prometheus-adapter does", default=False)
+    add_flag(group, "--metrics-max-age", seconds, "10m0s", "how far back Prometheus series discovery looks")
 
 
 def add_server_flags(group: argparse._ArgumentGroup) -> None:
@@ -227,6 +234,7 @@ def build_server_settings(flags: Mapping[str, Any]) -> ServerSettings | None:
         header_files=tuple(flags["prometheus_header_file"]),
         timeout_s=flags["prometheus_timeout"],
         concurrent_max=flags["prometheus_concurrency"],
+        nan_as_zero=flags.get("prometheus_nan_as_zero", False),
     )
     check_settings(server)
     return server

@@ -139,7 +139,7 @@ class PrometheusFactory:
         mapper = ResourceMapper(deps.client, deps.time_s)
         catalog = Catalog(
             self._server,
-            mapper,
+            mapper.fresh_names,
             rules.custom,
             rules.external,
             time_s=deps.time_s,

@@ -7,9 +7,10 @@ import msgspec
 
 from controller.api.observed import ReadFailure, Reading
 from controller.metrics.client import ExternalQuery, MetricNotFound, MetricQuery, MetricsClient, ResourceQuery
-from controller.metrics.options import API, Family
+from controller.metrics.options import API, PROMETHEUS, Family
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.history import LoadHistory
+from controller.metrics.prometheus.tracing import trace_read
 from controller.metrics.sample_age import SampleAgeFilter
 from controller.metrics.throttled_log import READ_FAILED, ThrottledLogger
 
@@ -46,10 +47,10 @@ class MetricsRouter:
         if not isinstance(query, ResourceQuery) and query.promql is not None:
             if self._annotated is None:
                 return ReadFailure("query annotations are disabled; set --allow-query-annotations")
-            return self._postprocess(family, ANNOTATED, query.namespace, await self._annotated.read(query))
+            return self._postprocess(family, ANNOTATED, query.namespace, await trace_read(self._annotated.read(query)))
         unknown: list[str] = []
         for name, source in chain:
-            result = await source.read(query)
+            result = await (trace_read(source.read(query)) if name == PROMETHEUS else source.read(query))
             if not isinstance(result, MetricNotFound):
                 return self._postprocess(family, name, query.namespace, result)
             unknown.append(result.message if len(chain) == 1 else f"{name}: {result.message}")

@@ -76,6 +76,6 @@ def _drop_samples(reading: Reading, left_out: Mapping[str, str]) -> Reading:
                 return msgspec.structs.replace(reading, samples=samples, left_out=left_out)
         case _:
             reason = left_out[""].replace("its sample", "the value", 1)
-            return ReadFailure(reason, reading.origin)
+            return ReadFailure(reason, reading.origin, reading.queries)
     pod, reason = next(iter(left_out.items()))
-    return ReadFailure(f"no pod has a recent sample: for pod {pod}, {reason}", reading.origin)
+    return ReadFailure(f"no pod has a recent sample: for pod {pod}, {reason}", reading.origin, reading.queries)

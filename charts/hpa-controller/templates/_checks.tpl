@@ -62,6 +62,10 @@
 {{- if and $prometheus.queryAnnotations (not $prometheus.url) -}}
 {{- fail "prometheus.queryAnnotations requires prometheus.url. Example: http://prometheus-operated.monitoring:9090." -}}
 {{- end -}}
+{{- $rules := $prometheus.rules | default dict -}}
+{{- if and (pick $rules "rules" "externalRules" "resourceRules") (omit $rules "rules" "externalRules" "resourceRules") -}}
+{{- fail "the Prometheus rules mix two formats. Use either default, custom, external and resource, or rules, externalRules and resourceRules." -}}
+{{- end -}}
 {{- if and $prometheus.rules $prometheus.existingRulesConfigMap -}}
 {{- fail "prometheus.rules and prometheus.existingRulesConfigMap are mutually exclusive. Remove one of them." -}}
 {{- end -}}
@@ -120,7 +124,7 @@
 {{- end -}}
 
 {{- define "hpa-controller.checks.arguments" -}}
-{{- $reserved := dict "feature-gates" "featureGates" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "keep-history" "keepHistory" "keep-history-interval" "keepHistoryInterval" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "prometheus-rules" "prometheus.rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "log-level" "logLevel" "log-format" "logFormat" -}}
+{{- $reserved := dict "feature-gates" "featureGates" "prometheus-nan-as-zero" "prometheus.nanAsZero" "shadow" "shadow" "shard" "shards" "total-shards" "shards" "leader-elect" "leaderElect" "leader-elect-resource-name" "leaderElectResourceName" "leader-elect-resource-namespace" "leaderElectResourceNamespace" "scale-reads" "scaleReads" "modes-configmap" "modesConfigMap" "keep-history" "keepHistory" "keep-history-interval" "keepHistoryInterval" "namespaces" "namespaces" "metrics-source" "metricsSources" "prometheus-url" "prometheus.url" "allow-query-annotations" "prometheus.queryAnnotations" "prometheus-rules" "prometheus.rules" "metrics-bind-address" "metrics.port" "health-probe-bind-address" "health.port" "metrics-secure" "metrics.secure" "metrics-cert-dir" "metrics.tlsSecretName" "log-level" "logLevel" "log-format" "logFormat" -}}
 {{- range $value, $flag := include "hpa-controller.plainFlags" . | fromYaml -}}{{- $_ := set $reserved $flag $value -}}{{- end -}}
 {{- if .Values.prometheus.auth.existingSecret -}}
 {{- range list "token-file" "username" "password-file" -}}{{- $_ := set $reserved (print "prometheus-" .) "prometheus.auth" -}}{{- end -}}

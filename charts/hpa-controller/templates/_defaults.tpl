@@ -6,6 +6,12 @@ Afterwards there are no nulls, and all values in "hpa-controller.fallbacks" exis
 */}}
 {{- define "hpa-controller.setDefaults" -}}
 {{- include "hpa-controller.fillDefaults" (list .Values (include "hpa-controller.fallbacks" . | fromYaml)) -}}
+{{- with .Values.rules -}}
+{{- if and $.Values.prometheus.rules (not (deepEqual . $.Values.prometheus.rules)) -}}
+{{- fail "rules and prometheus.rules are mutually exclusive. Remove one of them." -}}
+{{- end -}}
+{{- $_ := set $.Values.prometheus "rules" . -}}
+{{- end -}}
 {{- end -}}
 
 {{/* Sprig's `merge` is not usable here, because it also replaces false and 0. Takes (list values fallbacks). */}}

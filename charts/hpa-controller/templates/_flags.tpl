@@ -97,11 +97,14 @@ leaderElectRetryPeriod: leader-elect-retry-period
 {{- range $name, $value := .Values.prometheus.headers }}
 - {{ printf "--prometheus-header=%s=%s" $name (include "hpa-controller.scalar" $value) | quote }}
 {{- end }}
+{{- if and .Values.prometheus.url .Values.prometheus.nanAsZero }}
+- "--prometheus-nan-as-zero"
+{{- end }}
 {{- if .Values.prometheus.queryAnnotations }}
 - "--allow-query-annotations"
 {{- end }}
 {{- if include "hpa-controller.rulesConfigMap" . }}
-- "--prometheus-rules=/etc/hpa-controller/metrics-rules/rules.yaml"
+- "--prometheus-rules=/etc/hpa-controller/metrics-rules/{{ if (.Values.prometheus.rules).existing }}config{{ else }}rules{{ end }}.yaml"
 {{- end }}
 - {{ printf "--metrics-bind-address=:%d" (int .Values.metrics.port) | quote }}
 - {{ printf "--health-probe-bind-address=:%d" (int .Values.health.port) | quote }}

@@ -115,6 +115,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "hpa-controller.rulesConfigMap" -}}
 {{- if .Values.prometheus.existingRulesConfigMap -}}
 {{- .Values.prometheus.existingRulesConfigMap -}}
+{{- else if (.Values.prometheus.rules).existing -}}
+{{- .Values.prometheus.rules.existing -}}
 {{- else if .Values.prometheus.rules -}}
 {{- include "hpa-controller.suffixedName" (list . "metrics-rules") -}}
 {{- end -}}

@@ -1,5 +1,5 @@
 {{- include "hpa-controller.setDefaults" . -}}
-{{- if .Values.prometheus.rules }}
+{{- if and .Values.prometheus.rules (not (.Values.prometheus.rules).existing) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -6,7 +6,16 @@ import msgspec
 
 from controller.api.spec import Autoscaler
 
-INFLATING_CODES: Final = frozenset(("foreign-pods", "rollout-surge", "startup-usage", "metric-not-falling"))
+INFLATING_CODES: Final = frozenset(
+    (
+        "foreign-pods",
+        "rollout-surge",
+        "startup-usage",
+        "metric-not-falling",
+        "prometheus-selector-ignored",
+        "prometheus-raw-counter",
+    )
+)
 """Causes that inflate the recommendation. A higher maxReplicas would make them worse."""
 
 

@@ -13,6 +13,7 @@ from controller.algorithm.extensions.owned_pods import filter_pods
 from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_ready_pods_count
 from controller.algorithm.result import Path, Proposal
 from controller.analysis.diagnosis.cause import INFLATING_CODES, Cause, suggest_safeguard
+from controller.analysis.diagnosis.prometheus_rules import check_queries
 from controller.analysis.diagnosis.workload import TEMPLATE_HASH_LABELS, SelectedPod, Workload
 from controller.analysis.diagnosis.workload_rules import (
     depends_on_pods,
@@ -84,6 +85,8 @@ def diagnose_sync(sync: DecidedSync, workload: Workload, earlier: Sequence[Decid
     if _is_at_limit(sync, workload):
         causes = [replace(cause, severity="problem") for cause in causes]
     causes += (*_check_ready_pods(sync), *_check_outage(sync, earlier), *_check_injected_usage(sync, workload))
+    for index in range(min(len(sync.hpa.metrics), len(sync.inputs.observation.readings))):
+        causes += [cause for cause in check_queries(sync.inputs, index) if cause not in causes]
     # These rules explain the same symptom, so only the first match counts.
     for rule in (
         _check_startup(sync),

@@ -19,6 +19,7 @@ from controller.algorithm.result import Decision, MetricFailure, Proposal
 from controller.analysis.explain.changes import SyncInputs
 from controller.analysis.explain.formatting import format_amount, format_amounts, metric_name, resource_name
 from controller.analysis.explain.levels import format_level, get_level
+from controller.analysis.explain.queries import explain_queries
 from controller.analysis.explain.remedies import suggest_fix
 from controller.analysis.explain.response import MetricExplanation, PodExplanation
 from controller.api.observed import PodsReading, ReadFailure, Reading, ResourceReading, known_sample_times
@@ -79,7 +80,11 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
             pods=pods,
             ages_s=ages,
             origin=origin,
-            remedy=suggest_fix(metric, result.error, origin),
+            # The diagnosis has a more specific fix for an empty query result.
+            remedy=""
+            if any(trace.series_count == 0 for trace in reading.queries)
+            else suggest_fix(metric, result.error, origin),
+            queries=explain_queries(reading),
         )
     level, details = get_level(inputs, decision, index), result.details
     current = format_level(level, metric, level.level) if level is not None else ""
@@ -115,11 +120,13 @@ def _explain_metric(inputs: SyncInputs, decision: Decision, index: int, *, binds
         pods=pods,
         ages_s=ages,
         origin=origin,
+        queries=explain_queries(reading),
     )
 
 
 def _left_out(reading: Reading) -> Mapping[str, str]:
-    return reading.left_out if isinstance(reading, ResourceReading | PodsReading) else {}
+    reasons = {pod: f"its value is {value}" for trace in reading.queries for pod, value in trace.non_finite.items()}
+    return {**reasons, **reading.left_out} if isinstance(reading, ResourceReading | PodsReading) else {}
 
 
 # --- arithmetic ----------------------------------------------------------------------------------

@@ -18,6 +18,14 @@ class PodExplanation(msgspec.Struct, frozen=True, rename="camel", omit_defaults=
     assumed: str = ""
 
 
+class QueryExplanation(msgspec.Struct, frozen=True):
+    """A Prometheus query as it was sent, the rule or annotation that defines it, and a summary of its result."""
+
+    source: str
+    promql: str
+    result: str
+
+
 class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     """The calculation for one metric.
 
@@ -36,6 +44,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
         ages_s: The ages of the newest and oldest samples in seconds, or None without timestamps.
         origin: The metrics source: its name, `annotation` for an annotation query, or "" for a metrics API.
         remedy: A suggested fix for `error`, or "".
+        queries: The Prometheus queries, if any.
     """
 
     name: str
@@ -53,6 +62,7 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     ages_s: tuple[float, float] | None = msgspec.field(default=None, name="sampleAgeSeconds")
     origin: str = ""
     remedy: str = ""
+    queries: tuple[QueryExplanation, ...] = ()
 
 
 class RequestCounts(msgspec.Struct, frozen=True, rename="camel"):

@@ -42,6 +42,9 @@ def _format_metric(metric: MetricExplanation) -> Iterator[str]:
         yield f"failed: {metric.error}"
     if metric.remedy:
         yield f"fix: {metric.remedy}"
+    for query in metric.queries:
+        yield f"the query in {query.source} {query.result}:"
+        yield from (f"  {line}" for line in query.promql.splitlines())
     yield from metric.arithmetic
     if metric.pods_used is None or (metric.error and not metric.pods):
         return

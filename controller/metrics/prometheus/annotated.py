@@ -14,6 +14,7 @@ from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
 from controller.metrics.prometheus.responses import WINDOW_NS, Point, PrometheusError, Vector
 from controller.metrics.prometheus.sample_times import SampleTimes, Times, oldest
 from controller.metrics.prometheus.server import PrometheusServer, QueryRequest
+from controller.metrics.prometheus.tracing import trace_query
 from controller.metrics.throttled_log import READ_FAILED, ThrottledLogger
 
 POD: Final = "pod"
@@ -63,7 +64,8 @@ class AnnotationMetricsClient:
         if selector is not None and selectors.from_object(selector).requirements:
             raise PromqlError("metric.selector cannot be combined with a query; write its labels into the query")
         per_pod = isinstance(query, PodsQuery)
-        vector = await self._queries.get((promql.text, query.namespace))
+        request = self._queries.get((promql.text, query.namespace))
+        vector = await trace_query(promql.text, None, POD if per_pod else "", request)
         times = await self._times.lookup(promql, (POD,) if per_pod else (), query.namespace)
         if any(point.value_milli is None for point in vector.points) and not per_pod:
             raise PromqlError("the query returned NaN or infinity")

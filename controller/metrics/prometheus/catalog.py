@@ -5,15 +5,16 @@ is a read failure rather than `MetricNotFound`.
 """
 
 import asyncio
+import difflib
 import re
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 import msgspec
 
 from controller.metrics.cache import RefreshingValue
 from controller.metrics.prometheus.labels import LabelMapping, MappingError
-from controller.metrics.prometheus.mapper import ResourceMapper, ResourceNames
+from controller.metrics.prometheus.mapper import ResourceNames
 from controller.metrics.prometheus.responses import PrometheusError, SeriesFamily, sanitize
 from controller.metrics.prometheus.rules import GroupResource, Rule
 from controller.metrics.prometheus.server import PrometheusServer
@@ -21,6 +22,7 @@ from controller.metrics.throttled_log import ThrottledLogger
 
 RETRY_S: Final = 5.0
 FAMILIES_PER_ITERATION: Final = 200
+_SUGGESTION_CANDIDATES_MAX: Final = 200
 _SAFE_SERIES_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:.]*")
 """Series names that are safe to insert into a query.
 
@@ -48,12 +50,13 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class DiscoveredMetrics(msgspec.Struct, frozen=True):
-    """The discovered metrics. `problem` is None if discovery is complete."""
+    """The discovered metrics. `problem` is None if discovery is complete. `hints` caches `explain_missing`."""
 
     custom: Mapping[tuple[GroupResource, str], MetricDefinition]
     external: Mapping[str, MetricDefinition]
     names: ResourceNames
     problem: Problem | None = None
+    hints: dict[str, str] = {}
 
 
 class Catalog:
@@ -62,7 +65,7 @@ class Catalog:
     def __init__(
         self,
         server: PrometheusServer,
-        mapper: ResourceMapper,
+        get_names: Callable[[], Awaitable[ResourceNames]],
         custom: Iterable[Rule],
         external: Iterable[Rule],
         *,
@@ -74,7 +77,7 @@ class Catalog:
     ) -> None:
         """Rediscover every `relist_s`, looking back `age_max_s`. `time_s` is monotonic and `wall_s` is Unix time."""
         self._server = server
-        self._mapper = mapper
+        self._get_names = get_names
         self._custom = tuple(custom)
         self._external = tuple(external)
         self._wall_s = wall_s
@@ -82,6 +85,7 @@ class Catalog:
         self._age_max_s = age_max_s
         self._logger = logger
         self._listed: dict[str, tuple[SeriesFamily, ...]] = {}
+        self._errors: dict[str, str] = {}
         self._cached = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, on_error=self._log_refresh_error)
 
     async def get_metrics(self) -> DiscoveredMetrics:
@@ -92,12 +96,61 @@ class Catalog:
         """Cancel any discovery in progress."""
         await self._cached.close()
 
+    def find_unused_rules(self, discovered: DiscoveredMetrics) -> Iterator[tuple[Rule, str]]:
+        """Yield each rule that provides no metric, with the reason. The default rules count as one."""
+        seen = {definition.rule.line for definition in (*discovered.custom.values(), *discovered.external.values())}
+        for rule in (*self._custom, *self._external):
+            if rule.line not in seen:
+                seen.add(rule.line)
+                yield rule, self._explain_unused(rule, discovered.names)
+
+    def explain_missing(self, name: str, discovered: DiscoveredMetrics) -> str:
+        """Return the likely reason that a metric was not found, or ""."""
+        if name not in discovered.hints:
+            discovered.hints[name] = next(self._find_hints(name, discovered), "")
+        return discovered.hints[name]
+
+    def _find_hints(self, name: str, discovered: DiscoveredMetrics) -> Iterator[str]:
+        if resources := sorted(str(resource) for resource, metric in discovered.custom if metric == name):
+            yield f"it exists only as a custom metric for {', '.join(resources)}"
+        if name in discovered.external:
+            yield "it exists only as an External metric"
+        definitions = {metric: definition for (_, metric), definition in discovered.custom.items()} | dict(
+            discovered.external
+        )
+        for metric, definition in definitions.items():
+            if definition.series == name:
+                yield f"the rule at line {definition.rule.line} renames this series to {metric}"
+        for rule, reason in self.find_unused_rules(discovered):
+            series = rule.series_query.partition("{")[0].strip()
+            if name in (rule.name_as, series, rule.metric_name(series)):
+                yield f"the rule at line {rule.line} provides no metric: {reason}"
+        if len(definitions) <= _SUGGESTION_CANDIDATES_MAX:
+            for similar in difflib.get_close_matches(name, definitions, n=1, cutoff=0.8):
+                yield f"did you mean {similar}?"
+
+    def _explain_unused(self, rule: Rule, names: ResourceNames) -> str:
+        if rule.series_query not in self._listed:
+            return self._errors[rule.series_query]
+        if not (families := self._listed[rule.series_query]):
+            return f"seriesQuery {rule.series_query.strip()} matches no series"
+        if not (families := tuple(family for family in families if rule.metric_name(family.name))):
+            return "seriesFilters or name.matches exclude every series"
+        labels = sorted({label for family in families for label in family.labels})
+        try:
+            resources = LabelMapping(rule.mapping, names).resources_of(labels) - _UNREACHABLE_BY_HPAS
+        except MappingError as error:
+            return str(error)
+        if not resources and rule in self._custom:
+            return f"resources maps none of the labels {sanitize(', '.join(labels))} to a namespaced resource"
+        return "a later rule provides the same metrics, or the series names are unsafe in a query"
+
     def _log_refresh_error(self, error: Exception) -> None:
         self._logger.report("failed to refresh the metric list", str(error), type(error).__name__)
 
     async def _list(self) -> tuple[DiscoveredMetrics, float]:
         """Run discovery, and return the result and its TTL."""
-        names = await self._mapper.fresh_names()
+        names = await self._get_names()
         selectors = list(dict.fromkeys(rule.series_query for rule in (*self._custom, *self._external)))
         start_s = self._wall_s() - self._age_max_s
         problems = [
@@ -123,6 +176,7 @@ class Catalog:
             self._listed[selector] = await self._server.list_families(selector, start_s)
         except PrometheusError as error:
             self._logger.report("failed to list series", str(error), error.cause, seriesQuery=selector)
+            self._errors[selector] = str(error)
             return Problem(str(error), error.cause)
         return None
 

@@ -1,6 +1,9 @@
 """The Prometheus metrics client, which replaces prometheus-adapter's metrics providers."""
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Final
 
 from controller.api import selectors
 from controller.api.observed import ExternalReading, ObjectReading, ReadFailure
@@ -28,8 +31,11 @@ from controller.metrics.prometheus.responses import Point, PrometheusError, Vect
 from controller.metrics.prometheus.rules import GroupResource, Rules
 from controller.metrics.prometheus.sample_times import SampleTimes, Times, oldest
 from controller.metrics.prometheus.server import PrometheusServer, QueryRequest
+from controller.metrics.prometheus.tracing import add_to_trace, trace_query
 from controller.metrics.prometheus.usage import read_usage
 from controller.metrics.throttled_log import READ_FAILED, ThrottledLogger
+
+_PROBE_TTL_S: Final = 60.0
 
 
 class PrometheusMetricsClient:
@@ -56,6 +62,9 @@ class PrometheusMetricsClient:
         self._logger = logger
         self._queries = queries
         self._times = times
+        self._probes: SingleFlightCache[QueryRequest, Vector] = SingleFlightCache(
+            lambda request: server.query(*request), asyncio.get_running_loop().time, _PROBE_TTL_S
+        )
 
     async def read(self, query: MetricQuery) -> MetricResult:
         """Read a metric of any type, and log failures."""
@@ -136,7 +145,7 @@ class PrometheusMetricsClient:
     async def _read_pods(self, query: PodsQuery, discovered: DiscoveredMetrics) -> MetricResult:
         definition = discovered.custom.get((PODS, query.metric.name))
         if definition is None:
-            return self._report_missing(f"the metric {query.metric.name} for pods", discovered)
+            return self._report_missing(f"the metric {query.metric.name} for pods", query.metric.name, discovered)
         names = [pod.name for pod in self._pods(query.namespace, query.selector)]
         if not names:
             return ReadFailure("no pod matches the selector")
@@ -158,7 +167,7 @@ class PrometheusMetricsClient:
         metric = query.metric.name
         definition = discovered.custom.get((resource, metric))
         if definition is None:
-            return self._report_missing(f"the metric {metric} for {resource}", discovered)
+            return self._report_missing(f"the metric {metric} for {resource}", metric, discovered)
         namespace = "" if resource == NAMESPACES else query.namespace
         points, times = await self._query_objects(definition, query.metric, namespace, resource, [name])
         point = points.get(name)
@@ -175,13 +184,12 @@ class PrometheusMetricsClient:
         metric = query.metric.name
         definition = discovered.external.get(metric)
         if definition is None:
-            return self._report_missing(f"the external metric {metric}", discovered)
+            return self._report_missing(f"the external metric {metric}", metric, discovered)
         matchers = Matchers(_parse_selector(query.metric))
         with attribute_to_rule(definition.rule.line):
             if definition.rule.mapping.namespaced:
                 matchers.add_equal(definition.mapping.label_of(NAMESPACES), query.namespace)
-            promql = matchers.render(definition.rule.template, definition.series, ())
-        vector, times = await self._run_query(promql, definition.rule.line, (), scalar=True)
+        vector, times = await self._run_rule(definition, matchers, ())
         values = tuple(point.value_milli for point in vector.points if point.value_milli is not None)
         if len(values) < len(vector.points):
             raise PrometheusError(
@@ -189,6 +197,31 @@ class PrometheusMetricsClient:
                 f"number {definition.rule.line}",
             )
         return ExternalReading(values, oldest([times.lookup(point.labels, point.at_ns) for point in vector.points]))
+
+    async def _run_rule(
+        self, definition: MetricDefinition, matchers: Matchers, labels: Sequence[str]
+    ) -> tuple[Vector, Times]:
+        """Render and run a rule's query, like `_run_query`. Trace ignored matchers and the cause of an empty result."""
+        rule = definition.rule
+        with attribute_to_rule(rule.line):
+            promql = matchers.render(rule.template, definition.series, labels)
+        vector, times = await self._run_query(promql, rule.line, labels, scalar=not labels)
+        used, ignored = matchers.split_by_use(rule.template, promql)
+        add_to_trace(promql, ignored=ignored)
+        if not vector.points and definition.series in promql:
+            with suppress(PrometheusError):  # The diagnosis is optional.
+                add_to_trace(promql, unmatched=await self._find_unmatched(definition, used))
+        return vector, times
+
+    async def _find_unmatched(self, definition: MetricDefinition, matchers: Mapping[str, str]) -> tuple[str, str]:
+        """Remove matchers, narrowest first, until the series has samples. Return `QueryTrace.unmatched`."""
+        remaining, removed = dict(matchers), ("expression", definition.series)
+        for _ in range(len(matchers) + 1):
+            selector = ",".join((f'__name__="{definition.series}"', *remaining.values()))
+            if (await self._probes.get((f"count({{{selector}}})", definition.rule.line))).points:
+                break
+            removed = remaining.popitem() if remaining else ("series", definition.series)
+        return removed
 
     async def _run_query(
         self, promql: str, line: int, labels: Sequence[str], *, scalar: bool = False
@@ -199,7 +232,7 @@ class PrometheusMetricsClient:
             PrometheusError: The query failed, or returned a scalar although `scalar` is False.
         """
         try:
-            vector = await self._queries.get((promql, line))
+            vector = await trace_query(promql, line, labels[0] if labels else "", self._queries.get((promql, line)))
         except PrometheusError as error:
             raise error.with_rule_line(line) from error
         if vector.kind == "scalar" and not scalar:
@@ -228,9 +261,7 @@ class PrometheusMetricsClient:
                 matchers.add_equal(definition.mapping.label_of(NAMESPACES), namespace)
             label = definition.mapping.label_of(resource)
         matchers.add_objects(label, names)
-        with attribute_to_rule(definition.rule.line):
-            promql = matchers.render(definition.rule.template, definition.series, (label,))
-        vector, times = await self._run_query(promql, definition.rule.line, (label,))
+        vector, times = await self._run_rule(definition, matchers, (label,))
         found: dict[str, Point] = {}
         for point in vector.points:
             name = point.labels.get(label, "")
@@ -261,11 +292,12 @@ class PrometheusMetricsClient:
         found = (await self._discovery.resources(group, described.kind))[0]
         return GroupResource(found.group, found.plural), described.name
 
-    def _report_missing(self, description: str, discovered: DiscoveredMetrics) -> MetricResult:
+    def _report_missing(self, description: str, name: str, discovered: DiscoveredMetrics) -> MetricResult:
         problem = discovered.problem
         if problem is not None:
             raise PrometheusError(f"cannot look up {description}: {problem.message}", problem.cause)
-        return MetricNotFound(f"no rule for {self._server.name} provides {description}")
+        hint = self._catalog.explain_missing(name, discovered)
+        return MetricNotFound(f"no rule for {self._server.name} provides {description}{hint and f' ({hint})'}")
 
 
 def _parse_selector(metric: MetricIdentifier) -> Selector | None:

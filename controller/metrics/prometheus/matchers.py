@@ -40,6 +40,7 @@ class Matchers:
     def __init__(self, selector: Selector | None = None) -> None:
         """Start from a metric's selector. Raise QueryError if PromQL cannot express it."""
         self._texts: list[str] = []
+        self._by_role: dict[str, list[tuple[str, str]]] = {"namespace": [], "objects": [], "selector": []}
         self.values: dict[str, str] = {}
         for requirement in () if selector is None else selector.requirements:
             if requirement.operator in _ORDERED:
@@ -50,24 +51,24 @@ class Matchers:
                 raise QueryError(
                     f"the metric's selector names {requirement.key!r}, which is not a valid Prometheus label name"
                 )
-            self._add(requirement.key, requirement.operator, requirement.values)
+            self._add("selector", requirement.key, requirement.operator, requirement.values)
 
     def add_equal(self, label: str, value: str) -> None:
-        """Add the matcher `label="value"`."""
-        self._add(label, "=", (value,))
+        """Add the matcher `label="value"` for the namespace."""
+        self._add("namespace", label, "=", (value,))
 
     def add_pattern(self, label: str, pattern: str) -> None:
         """Add the matcher `label=~"pattern"`. Raise QueryError if the pattern could end a string in a template."""
         if re.search(r"""["'`\\]""", pattern):
             raise QueryError(f"{pattern!r} is not a valid name pattern")
-        self._add(label, "in", (pattern,))
+        self._add("objects", label, "in", (pattern,))
 
     def add_objects(self, label: str, names: Sequence[str]) -> None:
         """Match any of the object names. Raise QueryError for an invalid name."""
         for name in names:
             if not _NAME.fullmatch(name):
                 raise QueryError(f"{name!r} is not a valid object name")
-        self._add(label, "=" if len(names) == 1 else "in", names)
+        self._add("objects", label, "=" if len(names) == 1 else "in", names)
 
     def render(self, template: Template, series: str, group_by: Sequence[str]) -> str:
         """Render the query. Raise QueryError if the template fails or the result is empty."""
@@ -86,7 +87,20 @@ class Matchers:
             raise QueryError("the rule's query is empty after rendering")
         return query
 
-    def _add(self, label: str, operator: str, values: Sequence[str]) -> None:
+    def split_by_use(self, template: Template, promql: str) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the matchers that a rendered query contains, and those it ignores, by role, widest first."""
+        used, ignored = {}, {}
+        compact, reads_values = promql.replace(" ", "").replace("'", '"'), "LabelValuesByName" in template.text
+        for role, matchers in self._by_role.items():
+            if texts := [text for text, _ in matchers if text in compact or text.replace("=", "=~", 1) in compact]:
+                used[role] = ",".join(texts)
+            absent = [text for text, value in matchers if text not in texts and not (reads_values and value in promql)]
+            if absent:
+                ignored[role] = ",".join(absent)
+        return used, ignored
+
+    def _add(self, role: str, label: str, operator: str, values: Sequence[str]) -> None:
         joined = "|".join(values)
         self._texts.append(f"{label}{_OPERATORS[operator]}{quote(joined)}")
+        self._by_role[role].append((self._texts[-1], joined))
         self.values[label] = joined

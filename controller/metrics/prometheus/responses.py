@@ -50,6 +50,7 @@ class Point(msgspec.Struct, frozen=True):
     labels: Mapping[str, str]
     value_milli: int | None
     at_ns: int
+    is_infinite: bool = False
 
 
 class Vector(msgspec.Struct, frozen=True):
@@ -57,6 +58,14 @@ class Vector(msgspec.Struct, frozen=True):
 
     points: tuple[Point, ...]
     kind: str = "vector"
+
+    def with_nan_as_zero(self) -> "Vector":
+        """Replace NaN with 0, as prometheus-adapter does."""
+        points = (
+            point if point.is_infinite else Point(point.labels, point.value_milli or 0, point.at_ns)
+            for point in self.points
+        )
+        return Vector(tuple(points), self.kind)
 
 
 class SeriesFamily(msgspec.Struct, frozen=True):
@@ -114,7 +123,7 @@ def decode_vector(status: int, body: bytes) -> Vector:
                 return Vector(tuple(map(_to_point, raw)))
             case "scalar":
                 at_s, text = _SCALAR.decode(result.result)
-                return Vector((Point({}, _to_milli(text), _to_ns(at_s)),), "scalar")
+                return Vector((Point({}, _to_milli(text), _to_ns(at_s), "Inf" in text),), "scalar")
             case other:
                 raise PrometheusError(
                     f"the query returned a {sanitize(other)}, expected a vector", "type", is_query_error=True
@@ -195,7 +204,7 @@ def _extract_data(status: int, body: bytes) -> msgspec.Raw:
 
 def _to_point(raw: _VectorElement) -> Point:
     if raw.value is not None:
-        return Point(raw.metric, _to_milli(raw.value[1]), _to_ns(raw.value[0]))
+        return Point(raw.metric, _to_milli(raw.value[1]), _to_ns(raw.value[0]), "Inf" in raw.value[1])
     if raw.histogram is None:
         raise ValueError("a series has no value")
     raise PrometheusError(

@@ -1,7 +1,7 @@
 """Parse prometheus-adapter's configuration file. Errors name the file and line."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -10,6 +10,13 @@ import yaml
 
 from controller.kube.errors import ConfigurationError
 from controller.metrics.prometheus.go_regex import GoRegex, RegexError
+from controller.metrics.prometheus.rule_files import (
+    CONFIG_KEYS,
+    HELM_KEYS,
+    build_default_rules,
+    find_rules,
+    get_entries,
+)
 from controller.metrics.prometheus.template_lexer import TemplateError
 from controller.metrics.prometheus.templates import Template
 from controller.util.files import describe_error
@@ -117,26 +124,23 @@ def read_rules(path: str) -> Rules:
 
 
 def parse_rules(text: str, source: str) -> Rules:
-    """Parse YAML rules. Raise RulesError, with `source` as the file name, if they are invalid."""
+    """Parse the adapter's configuration, its Helm values, or manifests that contain one of them.
+
+    Raises:
+        RulesError: The rules are missing, ambiguous or invalid. The message uses `source` as the file name.
+    """
+    reader = _Reader(source)
     try:
-        root = yaml.compose(text, Loader=yaml.SafeLoader)
+        documents = [node for node in yaml.compose_all(text, Loader=yaml.SafeLoader) if not reader.is_null(node)]
+        if not documents:
+            raise RulesError(f"{source}:1: the file is empty")
+        return reader.rules(reader.select(documents))
     except yaml.MarkedYAMLError as error:
         line = 1 + (error.problem_mark.line if error.problem_mark else 0)
-        raise RulesError(f"{source}:{line}: invalid YAML: {error.problem}") from error
+        hint = "; render Helm templates with `helm template` first" if "{{" in text else ""
+        raise RulesError(f"{source}:{line}: invalid YAML: {error.problem}{hint}") from error
     except (yaml.YAMLError, RecursionError) as error:
         raise RulesError(f"{source}:1: invalid YAML: {' '.join(str(error).split())}") from error
-    reader = _Reader(source)
-    if root is None:
-        raise RulesError(f"{source}:1: the file is empty")
-    if isinstance(root, yaml.MappingNode) and any(key.value == "kind" for key, _ in root.value):
-        raise reader.error(root, "expected rules, got a Kubernetes object; use the ConfigMap's config.yaml entry")
-    fields = reader.fields(root, {"rules", "externalRules", "resourceRules"})
-    usage = fields.get("resourceRules")
-    return Rules(
-        tuple(map(reader.rule, reader.items(fields.get("rules")))),
-        tuple(map(reader.external_rule, reader.items(fields.get("externalRules")))),
-        None if usage is None or reader.is_null(usage) else reader.usage(usage),
-    )
 
 
 class _Reader:
@@ -151,7 +155,7 @@ class _Reader:
     def is_null(self, node: yaml.Node) -> bool:
         return isinstance(node, yaml.ScalarNode) and node.tag == "tag:yaml.org,2002:null"
 
-    def fields(self, node: yaml.Node | None, known: set[str]) -> dict[str, yaml.Node]:
+    def fields(self, node: yaml.Node | None, known: Collection[str]) -> dict[str, yaml.Node]:
         """Return a mapping's fields. Reject unknown and duplicate fields, like prometheus-adapter."""
         found: dict[str, yaml.Node] = {}
         for key, value in self._pairs(node):
@@ -163,7 +167,7 @@ class _Reader:
         return found
 
     def items(self, node: yaml.Node | None) -> Iterator[yaml.Node]:
-        if node is None or self.is_null(node):
+        if node is None or self.is_null(node) or node.value == []:  # Helm values may use `{}` for no rules.
             return
         if not isinstance(node, yaml.SequenceNode):
             raise self.error(node, "expected a list")
@@ -178,6 +182,40 @@ class _Reader:
         if not text.isascii() and any("\ud800" <= character <= "\udfff" for character in text):
             raise self.error(node, f"unpaired surrogate in {text!r}")
         return text
+
+    def select(self, documents: list[yaml.Node]) -> yaml.Node:
+        """Return the only set of rules in a file."""
+        found = [node for document in documents for node in find_rules(document)]
+        # A bundle may hold both a release that sets `existing` and that ConfigMap.
+        found = [node for node in found if not self.text(get_entries(node).get("existing"))] or found
+        if len(found) > 1:
+            lines = ", ".join(str(node.start_mark.line + 1) for node in found)
+            raise self.error(found[1], f"found several sets of rules, at lines {lines}; keep only one")
+        if not found and (len(documents) > 1 or "kind" in get_entries(documents[0])):
+            raise self.error(documents[0], "no rules found; expected prometheus-adapter's ConfigMap or Helm values")
+        return (found or documents)[0]
+
+    def rules(self, node: yaml.Node) -> Rules:
+        defaults, keys = None, get_entries(node).keys()
+        if keys & HELM_KEYS and not keys & CONFIG_KEYS:
+            fields = self.fields(node, HELM_KEYS)
+            if name := self.text(fields.get("existing")):
+                message = f"the rules are in another file; use the output of `kubectl get configmap {name} -o yaml`"
+                raise self.error(fields["existing"], message)
+            custom, external, usage = map(fields.get, ("custom", "external", "resource"))
+            usage = usage if usage is not None and usage.value else None  # The chart ignores `resource: {}`.
+            enabled = fields.get("default")
+            if enabled is None or (not self.is_null(enabled) and self._parse_bool(enabled)):
+                defaults = build_default_rules(enabled or node)
+        else:
+            custom, external, usage = map(
+                self.fields(node, CONFIG_KEYS).get, ("rules", "externalRules", "resourceRules")
+            )
+        return Rules(
+            tuple(map(self.rule, (*self.items(defaults), *self.items(custom)))),
+            tuple(map(self.external_rule, self.items(external))),
+            None if usage is None or self.is_null(usage) else self.usage(usage),
+        )
 
     def rule(self, node: yaml.Node) -> Rule:
         fields = self.fields(node, {"seriesQuery", "seriesFilters", "resources", "name", "metricsQuery"})
@@ -207,7 +245,7 @@ class _Reader:
     def external_rule(self, node: yaml.Node) -> Rule:
         rule = self.rule(node)
         if rule.mapping.namespaced:
-            self._check_labels(node, rule.mapping, "namespace")
+            self._check_labels(node, rule.mapping, "namespace", hint=", or set resources.namespaced: false")
         return rule
 
     def usage(self, node: yaml.Node) -> UsageRules:
@@ -253,13 +291,13 @@ class _Reader:
             line=node.start_mark.line + 1 if node is not None else 0,
         )
 
-    def _check_labels(self, node: yaml.Node, mapping: ResourceMapping, *required: str) -> None:
+    def _check_labels(self, node: yaml.Node, mapping: ResourceMapping, *required: str, hint: str = "") -> None:
         """Reject a rule that maps no label to a required resource."""
         overridden = {wanted.resource.lower().removesuffix("s") for _, wanted in mapping.overrides if not wanted.group}
         for singular in required:
             if mapping.template is None and singular not in overridden:
                 raise self.error(
-                    node, f"no label is mapped to {singular}: set resources.overrides or resources.template"
+                    node, f"no label is mapped to {singular}: set resources.overrides or resources.template{hint}"
                 )
 
     def _filter(self, node: yaml.Node) -> SeriesFilter:
@@ -291,12 +329,17 @@ class _Reader:
             return
         if not isinstance(node, yaml.MappingNode):
             raise self.error(node, "expected a mapping")
+        seen = set(get_entries(node))
         for key, value in node.value:
             if not isinstance(key, yaml.ScalarNode):
                 raise self.error(key, "expected a string key")
-            if key.tag == "tag:yaml.org,2002:merge":
-                raise self.error(key, "the merge key << is not supported; write its fields out")
-            yield key, value
+            if key.tag != "tag:yaml.org,2002:merge":
+                yield key, value
+                continue
+            for base in value.value if isinstance(value, yaml.SequenceNode) else (value,):
+                inherited = [pair for pair in self._pairs(base) if pair[0].value not in seen]
+                seen.update(name.value for name, _ in inherited)
+                yield from inherited
 
     def _convert(self, node: yaml.Node, convert: Callable[[str], T], text: str) -> T:
         try:

@@ -72,8 +72,10 @@ class PrometheusServer:
         permit = self._queries.permit(text, group)
         status, body = await self._request("api/v1/query", {"query": text}, QUERY_BYTES_MAX, permit)
         if len(body) > _DECODED_ON_LOOP_MAX:
-            return await asyncio.to_thread(decode_vector, status, body)
-        return decode_vector(status, body)
+            vector = await asyncio.to_thread(decode_vector, status, body)
+        else:
+            vector = decode_vector(status, body)
+        return vector.with_nan_as_zero() if self._settings.nan_as_zero else vector
 
     async def query_range(self, text: str, start_s: int, end_s: int, step_s: int) -> dict[int, float]:
         """Run a range query and return the sum of its series by Unix time. Raise PrometheusError on failure."""

@@ -25,6 +25,7 @@ class ServerSettings(msgspec.Struct, frozen=True):
     header_files: tuple[tuple[str, str], ...] = ()
     timeout_s: float = 10.0
     concurrent_max: int = 20
+    nan_as_zero: bool = False
 
 
 def check_settings(settings: ServerSettings) -> None:

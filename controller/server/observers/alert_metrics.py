@@ -21,6 +21,7 @@ STALE_S: Final = 120.0
 """Sample age above which a metric is reported as stale. metrics-server scrapes every 15 to 60 s."""
 
 _TOO_MANY: Final = "TooManyReplicas"
+_SCALE_FAILURES: Final = ("FailedGetScale", "FailedRescale")
 _METRIC_PATHS: Final = (Path.METRICS, Path.UNDECIDED)
 """The decision paths that evaluate metrics, successfully or not."""
 
@@ -146,6 +147,10 @@ def _find_false_condition(sync: SyncRecord) -> tuple[str, str] | None:
         condition = sync.result.status.condition(kind)
         if condition is not None and condition.status == "False":
             return kind, condition.reason
+    if sync.result.replicas_desired is None:  # The legacy algorithm reports failures only as events.
+        for event in sync.result.events:
+            if event.type == "Warning":
+                return ABLE_TO_SCALE if event.reason in _SCALE_FAILURES else SCALING_ACTIVE, event.reason
     return None
 
 
@@ -153,8 +158,8 @@ def _is_limited_by_max(sync: SyncRecord) -> bool:
     if sync.decision.path not in _METRIC_PATHS:
         return False  # ScalingLimited is left over from an earlier sync.
     spec = sync.autoscaler.spec
-    limited = sync.result.status.condition(SCALING_LIMITED)
-    if limited is None or limited.status != "True" or limited.reason != _TOO_MANY:
+    limited = sync.result.status.condition(SCALING_LIMITED) or sync.decision.limit  # Legacy HPAs have no conditions.
+    if limited is None or limited.reason != _TOO_MANY:
         return False
     return spec.replicas_max > (1 if spec.replicas_min is None else spec.replicas_min)
 

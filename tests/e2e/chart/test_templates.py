@@ -13,6 +13,7 @@ import yaml
 from controller.api.sharding import Shard
 from controller.manager.flags import add_flags
 from controller.manager.options import Options, from_arguments
+from controller.metrics.prometheus.rules import parse_rules
 from tests.e2e.chart.doc_examples import Example, find_examples, parse_examples
 from tests.e2e.chart.releases import KUBE_VERSION, Helm, HelmError, controller_flags
 from tests.e2e.chart.value_sets import EVERYTHING, MINIMAL, SHADOW
@@ -290,6 +291,8 @@ INVALID_SETTINGS = {
     "prometheus.queryAnnotations=true": "prometheus.url",
     "prometheus.existingRulesConfigMap=x": "unused",
     "prometheus.existingRulesConfigMap=x,prometheus.rules.rules[0].seriesQuery=up": "mutually exclusive",
+    "rules.default=true,prometheus.rules.default=false": "mutually exclusive",
+    "rules.default=true,rules.rules[0].seriesQuery=up": "two formats",
     "prometheus.auth.existingSecret=x": "prometheus.url",
     "prometheus.auth.username=x": "auth.existingSecret",
     "prometheus.tls.clientCertificate=true": "tls.existingSecret",
@@ -335,3 +338,22 @@ async def test_each_shard_gets_a_deployment_a_budget_and_permissions(helm: Helm)
             if selector["matchLabels"].items() <= item["spec"]["template"]["metadata"]["labels"].items()
         ]
         assert selected == [deployment]
+
+
+async def test_adapter_rules_block_is_accepted(helm: Helm) -> None:
+    values = {"metricsSources": {"custom": ["prometheus"]}, "prometheus": PROMETHEUS | {"nanAsZero": True}}
+    path = Path(__file__).parents[2] / "data" / "cases" / "rules-as-people-keep-them" / "values.yaml"
+    manifests = await helm.template(values, "--values", path)
+    assert "--prometheus-nan-as-zero" in check_flags(manifests)
+    [rule] = parse_rules(find(manifests, "ConfigMap")["data"]["rules.yaml"], "chart").custom
+    assert rule.name_as == "requests"
+    existing = await helm.template(values | {"rules": {"default": True, "existing": "adapter"}})
+    assert "--prometheus-rules=/etc/hpa-controller/metrics-rules/config.yaml" in check_flags(existing)
+    assert {"name": "metrics-rules", "configMap": {"name": "adapter"}} in pod_spec(existing)["volumes"]
+
+
+async def test_heapster_gets_access_to_one_service(helm: Helm) -> None:
+    manifests = await helm.template({"algorithm": "legacy", "metricsSources": {"resource": ["heapster"]}})
+    assert "--algorithm=legacy" in check_flags(manifests)
+    [rule] = find([item for item in manifests if item["metadata"]["name"].endswith("-heapster")], "Role")["rules"]
+    assert (rule["resources"], rule["resourceNames"]) == (["services/proxy"], ["http:heapster:"])

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from controller.api.annotations import ANNOTATION
-from controller.api.observed import ExternalReading, ObjectReading, PodsReading, ReadFailure, Reading
+from controller.api.observed import ExternalReading, ObjectReading, PodsReading, QueryTrace, ReadFailure, Reading
 from controller.api.promql.rendering import Selector
 from controller.api.selectors import LabelSelector
 from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
@@ -196,7 +196,9 @@ async def test_router_runs_promql_only_when_enabled() -> None:
         monitor = FakeAgeMonitor()
         ages, logger = SampleAgeFilter(lambda: AT_NS, monitor, 0.0), ThrottledLogger("all", lambda: 0.0)
         allowed = MetricsRouter({"external": ()}, logger=logger, ages=ages, annotated=source)
-        expected = ExternalReading((3000,), None, "annotation")
+        expected = ExternalReading(
+            (3000,), None, "annotation", (QueryTrace('up{namespace="default"}', series_count=1),)
+        )
         assert await allowed.read(with_promql(external_query("depth"), "up")) == expected
         assert monitor.undated == [("external", "annotation", 1)]
         forbidden = MetricsRouter({"external": ()}, logger=logger, ages=ages)

@@ -44,7 +44,7 @@ async def read_with_result(query: object, promql: str, data: object, directory: 
         fake.series, fake.responses = SERIES, {promql: data}
         async with open_rules_client(fake, directory) as source:
             reading = await source.read(query)  # type: ignore[arg-type]
-            assert fake.queries == [promql]
+            assert (fake.queries if data else fake.queries[:1]) == [promql]  # Probes follow an empty result.
             return reading
 
 
@@ -90,7 +90,7 @@ rules:
         fake.series = [{"__name__": f"{name}_rps", **labels} for name in "bca"]
         async with open_rules_client(fake, tmp_path, rules=rule) as source:
             await source.read(deployment_query("rps"))
-            assert fake.queries == ['sum(c_rps{namespace="default",deployment="web"}) by (deployment)']
+            assert fake.queries[:1] == ['sum(c_rps{namespace="default",deployment="web"}) by (deployment)']
             node = ObjectQuery("default", MetricIdentifier("rps"), Reference("Node", "a", "v1"))
             assert isinstance(await source.read(node), MetricNotFound)
 
@@ -404,9 +404,8 @@ async def test_long_query_uses_post_with_basic_auth(tmp_path: Path) -> None:
         settings = ServerSettings(fake.url, username="hpa", password_file=str(secret))
         async with open_rules_client(fake, tmp_path, server=settings, rules=long_rules) as source:
             assert await source.read(external_query("queue_depth")) == ExternalReading((), None)
-            last = fake.requests()[-1]
-            assert last.method == "POST"
-            sent = last.header("authorization")
+            [query] = (request for request in fake.requests() if request.method == "POST")
+            sent = query.header("authorization")
             assert sent == f"Basic {base64.b64encode('hpa:päss'.encode()).decode()}"
 
 

@@ -1,5 +1,6 @@
 """The chart's RBAC rules, and the hints that the controller logs when one is missing."""
 
+import re
 from itertools import product
 
 from controller.kube.permissions import format_rbac_hint
@@ -17,7 +18,7 @@ def test_hint_names_the_value_that_grants_each_permission() -> None:
             hint = format_rbac_hint(
                 f'x is forbidden: User "u" cannot {verb} resource "{resource}" in API group "{group}"'
             )
-            assert {value for value in values if value in hint} == {rule["value"], "rbac.create"}
+            assert {value for value in values if value in re.findall(r"[\w.]+", hint)} == {rule["value"], "rbac.create"}
 
 
 def test_webhook_denial_has_no_hint() -> None:

@@ -144,7 +144,7 @@ def _constraint_key(decision: Decision) -> tuple[object, ...]:
     """Return a key that is equal for decisions with the same code path and constraints."""
     stabilization, limit = decision.stabilization, decision.limit
     is_stabilized = stabilization is not None and stabilization.stabilized != stabilization.desired
-    return decision.path, is_stabilized, None if limit is None else limit.reason
+    return decision.path, is_stabilized, decision.forbidden_window is None, None if limit is None else limit.reason
 
 
 def _format_time_and_load(step: Step) -> str:

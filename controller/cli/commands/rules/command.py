@@ -1,0 +1,123 @@
+"""`hpa-controller rules`: test a rules file against Prometheus."""
+
+import argparse
+import asyncio
+from collections.abc import Iterator
+
+import structlog
+
+from controller.api.codec.errors import DecodeError, escape_controls
+from controller.api.codec.watched import decode_watched_autoscaler
+from controller.api.selectors import SelectorError
+from controller.cli.commands.rules.evaluation import EvaluatedHPA, evaluate_hpa
+from controller.cli.commands.rules.listing import Listing, list_metrics
+from controller.cli.output import (
+    EXIT_FAILED,
+    EXIT_OK,
+    EXIT_UNREACHABLE,
+    EXIT_USAGE,
+    print_error,
+    print_lines,
+    print_object,
+)
+from controller.cli.remote.client import connect_cluster
+from controller.cli.remote.flags import build_location, resolve_hpa, validate_hpa_arguments
+from controller.cli.remote.location import UnreachableError
+from controller.kube.errors import ConfigurationError, NotFound
+from controller.kube.flowcontrol import RequestClass
+from controller.metrics.options import FAMILIES, PROMETHEUS, SourceSettings, build_server_settings
+from controller.metrics.prometheus.responses import PrometheusError
+from controller.metrics.prometheus.rules import Rules, read_rules
+from controller.metrics.prometheus.server_settings import ServerSettings
+
+
+def run(args: argparse.Namespace) -> int:
+    """List the metrics or evaluate one HPA. Exit with 1 if a rule or metric has a problem."""
+    if problem := validate_hpa_arguments(args):
+        return print_error(problem, EXIT_USAGE)
+    try:
+        server = build_server_settings(vars(args))
+    except ValueError as error:
+        return print_error(str(error), EXIT_USAGE)
+    if server is None or not args.prometheus_rules:
+        return print_error("--prometheus-rules and --prometheus-url are required", EXIT_USAGE)
+    structlog.configure(logger_factory=structlog.ReturnLoggerFactory())  # The output includes every failure.
+    try:
+        return asyncio.run((_evaluate if args.hpa else _list)(args, read_rules(args.prometheus_rules), server))
+    except ConfigurationError as error:
+        return print_error(str(error), EXIT_USAGE)
+    except SelectorError as error:
+        return print_error(f"invalid selector in the target's scale: {error}", EXIT_FAILED)
+    except (UnreachableError, DecodeError, PrometheusError) as error:
+        return print_error(str(error), EXIT_UNREACHABLE)
+
+
+async def _list(args: argparse.Namespace, rules: Rules, server: ServerSettings) -> int:
+    listing = await list_metrics(rules, server, args.metrics_max_age, build_location(args))
+    _print(args, listing, _format_table(listing, has_header=not args.no_headers))
+    for problem in listing.problems:
+        print_error(problem, EXIT_FAILED)
+    return EXIT_FAILED if listing.problems else EXIT_OK
+
+
+async def _evaluate(args: argparse.Namespace, rules: Rules, server: ServerSettings) -> int:
+    settings = SourceSettings(
+        dict.fromkeys(FAMILIES, (PROMETHEUS,)),
+        server,
+        args.prometheus_rules,
+        series_age_max_s=args.metrics_max_age,
+        query_annotations=True,
+        sample_times=False,
+    )
+    async with connect_cluster(build_location(args)) as (connection, client):
+        namespace, name = resolve_hpa(args, connection.config.namespace)
+        try:
+            body = await client.call(
+                lambda api: api.autoscaling_v2.read_namespaced_horizontal_pod_autoscaler(name, namespace),
+                RequestClass.DISCOVERY,
+            )
+        except NotFound:
+            return print_error(f"HPA {namespace}/{name} not found; check the name and --namespace", EXIT_FAILED)
+        hpa, _ = decode_watched_autoscaler(body)
+        if hpa.problem:
+            return print_error(f"cannot decode HPA {hpa.key}: {hpa.problem}", EXIT_FAILED)
+        result = await evaluate_hpa(client, hpa, rules, settings)
+    _print(args, result, _format_evaluation(result))
+    has_problem = any(cause.severity == "problem" for metric in result.metrics for cause in metric.causes)
+    return EXIT_FAILED if has_problem or not all(metric.values for metric in result.metrics) else EXIT_OK
+
+
+def _print(args: argparse.Namespace, result: Listing | EvaluatedHPA, lines: Iterator[str]) -> None:
+    if args.output == "text":
+        print_lines(*(escape_controls(part) for line in lines for part in line.rstrip().split("\n")))
+    else:
+        print_object(result, args.output)
+    for note in result.notes:
+        print_error(f"note: {note}", EXIT_OK)
+
+
+def _format_table(listing: Listing, *, has_header: bool) -> Iterator[str]:
+    rows = [("NAME", "FAMILY", "LINE", "SERIES", "RESOURCES")] if has_header else []
+    rows += (
+        (item.name, item.family, str(item.rule_line), item.series or "<none>", ",".join(item.resources) or "<none>")
+        for item in listing.metrics
+    )
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ("   ".join(map(str.ljust, row, widths)) for row in rows)
+
+
+def _format_evaluation(result: EvaluatedHPA) -> Iterator[str]:
+    yield result.hpa
+    for metric in result.metrics:
+        yield f"\n{metric.name} ({metric.type})"
+        if metric.template:
+            yield f"  Rule:    {metric.template}"
+        for query in metric.queries:
+            yield f"  PromQL:  {query.promql}"
+            yield f"  Result:  {query.source} {query.result}"
+        yield from (f"           {name}: {value:.15g}" for name, value in metric.values.items())
+        if metric.error and all(cause.text != metric.error for cause in metric.causes):
+            yield f"  Error:   {metric.error}"
+        for cause in metric.causes:
+            yield f"  Cause:   {cause.text}"
+            yield f"  Fix:     {cause.remedy}"

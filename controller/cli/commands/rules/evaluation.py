@@ -1,0 +1,101 @@
+"""Run the queries of one HPA through the controller's Prometheus client."""
+
+import asyncio
+
+import msgspec
+
+from controller.algorithm.history import History
+from controller.analysis.diagnosis.cause import Cause
+from controller.analysis.diagnosis.prometheus_rules import check_queries
+from controller.analysis.explain.changes import SyncInputs
+from controller.analysis.explain.formatting import metric_name
+from controller.analysis.explain.queries import explain_queries
+from controller.analysis.explain.readings import values_milli
+from controller.analysis.explain.response import QueryExplanation
+from controller.api import selectors
+from controller.api.annotations import get_queries
+from controller.api.codec.watched import decode_watched_pod
+from controller.api.objects import HorizontalPodAutoscaler
+from controller.api.observed import ExternalReading, ObjectReading, Observation, Pod, ReadFailure, Scale
+from controller.api.spec import Autoscaler, metric_type
+from controller.kube.discovery import Discovery
+from controller.kube.list_watch import Collection, list_objects
+from controller.kube.rest.client import RestClient
+from controller.kube.scale import ScaleClient
+from controller.metrics.options import SourceSettings
+from controller.metrics.prometheus.rules import Rules
+from controller.metrics.registry import Dependencies, build_metrics_router
+from controller.reconciler.fetch import build_query
+from controller.telemetry.monitor import PrometheusMonitor
+from controller.util.clock import SystemClock
+
+
+class EvaluatedMetric(msgspec.Struct):
+    """The queries of one metric. `template` is the matching rule's metricsQuery, and `values` is in whole units."""
+
+    name: str
+    type: str
+    template: str
+    queries: tuple[QueryExplanation, ...]
+    values: dict[str, float]
+    error: str
+    causes: list[Cause]
+
+
+class EvaluatedHPA(msgspec.Struct):
+    """The metrics of an HPA in spec order, and limitations of the result."""
+
+    hpa: str
+    metrics: list[EvaluatedMetric]
+    notes: list[str]
+
+
+async def evaluate_hpa(
+    client: RestClient, hpa: HorizontalPodAutoscaler, rules: Rules, settings: SourceSettings
+) -> EvaluatedHPA:
+    """Read every metric, even if a sync would skip them. Raises `ApiError` if the pods cannot be listed."""
+    discovery, clock = Discovery(client, asyncio.get_running_loop().time), SystemClock()
+    scale = await ScaleClient(client, discovery).get(hpa.namespace, hpa.spec.target)
+    result = EvaluatedHPA(hpa.key, [], [] if isinstance(scale, Scale) else [f"cannot find pods: {scale.message}"])
+    selector = selectors.parse(scale.selector if isinstance(scale, Scale) else "")
+    pods: tuple[Pod, ...] = ()
+    if selector.requirements:
+        bodies = list_objects(client, Collection("pods", hpa.namespace))
+        listed = [decode_watched_pod(body)[0].pod async for body in bodies]
+        pods = tuple(sorted((pod for pod in listed if selector.matches(pod.labels)), key=lambda pod: pod.name))
+    dependencies = Dependencies(
+        client=client, discovery=discovery, clock=clock, pods=lambda *_: pods, period_s=0, monitor=PrometheusMonitor()
+    )
+    autoscaler, router = Autoscaler(hpa.namespace, hpa.name, hpa.spec), build_metrics_router(settings, dependencies)
+    queries = [build_query(autoscaler, metric, selector, get_queries(hpa.metadata)) for metric in autoscaler.metrics]
+    try:
+        readings = [query if isinstance(query, ReadFailure) else await router.read(query) for query in queries]
+    finally:
+        await router.close()
+    inputs = SyncInputs(autoscaler, Observation(scale, hpa.status, pods, tuple(readings)), History(), clock.now())
+    for index, metric in enumerate(autoscaler.metrics):
+        if rules.usage is None and metric_type(metric).endswith("Resource"):
+            result.notes.append(f"skipped {metric_name(metric)}: the file has no resource rules")
+        else:
+            result.metrics.append(_summarize(inputs, index, rules))
+    return result
+
+
+def _summarize(inputs: SyncInputs, index: int, rules: Rules) -> EvaluatedMetric:
+    metric, reading = inputs.autoscaler.metrics[index], inputs.observation.readings[index]
+    values = values_milli(reading, metric)
+    if isinstance(reading, ObjectReading):
+        values = {"value": reading.value_milli}
+    elif isinstance(reading, ExternalReading) and reading.values_milli:
+        values = {"value": sum(reading.values_milli)}
+    lines = {trace.rule_line for trace in reading.queries}
+    templates = [rule.template.text for rule in (*rules.custom, *rules.external) if rule.line in lines]
+    return EvaluatedMetric(
+        metric_name(metric),
+        metric_type(metric),
+        templates[0] if len(templates) == 1 else "",  # The default rules share one line.
+        explain_queries(reading),
+        {name: milli / 1000 for name, milli in values.items()},
+        reading.message if isinstance(reading, ReadFailure) else "",
+        list(check_queries(inputs, index)),
+    )

@@ -1,0 +1,44 @@
+"""The legacy algorithm through the production wiring. The harness also replays every recorded sync."""
+
+import asyncio
+from pathlib import Path
+
+from controller.analysis.recording.source import group_recordings
+from controller.analysis.recording.variants import Variant
+from tests.integration.lab.harness import start_lab
+from tests.integration.lab.scenarios import CPU, build_scenario
+from tests.support.cli import run_cli
+from tests.support.lab.clock import run_in_virtual_time
+
+CASES = Path(__file__).parents[2] / "data" / "cases"
+
+
+def test_scale_up_limit_and_forbidden_window() -> None:
+    async def main() -> None:
+        async with start_lab(build_scenario({"web": CPU}, ["web"]), "--algorithm=legacy") as harness:
+            harness.set_demand("web", 9)
+            await asyncio.sleep(150)
+            result = await asyncio.to_thread(run_cli, "explain", "web", f"--kubeconfig={harness.lab.kubeconfig}")
+            text = " ".join(result.output.split())
+            assert "scale-up forbidden window" in text
+            assert "→ 9) at about" in text
+            await harness.wait_for_replicas(web=9)
+            await asyncio.sleep(5)
+            first, second = (log for log in harness.logs if log["event"] == "successfully rescaled")
+            assert first["replicas_desired"] <= 6
+            assert 180 < second["at_s"] - first["at_s"] < 210
+
+    run_in_virtual_time(main)
+
+
+def test_variant_in_simulate() -> None:
+    command = "simulate", "-f", CASES / "startup-cpu-runaway" / "scenario.yaml", "--load=0.7@0s,0.7@1m,3@1m"
+    assert "forbidden window" in run_cli(*command, "--set=algorithm=legacy").output
+    assert run_cli(*command, "--variant=algorithm=legacy").code == 0
+    run_cli(*command, "--variant=algorithm=old").assert_error(2, "standard or legacy")
+
+
+def test_variant_in_replay() -> None:
+    (open_source,) = group_recordings([CASES / "outage-then-zero" / "recording.jsonl"])
+    frames = open_source().frames((Variant("legacy", ("algorithm=legacy",)),))
+    assert "FailedGetCustomMetrics" in {event.reason for frame in frames for event in frame.syncs[0].decision.events}

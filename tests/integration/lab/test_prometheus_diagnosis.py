@@ -1,0 +1,67 @@
+"""`explain`, `doctor` and `rules` show Prometheus queries and the reasons for missing or wrong values."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from controller.lab.scenario.loader import load_scenario
+from tests.integration.lab.harness import Harness, start_lab
+from tests.support.cli import run_cli
+from tests.support.fake_prometheus import fake_prometheus, sample
+from tests.support.lab.clock import run_in_virtual_time
+
+CASES = Path(__file__).parents[2] / "data" / "cases"
+
+
+async def run(harness: Harness, *arguments: str) -> str:
+    result = await asyncio.to_thread(run_cli, *arguments, f"--kubeconfig={harness.lab.kubeconfig}")
+    return " ".join(result.output.split())
+
+
+@pytest.mark.parametrize(
+    ("case", "cause", "remedy", "promql"),
+    [
+        ("query-never-shown", "outside the HPA's namespace", "namespaced: false", 'sum(backlog{namespace="default"})'),
+        ("selector-silently-ignored", 'selector (queue="mail")', "<<.LabelMatchers>>", "sum(backlog) by (queue)"),
+    ],
+)
+def test_query_cause_and_remedy(case: str, cause: str, remedy: str, promql: str) -> None:
+    async def main() -> None:
+        async with start_lab(load_scenario(CASES / f"prometheus-{case}" / "scenario.yaml")) as harness:
+            await asyncio.sleep(140)
+            [name] = harness.replicas()
+            text = await run(harness, "explain", f"default/{name}")
+            assert cause in text.partition(". ")[0]
+            assert promql in text
+            assert "with maxReplicas" not in text
+            assert remedy in await run(harness, "doctor", "-A")
+            assert any(log.get("query") == promql for log in harness.logs)
+
+    run_in_virtual_time(main)
+
+
+def test_nan_is_reported_and_the_remedy_works() -> None:
+    case = CASES / "prometheus-nan-never-scales-down"
+    scenario = load_scenario(case / "scenario.yaml")
+
+    async def main() -> None:
+        async with fake_prometheus() as fake:
+            fake.series = [{"__name__": "latency", "namespace": "default", "pod": "api-0"}]
+            fake.default = [sample("NaN" if index else "0.02", pod=f"api-{index}") for index in range(4)]
+            server = f"--prometheus-url={fake.url}", f"--prometheus-rules={case / 'rules.yaml'}"
+            flags = *server, "--metrics-source=custom=prometheus", "--prometheus-sample-times=false"
+            async with start_lab(scenario, *flags) as harness:
+                await asyncio.sleep(47)
+                assert harness.replicas() == {"api": 4}
+                for command in (("explain", "api"), ("doctor",), ("rules", "api", *server)):
+                    text = await run(harness, *command)
+                    assert "NaN for 3 of 4 pods" in text
+                    assert "would then recommend 1 replica" in text
+                assert (
+                    await run(harness, "rules", "--no-headers", *server) == "latency custom 2 latency namespaces,pods"
+                )
+            async with start_lab(scenario, *flags, "--prometheus-nan-as-zero") as harness:
+                await harness.wait_for_replicas(api=1)
+
+    run_in_virtual_time(main)
