@@ -74,7 +74,7 @@ async def test_recordings_replay_and_contain_no_secrets(
                 "record",
                 f"{namespace}/{case.name}",
                 "--for=4s",
-                f"--output={streamed}",
+                f"--output-file={streamed}",
                 f"--introspection-address={controller.address(RECORD)}",
             )
         )

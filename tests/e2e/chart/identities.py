@@ -167,7 +167,7 @@ async def wait_for_authorization(
         "resource": resource,
         "subresource": subresource,
         "namespace": installed.namespace,
-        "name": {"lease": RELEASE, "modes": "modes", "histories": f"{RELEASE}-history-0"}.get(
+        "name": {"lease": RELEASE, "modes": f"{RELEASE}-modes", "histories": f"{RELEASE}-history-0"}.get(
             rule.get("named", ""), ""
         ),
     }

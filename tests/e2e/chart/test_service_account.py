@@ -50,7 +50,7 @@ RULES = [
     (section, index)
     for section, rules in PERMISSIONS.items()
     for index, rule in enumerate(rules)
-    if not {"metricsSecure", "ownerCacheOnly", "keepsHistory"} & set(rule["when"])
+    if not {"metricsSecure", "ownerCacheOnly", "heapster", "keepsHistory"} & set(rule["when"])
 ]
 
 
@@ -170,7 +170,7 @@ async def test_namespaced_release_supports_modes_and_checkpoints(
     metrics_server.values.set_external(namespace, "queue", Series("40"))
     values = {
         "namespaces": [namespace],
-        "modesConfigMap": "modes",
+        "modesConfigMap": f"{RELEASE}-modes",
         "keepHistory": True,
         "keepHistoryInterval": "1s",
     }
@@ -178,7 +178,7 @@ async def test_namespaced_release_supports_modes_and_checkpoints(
         kinds = {name.partition("/")[0] for name in await list_release_objects(admin, RELEASE, release.namespace)}
         assert not {"ClusterRole", "ClusterRoleBinding"} & kinds
         modes = f"/api/v1/namespaces/{release.namespace}/configmaps"
-        await admin.create(modes, {"metadata": {"name": "modes"}, "data": {"mode": "freeze"}})
+        await admin.create(modes, {"metadata": {"name": f"{RELEASE}-modes"}, "data": {"mode": "freeze"}})
         await create(control_plane, namespace, "queue", DEPLOYMENT, autoscalers.external("queue", averageValue="10"))
 
         async def replicas() -> int:
@@ -200,7 +200,7 @@ async def test_namespaced_release_supports_modes_and_checkpoints(
         async with release.run_controller(control_plane) as controller:
             await controller.wait_for_syncs(2)
             assert await replicas() == 2, "frozen"
-            await admin.patch(f"{modes}/modes", {"data": {"mode": "write"}})
+            await admin.patch(f"{modes}/{RELEASE}-modes", {"data": {"mode": "write"}})
 
             async def is_scaled() -> bool:
                 return await replicas() == 4

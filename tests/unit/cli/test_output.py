@@ -35,7 +35,9 @@ def test_closed_standard_stream_is_tolerated(name: str, monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("output", ["text", "json"])
 def test_unencodable_characters_are_escaped(tmp_path: Path, output: str) -> None:
-    (tmp_path / os.fsdecode(b"\xff\x1b[31m.yaml")).write_text("wéb", encoding="utf-8")
+    (tmp_path / os.fsdecode(b"\xff\x1b[31m.yaml")).write_text(
+        "wéb\n---\nkind: HorizontalPodAutoscaler", encoding="utf-8"
+    )
     buffer = io.BytesIO()
     with io.TextIOWrapper(buffer, encoding="ascii") as stream, redirect_stdout(stream):
         assert main(["lint", "-f", str(tmp_path), "-o", output]) == 1

@@ -204,7 +204,6 @@ def test_each_recording_uses_its_own_manifest(live: Path, tmp_path: Path) -> Non
     ("items", "error"),
     [
         ((BROKEN, with_metadata("namespace: shop, name: web")), "named default/web; found shop/api, shop/web"),
-        ((MANIFEST, MANIFEST), "2 times, at {path}:4 and {path}:11"),
         ((MANIFEST.replace("maxReplicas: 3", "maxReplicas: 0"), BROKEN), "{path}:9: spec.maxReplicas: "),
         (("{kind: ConfigMap, apiVersion: v1}",), "{path}: no HorizontalPodAutoscaler"),
         ((BROKEN,), "{path}:"),

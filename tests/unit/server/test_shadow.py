@@ -321,3 +321,11 @@ async def test_missing_update_is_reported_only_after_stabilization_window() -> N
     assert list(fixture.shadow.latest) == []
     await run_without_updates(fixture, *[200] * round(300 / PERIOD_S))
     assert [item.comparison.kind for item in fixture.shadow.latest] == ["logic"]
+
+
+async def test_status_difference_is_not_a_replica_difference() -> None:
+    fixture = await start_steady_shadow()
+    for desired in (2, 3):
+        await write_and_sync(fixture, replicas_current=2, replicas_desired=desired)
+        await fixture.sync_periods(2)
+    assert (len(fixture.shadow.latest), fixture.shadow.replica_differences[KEY]) == (2, 1)
