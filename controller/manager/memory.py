@@ -12,7 +12,7 @@ _M_MMAP_THRESHOLD: Final = -3  # From glibc's malloc.h.
 
 
 def tune_gc() -> None:
-    """Collect less often, and exclude all existing objects from future collections.
+    """Run the garbage collector less often, and exclude all existing objects from future collections.
 
     A collection blocks the event loop while it scans. Reference counting still frees the excluded objects.
     """

@@ -100,7 +100,7 @@ def _apply_bounds(autoscaler: Autoscaler, decision: Decision) -> Decision:
 
 
 def _report(autoscaler: Autoscaler, decision: Decision, status: Status, now: Now) -> Decision:
-    """Set or remove the two conditions. An invalid annotation causes an event only until the status mentions it."""
+    """Update the extensions' status conditions. Emit an event for an invalid annotation not yet in the status."""
     active, valid = ConditionUpdate(EXTENSION_ACTIVE, None), ConditionUpdate(ANNOTATIONS_VALID, None)
     if effects := decision.effects:
         reason = ",".join(effect.name.title().replace("-", "") for effect in effects)

@@ -17,7 +17,7 @@ _NAMES_MAX: Final = 2
 
 
 class ControllerLocation(msgspec.Struct, frozen=True):
-    """Where to find the controller.
+    """The controller's address or Lease.
 
     `address` takes precedence over the other fields. An empty `lease_namespace` searches all namespaces.
     """

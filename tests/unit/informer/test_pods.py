@@ -301,4 +301,4 @@ def test_selector_index_drops_replaced_selectors() -> None:
     index.store("shop", "web", selectors.parse("!app"))
     index.store("shop", "web", selectors.parse("app in (a,b)"))
     within = index._namespaces["shop"]
-    assert (within.by_label, within.anywhere) == ({("app", "a"): {"web"}, ("app", "b"): {"web"}}, set())
+    assert (within.by_label, within.unindexed) == ({("app", "a"): {"web"}, ("app", "b"): {"web"}}, set())

@@ -132,7 +132,7 @@ def default_replication_controller(obj: Object) -> None:
 
 
 def default_service(obj: Object) -> None:
-    """Default a Service."""
+    """Set the defaults of a Service."""
     spec = obj["spec"]
     _fill(spec, type="ClusterIP", sessionAffinity="None")
     if spec["type"] != "ExternalName":
