@@ -50,7 +50,7 @@ class ExternalQuery(msgspec.Struct, frozen=True, gc=False):
 MetricQuery = ResourceQuery | PodsQuery | ObjectQuery | ExternalQuery
 
 
-class MetricsReader(Protocol):
+class MetricsInterface(Protocol):
     """The reconciler's view of all metrics clients, implemented by `MetricsRouter`."""
 
     async def read(self, query: MetricQuery, /) -> Reading:

@@ -27,7 +27,14 @@ from controller.api.status import Status
 from controller.informer.pods import PodStore
 from controller.informer.store import Store
 from controller.metrics.cache import MAX_AGE_S, cache_ttl_s
-from controller.metrics.client import ExternalQuery, MetricQuery, MetricsReader, ObjectQuery, PodsQuery, ResourceQuery
+from controller.metrics.client import (
+    ExternalQuery,
+    MetricQuery,
+    MetricsInterface,
+    ObjectQuery,
+    PodsQuery,
+    ResourceQuery,
+)
 from controller.reconciler.forecaster import Forecaster
 from controller.reconciler.history import HistoryCache
 from controller.reconciler.ownership import OwnershipReader
@@ -140,7 +147,7 @@ class MetricsReader:
     def __init__(
         self,
         pods: PodStore,
-        client: MetricsReader,
+        client: MetricsInterface,
         selector_index: SelectorIndex,
         *,
         query_annotations: bool = False,

@@ -18,7 +18,7 @@ SEASON_DAYS: Final = 7
 SEASON_DAYS_MIN: Final = 2
 BACK_TEST_DAYS_MIN: Final = 2
 MARGIN_MINUTES: Final = 15
-"""How much earlier or later than usual the load may arrive."""
+"""The allowance for load that arrives earlier or later than usual."""
 
 FLOOR_FRACTION: Final = 0.7
 """The floor covers this much of the usual peak. The headroom above the target covers the rest."""
