@@ -16,7 +16,8 @@ def lint(annotations: dict[str, str]) -> list[str]:
 
 
 def test_examples_and_unrelated_annotations_are_valid() -> None:
-    assert lint({PREFIX + name: entry.example for name, entry in ANNOTATIONS.items()} | {"example.com/pause": ""}) == []
+    for name, entry in ANNOTATIONS.items():
+        assert lint({PREFIX + name: entry.example, "example.com/pause": ""}) == [], name
 
 
 @pytest.mark.parametrize(
