@@ -71,34 +71,37 @@ def track_spikes(
     warm = [entry.ratio for entry in pods if not entry.is_starting and is_ready(entry.pod)]
     warm_ratio = fmean(warm) if warm else None
     spikes, fading = {entry.pod.name: 0.0 for entry in pods if entry.is_starting}, []
+    # The CPU load per ready pod if the total has not changed. Only CPU is known to be near zero without traffic.
+    serving = max(1, sum(get_ready_fraction(entry.pod, entry.sample) for entry in pods))
+    usual = state.ratio * state.replicas / serving if resource == "cpu" else 0
     for entry in pods:
-        if not entry.is_starting or entry.ratio <= threshold:
+        if not entry.is_starting or (entry.ratio <= threshold and not usual):
             continue
         name, ready = entry.pod.name, get_ready_fraction(entry.pod, entry.sample)
         if resource == "memory" and ready > 0:
             ready = 1  # Memory is measured at the end of the window, not averaged over it.
         spike = state.spikes.get(name, 0)
+        headroom = max(usual * ready * threshold, threshold if spike > threshold else 0)
         if ready == 0:
             is_own_sample = entry.sample.timestamp_ns >= (entry.pod.started_ns or 0)  # StatefulSets reuse names.
             is_spike = is_own_sample and (name in state.spikes or _is_first_readiness(entry.pod))
         elif warm_ratio is not None:
-            is_spike = entry.ratio > warm_ratio * threshold
+            is_spike = entry.ratio > warm_ratio * threshold * (ready if usual else 1)
         elif name not in state.spikes:
             is_spike = resource == "cpu" and ready < 1 and _is_first_readiness(entry.pod)
         elif ready < 1:
             # Start-up usage is uneven, and often peaks just before the pod is ready.
-            is_spike = entry.ratio <= spike * (2 - ready) + threshold
+            is_spike = entry.ratio <= spike * (2 - ready) + headroom
         else:
-            # Normal load adds at most one target to a spike. A drop by half means that the spike is over.
-            # Usage that the replaced pods also showed is load.
-            lowest = max(spike / 2, terminating_ratio * threshold)
-            is_spike = name not in state.fading and lowest < entry.ratio <= spike + threshold
+            # A drop by half means that the spike is over. Usage that the replaced pods also showed is load.
+            lowest = max(spike / 2, max(terminating_ratio, min(usual, state.ratio)) * threshold)
+            is_spike = name not in state.fading and lowest < entry.ratio <= spike + headroom
         if not is_spike:
             continue
         if ready == 1:
             spikes[name] = entry.ratio if warm else min(spike, entry.ratio)
         else:
-            spikes[name] = max(spike, entry.ratio) if warm or ready == 0 else spike or entry.ratio
+            spikes[name] = max(spike, entry.ratio) if warm or ready == 0 else state.spikes.get(name, entry.ratio)
             if ready >= _FADING_READY_MIN and entry.ratio <= spike * (1 - ready / 2):
                 fading.append(name)
     return replace(state, spikes=spikes, fading=tuple(fading))

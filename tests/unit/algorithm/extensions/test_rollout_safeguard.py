@@ -143,3 +143,10 @@ def test_shutdown_usage_keeps_replicas() -> None:
     pods = (b.pod("web-0", deleted=True), b.pod("web-1", started_s=-400, ready_since_s=-5))
     decision = decide(hpa, b.observation(b.scale(1), b.usage(2000, 2000), pods=pods), calm.history, b.now())
     assert (decision.desired, decision.builtin_desired) == (1, 4)
+
+
+@pytest.mark.parametrize("strategy", ["default", "surge", "blue-green", "recreate"])
+def test_warm_up_usage_below_the_target_keeps_replicas(strategy: str) -> None:
+    rollout = Rollout("cpu", strategy, spike=0.6, spike_after_ready_s=90, warm_up_s=90)
+    assert rollout.find_first_rescale("none")[1] > REPLICAS
+    assert rollout.find_first_rescale("rollout") == NO_RESCALE
