@@ -44,7 +44,7 @@ def find_rules(node: yaml.Node) -> Iterator[yaml.Node]:
             yield from find_rules(child)
 
 
-def build_default_rules(position: yaml.Node) -> yaml.Node:
+def build_default_rules(position: yaml.Node) -> yaml.Node | None:
     """Build the rules that `default: true` stands for, on the line of `position`.
 
     Gauges keep their name. Counters become five-minute rates and lose the suffix `_total` or `_seconds_total`.
@@ -72,6 +72,6 @@ def build_default_rules(position: yaml.Node) -> yaml.Node:
     return _compose_at(json.dumps(rules), position.start_mark.line)
 
 
-def _compose_at(text: str, lines_before: int) -> yaml.Node:
-    node: yaml.Node = yaml.compose("\n" * lines_before + text, Loader=yaml.SafeLoader)
+def _compose_at(text: str, lines_before: int) -> yaml.Node | None:
+    node: yaml.Node | None = yaml.compose("\n" * lines_before + text, Loader=yaml.SafeLoader)
     return node
