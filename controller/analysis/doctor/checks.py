@@ -29,6 +29,7 @@ def run_checks(snapshot: ClusterSnapshot, wall_ns: int) -> tuple[Finding, ...]:
     """Run all checks at time `wall_ns`. Findings are sorted by severity, then by subject."""
     rules: tuple[Callable[[ClusterSnapshot], Iterator[Finding]], ...] = (
         _check_decoding,
+        _check_shards,
         _check_shared_targets,
         _check_selectors,
         _check_targets,
@@ -60,6 +61,13 @@ def _check_decoding(snapshot: ClusterSnapshot) -> Iterator[Finding]:
     for hpa in snapshot.hpas:
         if hpa.problem is not None:
             yield problem(hpa, "not-understood", f"the HPA cannot be decoded: {hpa.problem}", "fix the invalid field")
+
+
+def _check_shards(snapshot: ClusterSnapshot) -> Iterator[Finding]:
+    if keys := snapshot.leaderless:
+        text = f"a shard has no leader, so hpa-controller does not sync {format_hpas(keys)}"
+        remedy = "check the shards' pods with `kubectl get pods -A -l hpa-controller.io/shard`"
+        yield Finding("problem", "shard-no-leader", "hpa-controller", text, remedy, keys)
 
 
 def _check_shared_targets(snapshot: ClusterSnapshot) -> Iterator[Finding]:

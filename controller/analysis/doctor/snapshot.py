@@ -63,6 +63,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
         from_apis: The metric families that the controller reads from the metrics APIs, if known.
         missing: One message for each thing that could not be checked.
         causes: The diagnosis of the latest sync, by HPA key. HPAs whose syncs were not examined are absent.
+        leaderless: The keys of the HPAs whose shard has no leader.
     """
 
     hpas: tuple[CheckedHPA, ...]
@@ -74,6 +75,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     from_apis: tuple[str, ...] | None = None
     missing: tuple[str, ...] = ()
     causes: Mapping[str, Sequence[Cause]] = {}
+    leaderless: tuple[str, ...] = ()
 
 
 CORE_SCALABLE: Final = {

@@ -144,6 +144,10 @@ class ShardedClient(ControllerClient):
         async with self._route(URL(path)).stream(path, idle_timeout_s) as response:
             yield response
 
+    def has_leader(self, namespace: str) -> bool:
+        """Return whether the shard that owns a namespace has a running leader."""
+        return not isinstance(self.shards[find_shard(namespace, len(self.shards))], _MissingShard)
+
     def _route(self, url: URL) -> ControllerClient:
         """Select the shard for `?namespace=` or for a path that ends in `NAMESPACE/NAME`."""
         return self.shards[find_shard(url.query.get("namespace") or url.parent.name, len(self.shards))]

@@ -100,7 +100,7 @@ async def find_leader_ports(client: RestClient, location: ControllerLocation) ->
     main = replace(location, lease_namespace=lease.namespace)
     ports = [await _find_shard_port(client, main, Shard(index, total)) for index in range(total)]
     if all(isinstance(port, str) for port in ports):
-        # Shards never release the main Lease, so it may be left over from an earlier installation.
+        # The Leases may be left over from an earlier installation that did not stop cleanly.
         return _select_pod_per_shard(await _find_running_pods(client, location, lease.namespace))
     return ports
 
@@ -167,7 +167,8 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
         raise AuthError(f"{error}{hint}", error.status, error.reason) from error
     leases = [item for item in decode_response(body, _Leases, RESPONSE).items or () if item.metadata.name == name]
     # Ignore released Leases left behind by earlier installations.
-    leases = [item for item in leases if item.spec.holder_identity] or leases
+    held = [item for item in leases if await _is_held(client, item)]
+    leases = held or leases
     if len(leases) > 1:
         found = ", ".join(sorted(item.metadata.namespace for item in leases))
         raise UnreachableError(
@@ -176,7 +177,21 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
     if not leases:
         return LeaseInfo()
     lease = leases[0]
-    return LeaseInfo(lease.spec.holder_identity or "", lease.metadata.namespace, lease.metadata.annotations or {})
+    identity = lease.spec.holder_identity if held else None
+    return LeaseInfo(identity or "", lease.metadata.namespace, lease.metadata.annotations or {})
+
+
+async def _is_held(client: RestClient, lease: _Lease) -> bool:
+    """Return whether a Lease has a holder. Shards never release the main Lease, so their own Leases decide."""
+    identity = lease.spec.holder_identity or ""
+    if (total := parse_total_shards(identity)) == 1:
+        return bool(identity)
+    for index in range(total):
+        name = Shard(index, total).get_lease_name(lease.metadata.name)
+        location = ControllerLocation(lease_name=name, lease_namespace=lease.metadata.namespace)
+        if (await find_lease(client, location)).identity:
+            return True
+    return False
 
 
 async def _find_pod_by_hostname(client: RestClient, host: str) -> _Pod | None:

@@ -42,7 +42,7 @@ class OverviewQuery(msgspec.Struct, frozen=True, omit_defaults=True):
 class DetailQuery(msgspec.Struct, frozen=True, omit_defaults=True):
     """The URL parameters of an HPA's page: the time of the sync to explain (None for the latest), and the range."""
 
-    at: int | None = None
+    at: Annotated[int, msgspec.Meta(ge=0)] | None = None
     minutes: Annotated[int, msgspec.Meta(ge=1, le=1440)] = 60
 
 

@@ -9,6 +9,7 @@ from aiohttp import web
 from controller.analysis.explain.response import ErrorResponse
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.sharding import Shard, find_shard
+from controller.kube.leaderelection.shards import parse_total_shards
 
 
 class LeaderStatus(Protocol):
@@ -46,7 +47,10 @@ class Availability:
             return ""
         if not election.holder:
             return "there is no leader, so no HPAs are being synced"
-        if election.holder == self._identity:
+        total = parse_total_shards(election.holder)
+        if total > 1 and (self._shard is None or total != self._shard.total):
+            return f"resharding: this instance does not sync until all instances with --total-shards={total} stop"
+        if total > 1 or election.holder == self._identity:
             return "this instance failed to renew its Lease and stopped syncing; check its connection to the API server"
         return f"this instance is a standby; the leader is {election.holder}"
 

@@ -1,8 +1,18 @@
 """Commands against an installation with two shards."""
 
+import asyncio
+from contextlib import nullcontext
+from unittest.mock import AsyncMock, Mock
+
+import msgspec
 import pytest
 
-from controller.api.sharding import find_shard
+from controller.api.sharding import Shard, find_shard
+from controller.cli.commands.dashboard import remote
+from controller.cli.remote.client import ShardedClient
+from controller.reconciler.modes import MODES_ANNOTATION
+from controller.server.dashboard.model import Overview, OverviewQuery
+from controller.server.routes.common import Availability
 from tests.integration.cli.fakes import FakeCluster, Servers, lease, pod
 from tests.support.cli import run_cli
 from tests.support.introspection import FakeController, listen, make_hpa, make_sync
@@ -53,3 +63,46 @@ def test_shard_without_leader_is_reported(cluster: FakeCluster) -> None:
 @pytest.mark.parametrize("flag", ["--shard=2", "--leader-elect=false"])
 def test_run_rejects_unsafe_shard_flags(flag: str) -> None:
     run_cli("run", "--total-shards=2", flag).assert_error(2, flag)
+
+
+def test_main_lease_of_uninstalled_shards_is_ignored(cluster: FakeCluster) -> None:
+    cluster.leases = [lease("total-shards=2", "uninstalled"), lease("pod-0_1")]
+    result = run_cli("top", "-A", cluster.flag())
+    assert NAMESPACES[0] in result.output, result
+
+
+def test_freeze_fails_after_all_shards_have_stopped(cluster: FakeCluster) -> None:
+    cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: "hpa-controller-modes"}
+    cluster.leases[1]["spec"]["holderIdentity"] = ""
+    assert run_cli("freeze", "--all", cluster.flag()).code == 0
+    cluster.leases[2]["spec"]["holderIdentity"], cluster.pods = "", []
+    result = run_cli("freeze", "--all", cluster.flag())
+    assert result.code != 0
+    assert "found no running controller" in result.errors
+
+
+@pytest.mark.parametrize(
+    ("shard", "expected"), [(None, "resharding"), (Shard(0, 2), "resharding"), (Shard(0, 3), "failed to renew")]
+)
+def test_waiting_for_main_lease_is_explained(shard: Shard | None, expected: str) -> None:
+    election = Mock(leading=False, holder="total-shards=3")
+    assert expected in Availability(make_hpa, election, "pod-0_1", shard).check_leader()
+
+
+async def test_hanging_shard_does_not_hide_other_shards(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(remote, "SHARD_TIMEOUT_S", 0)
+    healthy = Mock(get=AsyncMock(return_value=(200, msgspec.json.encode(Overview([], [], 7, {}, [], [], 0, 0, 0)))))
+    hanging = Mock(get=lambda _: asyncio.sleep(60))
+    source = remote.RemoteSource(lambda: nullcontext(ShardedClient(Mock(), [healthy, hanging])))
+    overview = await source.get_overview(OverviewQuery())
+    assert overview.matching == 7
+    assert "timed out" in overview.controllers[0].notes[0]
+
+
+def test_doctor_names_hpas_of_shard_without_leader(cluster: FakeCluster) -> None:
+    spec = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 5}
+    items = [{"metadata": {"name": "web", "namespace": name}, "spec": spec} for name in NAMESPACES.values()]
+    cluster.responses["/horizontalpodautoscalers"] = {"metadata": {}, "items": items}
+    cluster.leases.pop()
+    findings = msgspec.json.decode(run_cli("doctor", "-A", "-o", "json", cluster.flag()).output)["findings"]
+    assert [item["hpas"] for item in findings if item["code"] == "shard-no-leader"] == [[f"{NAMESPACES[1]}/web"]]

@@ -1,6 +1,7 @@
 """Warnings about an HPA's replica bounds, scale target and behavior."""
 
 import difflib
+import math
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -10,7 +11,9 @@ from controller.analysis.lint.findings import LintWarning
 from controller.analysis.lint.rules import extensions, fields, metrics, queries
 from controller.analysis.lint.tree import Path
 from controller.api import quantity
+from controller.api.extensions import parse_extensions
 from controller.api.spec import Gates
+from controller.util.timestamps import NANOSECONDS
 
 _SCALABLE: Final = {
     "apps": ("Deployment", "StatefulSet", "ReplicaSet"),
@@ -38,7 +41,10 @@ def check_manifest(admission: Admission, gates: Gates) -> list[LintWarning]:
     warnings.extend(metrics.check_metrics(spec))
     warnings.extend(extensions.check_extensions(admission.stored["metadata"], spec))
     warnings.extend(queries.check_queries(admission.stored["metadata"], spec))
-    warnings.extend(_check_behavior(spec, ("spec", "behavior")))
+    period_ns = parse_extensions(admission.stored["metadata"].get("annotations") or {}).sync_period_ns
+    # A longer period is not compared, because the default policies would then get warnings.
+    sync_period_s = min(math.ceil(period_ns / NANOSECONDS) or SYNC_PERIOD_S, SYNC_PERIOD_S)
+    warnings.extend(_check_behavior(spec, ("spec", "behavior"), sync_period_s))
     if not gates.configurable_tolerance:
         warnings.extend(_check_dropped_tolerances(admission))
     return warnings
@@ -74,7 +80,7 @@ def _check_scale_target(reference: dict[str, Any]) -> Iterator[LintWarning]:
     )
 
 
-def _check_behavior(spec: dict[str, Any], path: Path) -> Iterator[LintWarning]:
+def _check_behavior(spec: dict[str, Any], path: Path, sync_period_s: int) -> Iterator[LintWarning]:
     behavior = spec.get("behavior", {})
     if all(behavior.get(direction, {}).get("selectPolicy") == "Disabled" for direction in _DIRECTIONS):
         yield LintWarning(
@@ -86,7 +92,7 @@ def _check_behavior(spec: dict[str, Any], path: Path) -> Iterator[LintWarning]:
         yield from _check_scale_from_zero(behavior["scaleUp"], (*path, "scaleUp"))
     for direction in _DIRECTIONS:
         if direction in behavior:
-            yield from _check_rules(behavior[direction], direction, (*path, direction))
+            yield from _check_rules(behavior[direction], direction, (*path, direction), sync_period_s)
 
 
 def _check_scale_from_zero(rules: dict[str, Any], path: Path) -> Iterator[LintWarning]:
@@ -107,15 +113,15 @@ def _check_scale_from_zero(rules: dict[str, Any], path: Path) -> Iterator[LintWa
         )
 
 
-def _check_rules(rules: dict[str, Any], direction: str, path: Path) -> Iterator[LintWarning]:
+def _check_rules(rules: dict[str, Any], direction: str, path: Path, sync_period_s: int) -> Iterator[LintWarning]:
     for index, policy in enumerate(rules["policies"]):
         period_s = policy["periodSeconds"]
-        if period_s < SYNC_PERIOD_S and rules.get("selectPolicy") != "Disabled":
+        if period_s < sync_period_s and rules.get("selectPolicy") != "Disabled":
             yield LintWarning(
                 "period-short",
                 (*path, "policies", index, "periodSeconds"),
-                f"a period of {period_s}s acts like the sync period ({SYNC_PERIOD_S}s by default); "
-                f"use periodSeconds: {SYNC_PERIOD_S} and raise value to scale faster",
+                f"a period of {period_s}s acts like the longer sync period; "
+                f"use periodSeconds: {sync_period_s} and raise value to scale faster",
             )
     tolerance = rules.get("tolerance")
     if tolerance is not None and quantity.milli(tolerance) >= _MILLI_PER_UNIT:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from http import HTTPStatus
+from typing import Final
 from urllib.parse import quote
 
 from controller.cli.remote.client import ControllerClient, ShardedClient
@@ -23,6 +24,9 @@ from controller.server.dashboard.model import (
     merge_overviews,
 )
 from controller.server.dashboard.routes import format_query
+
+SHARD_TIMEOUT_S: Final = 15.0
+"""Shorter than the page's timeout in dashboard.js, so that a shard on a lost node does not hide the other shards."""
 
 
 class RemoteSource:
@@ -68,7 +72,10 @@ async def _read_overview(controller: ControllerClient, query: OverviewQuery) -> 
 
     async def read(shard: ControllerClient) -> Overview | ControllerStatus:
         try:
-            return (await get_json(shard, path, Overview))[1]
+            async with asyncio.timeout(SHARD_TIMEOUT_S):
+                return (await get_json(shard, path, Overview))[1]
+        except TimeoutError:
+            return ControllerStatus("Unreachable", shard.name, (f"some HPAs are missing: {shard.name} timed out",))
         except (ResponseError, UnreachableError) as error:
             return ControllerStatus("Unreachable", shard.name, (f"some HPAs are missing: {error}",))
 

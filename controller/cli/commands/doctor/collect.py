@@ -11,7 +11,13 @@ from controller.analysis.doctor.snapshot import ClusterSnapshot
 from controller.analysis.explain.response import DETAIL_CAUSES, ExplainResponse
 from controller.analysis.explain.top import PATH, Row, TopResponse
 from controller.cli.commands.doctor.reader import SnapshotReader
-from controller.cli.remote.client import ControllerClient, connect_cluster, connect_controller, describe_fallback
+from controller.cli.remote.client import (
+    ControllerClient,
+    ShardedClient,
+    connect_cluster,
+    connect_controller,
+    describe_fallback,
+)
 from controller.cli.remote.flags import ControllerLocation
 from controller.cli.remote.local import LocalClient
 from controller.cli.remote.local_sync import is_permission_error
@@ -46,6 +52,9 @@ async def collect_snapshot(location: ControllerLocation, namespace: str, *, all_
         try:
             try:
                 async with connect_controller(location, (connection, client)) as controller:
+                    if isinstance(controller, ShardedClient):
+                        keys = tuple(hpa.key for hpa in snapshot.hpas if not controller.has_leader(hpa.namespace))
+                        snapshot = replace(snapshot, leaderless=keys)
                     return await _add_controller_syncs(snapshot, controller, namespace)
             except UnreachableError as error:
                 local = LocalClient(connection, client, describe_fallback(error, location))

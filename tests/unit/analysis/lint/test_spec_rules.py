@@ -130,6 +130,12 @@ def test_policy_period_below_sync_period() -> None:
     assert_warnings(manifest, [("period-short", f"{UP}.policies[1].periodSeconds")], "periodSeconds: 15")
 
 
+def test_policy_period_is_compared_with_annotated_sync_period() -> None:
+    manifest = v2({f"{UP}.policies": [PODS | {"periodSeconds": 3}, PODS | {"periodSeconds": 2}]})
+    manifest["metadata"]["annotations"] = {"hpa-controller.io/sync-period": "3s"}
+    assert_warnings(manifest, [("period-short", f"{UP}.policies[1].periodSeconds")], "periodSeconds: 3")
+
+
 def _average(value: object) -> dict[str, Any]:
     return {"type": "AverageValue", "averageValue": value}
 
