@@ -17,7 +17,7 @@ from controller.api.observed import ReadFailure
 from controller.cli.commands.dashboard.recordings import load_recordings
 from controller.cli.commands.dashboard.remote import RemoteSource
 from controller.cli.remote.client import ShardedClient, connect_cluster, connect_controller
-from controller.cli.remote.location import ControllerLocation
+from controller.cli.remote.flags import ControllerLocation
 from controller.server.browser_security import protect_routes
 from controller.server.dashboard.model import DataSource, DetailQuery, HpaNotFoundError, OverviewQuery, UnavailableError
 from controller.server.dashboard.routes import dashboard_routes

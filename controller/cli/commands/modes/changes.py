@@ -29,4 +29,6 @@ def apply_command(command: str, before: Mapping[str, str], namespaces: Sequence[
             case "promote" | "demote":
                 data[key] = "write" if command == "promote" else "shadow"
                 data.pop(_PREVIOUS + key, None)
+            case _:
+                pass
     return data
