@@ -46,7 +46,9 @@ async def main(hpas: int) -> None:
         await measure_sync_s(cluster, hpas)
         syncing = await measure_sync_s(cluster, hpas) * hpas / components.options.sync_period_s
         components.queue.shut_down()
-        await asyncio.sleep(POLL_S)
+        while cluster.syncs:  # Workers first finish the keys that are ready.
+            cluster.syncs.clear()
+            await asyncio.sleep(POLL_S)
         sys.stdout.write(f"syncing {hpas:,} steady HPAs: {syncing:.3f} cores\n")
         async with aiohttp.ClientSession(f"http://{components.server.introspection.address}") as http:
             for label in ("first", "second"):
