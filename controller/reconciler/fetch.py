@@ -124,7 +124,7 @@ class Fetcher:
         scale_read_ns = self._clock.now().monotonic_ns
         observation, durations_s = await self._metrics.observe(sync.autoscaler, hpa, reading.scale)
         if self._forecaster is not None and hpa.spec.extensions.predictive:
-            forecast = self._forecaster.get(sync.autoscaler, hpa.metadata, observation.pods)
+            forecast = self._forecaster.get(sync.autoscaler, hpa.metadata, observation)
             observation = replace(observation, extensions=replace(observation.extensions, forecast=forecast))
         if history.value.recommendations is None:
             # Upstream's recordInitialRecommendation runs before the metrics are read. This matters for a 0 s window.

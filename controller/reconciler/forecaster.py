@@ -10,11 +10,12 @@ import msgspec
 import structlog
 from cachetools import TTLCache
 
+from controller.algorithm.extensions.predictive import get_reported_floor
 from controller.algorithm.replica_calculator.pods import MetricError, calculate_requests
-from controller.analysis.simulation.model import get_target, target_per_pod
+from controller.analysis.simulation.model import get_target, load_key, target_per_pod
 from controller.analysis.simulation.plan import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, Plan, get_load_metrics, make_plan
 from controller.api.annotations import Queries, get_queries
-from controller.api.observed import Forecast, Pod
+from controller.api.observed import Forecast, Observation, Pod, Scale
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec
 from controller.metrics.prometheus.history import STEP_S, LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
@@ -39,7 +40,7 @@ class _Entry(msgspec.Struct):
     queries: Queries
     targets: list[tuple[MetricSpec, float]]
     start_up_ns: int = _START_UP_DEFAULT_NS
-    plan: Plan = Plan(problem="the history has not been read yet")
+    plan: Plan | None = None
     start_minute: int = 0
     refresh_minute: float = 0
 
@@ -54,8 +55,9 @@ class Forecaster:
         self._entries = TTLCache[str, _Entry](math.inf, _UNUSED_S, asyncio.get_running_loop().time)
         self._queue: asyncio.Queue[_Entry] = asyncio.Queue()
 
-    def get(self, autoscaler: Autoscaler, metadata: bytes, pods: Sequence[Pod]) -> Forecast:
+    def get(self, autoscaler: Autoscaler, metadata: bytes, observation: Observation) -> Forecast:
         """Return the current forecast, and request a new plan if the old plan is due or its inputs have changed."""
+        pods = observation.pods
         try:
             targets = [(item, _get_target_per_pod(autoscaler, item, pods)) for item in get_load_metrics(autoscaler)]
         except MetricError as error:
@@ -80,7 +82,7 @@ class Forecaster:
         if minute >= entry.refresh_minute:
             entry.refresh_minute, entry.start_up_ns = math.inf, _estimate_start_up_ns(pods)
             self._queue.put_nowait(entry)
-        return entry.plan.at(minute - entry.start_minute)
+        return _hold_floor(observation) if entry.plan is None else entry.plan.at(minute - entry.start_minute)
 
     async def run(self) -> None:
         """Compute the requested plans one at a time, until cancelled."""
@@ -104,15 +106,35 @@ class Forecaster:
 
     async def _compute_plan(self, entry: _Entry, end_s: int) -> Plan:
         times_s = range(end_s - HISTORY_DAYS * DAY_MINUTES * STEP_S, end_s, STEP_S)
-        loads = []
+        loads, skipped = [], {}
         for metric, target in entry.targets:
-            query = await self._history.build_query(entry.autoscaler, metric, entry.queries)
-            totals = await self._history.read(query, times_s.start, end_s)
-            loads.append([totals.get(time_s, math.nan) / target for time_s in times_s])
-        return await asyncio.to_thread(make_plan, entry.autoscaler, loads, entry.start_up_ns)
+            try:
+                query = await self._history.build_query(entry.autoscaler, metric, entry.queries)
+                totals = await self._history.read(query, times_s.start, end_s)
+            except PrometheusError as error:
+                if error.cause not in ("undefined", "empty"):
+                    raise
+                # A metric may come from another source. The other metrics still give a valid lower bound.
+                skipped[load_key(metric)] = error
+            else:
+                loads.append([totals.get(time_s, math.nan) / target for time_s in times_s])
+        if not loads:
+            raise next(iter(skipped.values()))
+        plan = await asyncio.to_thread(make_plan, entry.autoscaler, loads, entry.start_up_ns)
+        note = f", no history for {' and '.join(skipped)}" if skipped else ""
+        return Plan(plan.floors, plan.back_test + note, plan.problem and plan.problem + note)
 
     def _now_minute(self) -> int:
         return self._clock.now().wall_ns // NANOSECONDS // STEP_S
+
+
+def _hold_floor(observation: Observation) -> Forecast:
+    """Keep the last floor until the history is read, so that a restart does not remove pods just before a peak."""
+    floor = get_reported_floor(observation.status)
+    if floor is None or not isinstance(observation.scale, Scale):
+        return Forecast(None, "the history has not been read yet")
+    # The status may be old, so it must not add pods.
+    return Forecast(min(floor, observation.scale.replicas), "pending")
 
 
 def _get_target_per_pod(autoscaler: Autoscaler, metric: MetricSpec, pods: Sequence[Pod]) -> float:

@@ -1,7 +1,11 @@
 """The predictive floor: a higher minimum ahead of load that recurs daily."""
 
+import re
+
 from controller.algorithm.result import Effect
+from controller.api.conditions import EXTENSION_ACTIVE
 from controller.api.observed import Forecast
+from controller.api.status import Status
 
 
 def get_effect(mode: str | None, forecast: Forecast | None) -> Effect | None:
@@ -13,5 +17,12 @@ def get_effect(mode: str | None, forecast: Forecast | None) -> Effect | None:
         return Effect("predictive-inactive", f"the predictive floor is inactive: {reason}")
     floor = f"{forecast.replicas} (back-test: {forecast.detail})"
     if mode == "observe":
-        return Effect("predictive-observe", f"the predictive floor would be {floor}")
+        return Effect("predictive-observe", f"the predictive floor would be {floor}", observed_floor=forecast.replicas)
     return Effect("predictive", f"the predictive floor is {floor}", floor=forecast.replicas)
+
+
+def get_reported_floor(status: Status) -> int | None:
+    """Return the enforced floor that an earlier sync reported in the status, if any."""
+    condition = status.condition(EXTENSION_ACTIVE)
+    match = re.search("the predictive floor is ([0-9]{1,10}) ", condition.message if condition else "")
+    return int(match[1]) if match else None

@@ -51,6 +51,8 @@ def timeline_figure(points: Sequence[Point], extra: Mapping[str, Values], *, ela
     ]
     if any(point.floor is not None for point in points):
         extra = {**extra, "Replica floor": [point.floor for point in points]}
+    if any(point.observed_floor is not None for point in points):
+        extra = {**extra, "Predictive floor (not applied)": [point.observed_floor for point in points]}
     replicas += [*_dashed_lines(extra), *_event_markers(points)]
     panels = [("Replicas", replicas), *_metric_panels(points)]
     return _stack([point.at_ms for point in points], panels, elapsed=elapsed)

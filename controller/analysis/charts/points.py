@@ -38,6 +38,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
         floor: The highest minimum set by an extension, such as a schedule or a prediction.
         revisions: The template hashes of the pods. A new hash indicates a rollout.
         extensions: The names of the active extensions, such as `pause`.
+        observed_floor: The predictive floor in `observe` mode, which is not applied.
     """
 
     at_ms: int
@@ -51,6 +52,7 @@ class Point(msgspec.Struct, frozen=True, rename="camel", gc=False):
     revisions: tuple[str, ...]
     error: str
     extensions: tuple[str, ...] = ()
+    observed_floor: int | None = None
 
     @property
     def replicas(self) -> int | None:
@@ -83,6 +85,9 @@ def build_point(wall_ns: int, spec: Spec, pods: tuple[Pod, ...], decision: Decis
         revisions=tuple(hashes),
         error=write.message if isinstance(write, WriteFailed) else decision.error or "",
         extensions=tuple(effect.name for effect in decision.effects),
+        observed_floor=next(
+            (item.observed_floor for item in decision.effects if item.observed_floor is not None), None
+        ),
     )
 
 

@@ -5,6 +5,7 @@ import math
 import re
 import statistics
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Final
 
@@ -12,7 +13,7 @@ import msgspec
 
 from controller.api import quantity
 from controller.util.duration import parse_duration
-from controller.util.timestamps import NANOSECONDS, parse_rfc3339
+from controller.util.timestamps import NANOSECONDS
 
 WAVE_PERIODS: Final = 2
 """The number of wave periods simulated by default."""
@@ -24,7 +25,10 @@ VALUE_MAX: Final = 1e15
 MINUTE_NS: Final = 60 * NANOSECONDS
 DAY_NS: Final = 24 * 60 * MINUTE_NS
 
-_CELLS: Final = re.compile(r"\s*,\s*|\s+")
+_CELLS: Final = re.compile(r" *[,;\t] *")
+_MISSING: Final = ("", "nan", "null", "undefined")
+_MILLISECONDS_MIN: Final = 1e11
+"""A Unix time above this is in milliseconds. As seconds, it would be after the year 5000."""
 _DATE: Final = re.compile(r"[0-9]{4}-")
 
 
@@ -159,10 +163,10 @@ def parse_curve(text: str) -> Curve:
 
 
 def parse_history(text: str) -> Samples:
-    """Parse lines of `TIME,VALUE` or `TIME VALUE` into a curve that starts at time 0.
+    """Parse lines of `TIME,VALUE` into a curve that starts at time 0. A semicolon, tab or space may replace the comma.
 
-    Times are seconds or RFC 3339. Blank lines, `#` comments and a header line are skipped. An empty value or NaN is
-    a missing sample.
+    Times are seconds, Unix milliseconds or ISO 8601, in UTC by default. Blank lines, `#` comments and a header line
+    are skipped. An empty value, NaN or null is a missing sample.
 
     Raises:
         ValueError: A line is malformed or out of order, or there is no data.
@@ -170,13 +174,13 @@ def parse_history(text: str) -> Samples:
     points: list[tuple[int, float]] = []
     has_header = False
     for number, line in enumerate(text.splitlines(), 1):
-        cells = [cell.strip('"') for cell in _CELLS.split(line.strip())]
-        if cells == [""] or line.startswith("#"):
+        cells = [cell.strip('" ') for cell in (_CELLS.split(line) if _CELLS.search(line) else line.split())]
+        if not any(cells) or line.startswith(("#", "sep=")):
             continue
         if not points and not has_header and not _looks_like_time(cells[0]):
             has_header = True
             continue
-        if cells[1:] in ([""], ["NaN"], ["nan"]):
+        if cells[1:] and all(cell.lower() in _MISSING for cell in cells[1:]):
             continue
         try:
             points.append(_parse_point(cells))
@@ -201,14 +205,22 @@ def _parse_point(cells: list[str]) -> tuple[int, float]:
     try:
         time, value = cells
     except ValueError:
-        raise ValueError("expected a time (seconds or RFC 3339) and a value") from None
+        raise ValueError(f"expected a time and one total over all pods, got {len(cells)} columns") from None
+    return _parse_time_ns(time), parse_amount(value)
+
+
+def _parse_time_ns(text: str) -> int:
     try:
-        time_s = float(time)
+        if _DATE.match(text):
+            moment = datetime.fromisoformat(text)
+            time_s = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
+        else:
+            time_s = float(text) / (1000 if float(text) > _MILLISECONDS_MIN else 1)
     except ValueError:
-        return parse_rfc3339(time), parse_amount(value)
+        time_s = math.nan
     if not 0 <= time_s * NANOSECONDS < 2**63:
-        raise ValueError(f"invalid time {time!r}: expected seconds (not milliseconds) or RFC 3339")
-    return round(time_s * NANOSECONDS), parse_amount(value)
+        raise ValueError(f"invalid time {text!r}: expected seconds, Unix milliseconds or YYYY-MM-DD hh:mm:ss")
+    return round(time_s * 1000) * 10**6
 
 
 def _parse_wave(text: str) -> Wave:

@@ -128,11 +128,12 @@ def tune(
             strict=True,
         )
     )
-    rejection = (
-        "no candidate was clearly better on most days"
-        if best is current
-        else find_rejection(before, after, frontier, objective)
-    )
+    if best is not current:
+        rejection = find_rejection(before, after, frontier, objective)
+    elif objective == "service" and Usage.sum(before).unserved <= UNSERVED_MIN:
+        rejection = "they already serve nearly all load; to look for savings, use --objective cost"
+    else:
+        rejection = "no candidate was clearly better on most days"
     return Tuning(best, rejection, days - held_out, before, after, points)
 
 

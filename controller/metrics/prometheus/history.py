@@ -67,7 +67,7 @@ class LoadHistory:
             return f'sum({marked} and on (is_target) label_replace(vector(1), "is_target", "true", "", ""))'
         if self._render_rule and (rendered := await self._render_rule(namespace, metric, pods)):
             return f"sum({rendered})" if isinstance(metric, PodsMetric) else rendered
-        raise PrometheusError(f"no Prometheus query is defined for metric {metric.metric.name}", "query")
+        raise PrometheusError(f"no Prometheus query is defined for metric {metric.metric.name}", "undefined")
 
     async def read(self, query: str, start_s: int, end_s: int) -> dict[int, float]:
         """Return the sum of all series by Unix time, every `STEP_S` from `start_s` and before `end_s`.

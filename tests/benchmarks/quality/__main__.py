@@ -37,7 +37,8 @@ def load_trace(path: Path) -> Demand:
     curve = parse_history(path.read_text())
     week = sorted(value for t_ns, value in zip(curve.times_ns, curve.values, strict=True) if t_ns < WEEK_NS)
     peak = week[int(0.995 * len(week))]
-    if curve.end_ns < 2 * WEEK_NS or not peak:
+    # A trace may lack its last few samples.
+    if curve.end_ns < 2 * WEEK_NS - DAY_NS // 24 or not peak:
         raise ValueError("expected 14 days of samples, with load in the first week")
     return Demand(curve=curve, target=0.7, capacity=1, limit=1, scale=35 / peak)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from controller.cli.output import EXIT_UNREACHABLE
 from tests.support.cli import Result, run_cli
 
 HPA = """
@@ -83,3 +84,12 @@ def test_rejects_value_target() -> None:
     metric = "{type: External, external: {metric: {name: lag}, target: {type: Value, value: 1}}}"
     Path("web.yaml").write_text(HPA.replace("metrics: [", f"metrics: [{metric}] #"))
     tune(NOISY_DAY * 5).assert_error(2, "use AverageValue")
+
+
+def test_suggests_cost_objective_if_all_load_is_served() -> None:
+    assert "use --objective cost" in tune([2] * 360).output
+
+
+def test_reads_prometheus_url_from_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HPA_CONTROLLER_PROMETHEUS_URL", "http://127.0.0.1:1")
+    run_cli("tune", "-f=web.yaml").assert_error(EXIT_UNREACHABLE, "Prometheus at http://127.0.0.1:1")

@@ -7,6 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
+from controller.analysis.charts.figures import timeline_figure
+from controller.analysis.charts.points import build_point
+from controller.api.spec import ExternalMetric
+from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.server import PrometheusServer
 from tests.support.control_loop.fakes import LoopClock
@@ -26,7 +30,7 @@ class Cluster(StubCluster):
         self.is_down = False
         self._start_s = LoopClock().now().wall_ns // 10**9
         monkeypatch.setattr(PrometheusServer, "query_range", self._query_range)
-        monkeypatch.setattr("controller.metrics.prometheus.history.LoadHistory.build_query", self._build_query)
+        monkeypatch.setattr(LoadHistory, "build_query", self._build_query)
         monkeypatch.setattr("controller.manager.manager.LoopLag.run", lambda _: asyncio.Event().wait())  # Ticks often.
         monkeypatch.setattr(asyncio, "to_thread", self._call)  # Virtual time does not wait for threads.
 
@@ -35,13 +39,15 @@ class Cluster(StubCluster):
         conditions = self.objects[HPAS]["web"]["status"]["conditions"]
         return " ".join(item["message"] for item in conditions if item["type"] == "ExtensionActive")
 
-    async def _build_query(self, *_: object) -> str:
-        return "load"
+    async def _build_query(self, _: object, metric: ExternalMetric, __: object) -> str:
+        return metric.metric.name
 
     async def _call(self, function: Callable[..., object], *arguments: object) -> object:
         return function(*arguments)
 
-    async def _query_range(self, _: str, start_s: int, end_s: int, step_s: int) -> dict[int, float]:
+    async def _query_range(self, query: str, start_s: int, end_s: int, step_s: int) -> dict[int, float]:
+        if query != "web":
+            return {}
         if self.is_down:
             await asyncio.sleep(60)
             raise PrometheusError("timed out", "timeout")
@@ -61,6 +67,34 @@ async def test_floor_precedes_peak_within_max_replicas(
         await asyncio.sleep(170)
         assert message in cluster.message
         assert cluster.replicas("web") == replicas
+        sync = cluster.syncs["web"][-1][1]
+        figure = timeline_figure([build_point(0, sync.autoscaler.spec, (), sync.decision, None)], {})
+        assert [trace["y"] for trace in figure["data"] if "floor" in trace["name"]] == [[30]]
+
+
+@pytest.mark.looptime(noop_cycles=1)
+async def test_restart_keeps_floor_until_history_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(monkeypatch, "enforce")
+    flags = (*FLAGS, "--horizontal-pod-autoscaler-downscale-stabilization=1s")
+    async with cluster.run_controller(*flags):
+        await asyncio.sleep(340)
+    cluster.is_down = True
+    async with cluster.run_controller(*flags):
+        await asyncio.sleep(50)
+        assert cluster.replicas("web") == 30
+        await asyncio.sleep(70)
+        assert cluster.replicas("web") == 2
+
+
+@pytest.mark.looptime(noop_cycles=1)
+async def test_skips_metric_without_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(monkeypatch, "enforce")
+    cluster.add("queue")
+    cluster.objects[HPAS]["web"]["spec"]["metrics"] += cluster.objects[HPAS]["queue"]["spec"]["metrics"]
+    async with cluster.run_controller(*FLAGS):
+        await asyncio.sleep(340)
+        assert cluster.replicas("web") == 30
+        assert "no history for queue" in cluster.message
 
 
 @pytest.mark.looptime(noop_cycles=1)

@@ -87,7 +87,7 @@ async def read_history(
             times_ns = [(time_s - start_s) * NANOSECONDS for time_s in totals]
             found[key] = Samples(times_ns, list(totals.values()), STEP_S * NANOSECONDS, start_s * NANOSECONDS), query
     except PrometheusError as error:
-        if error.is_query_error or error.cause == "query":
+        if error.is_query_error or error.cause in ("query", "undefined"):
             raise UsageError(f"{error}; use --query {key}=PROMQL for the total load") from error
         raise SourceError(str(error)) from error
     finally:

@@ -1,6 +1,7 @@
 """`hpa-controller tune`: recommend HPA settings by back-testing them on past load. It never changes the cluster."""
 
 import argparse
+import os
 import sys
 
 from msgspec.structs import replace
@@ -48,7 +49,9 @@ def run(args: argparse.Namespace) -> int:
     from controller.cli.commands.tune.views import Recommendation  # noqa: PLC0415
 
     if not args.load and not uses_prometheus(args):
-        return print_error("tune needs history: use --prometheus-url URL or --load @FILE", EXIT_USAGE)
+        args.prometheus_url = os.environ.get("HPA_CONTROLLER_PROMETHEUS_URL", "")
+        if not args.prometheus_url:
+            return print_error("tune needs history: use --prometheus-url URL or --load @FILE", EXIT_USAGE)
     try:
         subject = load_subject(args)
         [config] = build_configurations(subject, [], [], args.emulated_version)

@@ -82,3 +82,18 @@ def test_history_holds_samples_and_starts_at_time_zero() -> None:
 def test_invalid_history_is_rejected(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=re.escape(message)):
         parse_history(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '"Time","sum by (a, b) (x)"\r\n2026-01-01 00:00:00,4\r\n2026-01-01 00:00:30,\r\n2026-01-01 00:01:00,6\r\n',
+        "sep=,\nTime,Value\n1767225600000,4\n1767225630000,null\n1767225660000,6",
+        ",cpu\n2026-01-01 01:00:00+01:00,4\n2026-01-01 01:01:00+01:00,6",
+        "time;cpu\n2026-01-01 00:00;4\n2026-01-01 00:01;6\n;",
+    ],
+    ids=["grafana", "grafana-unformatted", "pandas", "spreadsheet"],
+)
+def test_history_accepts_common_exports(text: str) -> None:
+    curve = parse_history(text)
+    assert (curve.start_ns, curve.times_ns, curve.values) == (1767225600 * SECOND_NS, [0, MINUTE_NS], [4, 6])
