@@ -58,7 +58,7 @@ def compute_floors(load: Array, start_up_ns: int) -> Array:
     padded = np.pad(load, (SEASON_DAYS * DAY_MINUTES + MARGIN_MINUTES, lead), constant_values=np.nan)
     peaks = np.fmax.reduce(sliding_window_view(padded, MARGIN_MINUTES + 1 + lead), axis=1)
     earlier_days = np.ma.masked_invalid(sliding_window_view(peaks, len(load) + DAY_MINUTES)[::DAY_MINUTES])
-    usual = np.ma.median(earlier_days, axis=0).filled(0)
+    usual = np.ma.median(earlier_days, axis=0).filled(0)  # type: ignore[no-untyped-call]
     return np.where(earlier_days.count(axis=0) >= SEASON_DAYS_MIN, np.ceil(FLOOR_FRACTION * usual), 0)
 
 

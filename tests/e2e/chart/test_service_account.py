@@ -107,7 +107,13 @@ async def test_default_permissions_are_sufficient_and_all_used(
         async def has_event() -> bool:
             return bool(await autoscalers.list_events(control_plane.admin, namespace, "fleet"))
 
+        async def watches_replication_controllers() -> bool:
+            return any(
+                (item.verb, item.resource) == ("watch", "replicationcontrollers") for item in controller.requests()
+            )
+
         await wait_until(has_event, "an event of the last rescale")
+        await wait_until(watches_replication_controllers, "the scale informer, which an HPA's second sync starts")
         assert (await controller.metrics()).total("hpa_controller_leading") == 1
         # A 404 response also shows that the request was authorized.
         used = [request for request in controller.requests() if request.code != 403]

@@ -96,7 +96,7 @@ async def test_result_matches_prometheus(both: Both, query: str) -> None:
     assert status == 200, body
     real = {_key(item["metric"]): float(item["value"][1]) for item in body["data"]["result"]}
     ours = evaluate(query, both.store, both.at_s)
-    assert ours == {key: pytest.approx(value, rel=1e-9) for key, value in real.items()}
+    assert ours == pytest.approx(real, rel=1e-9)
     assert bool(real) is ("does_not_exist" not in query and "[16s]" not in query), "there is something to compare"
 
 

@@ -38,7 +38,7 @@ def series(*points: tuple[int, float]) -> dict[str, Any]:
     return {
         "metrics": [
             {"timestamp": format_rfc3339(START_NS - age_s * NANOSECONDS), "value": int(value)}
-            | ({"floatValue": value} if isinstance(value, float) else {})
+            | ({} if isinstance(value, int) else {"floatValue": value})
             for age_s, value in points
         ]
     }
