@@ -67,8 +67,8 @@ class SyncObservers:
 
     def routes(self, lease: LeaderStatus | None, client: RestClient | None = None) -> Mapping[str, Handler]:
         """Return the handlers of the introspection server by path."""
-        availability = Availability(self._autoscalers.get, lease, self._options.identity, self._options.shard)
         options = self._options
+        availability = Availability(self._autoscalers.get, lease, options.identity, options.shard, options.namespaces)
         return {
             explain.PATH: explain.build_explain_route(self._sync_log, availability, client),
             top.PATH: top.build_top_route(

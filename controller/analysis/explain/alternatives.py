@@ -13,18 +13,18 @@ DECISIONS_MAX: Final = 1500
 DECISIONS_MIN: Final = 40
 
 
-class Alternative(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class Alternative(msgspec.Struct, frozen=True):
     """A change to a sync's inputs that leads to a different outcome.
 
     Attributes:
-        description: The alternative as a sentence (`says` in JSON).
+        description: The alternative as a sentence.
         changes: The changes, in the order they are applied.
         desired: The resulting replica count, or None if it depends on metrics that the sync did not read.
         unless: For a threshold, the changes that fall just short of it.
         unchanged: The replica count that results from `unless`.
     """
 
-    description: str = msgspec.field(name="says")
+    description: str
     changes: tuple[Change, ...]
     desired: int | None
     unless: tuple[Change, ...] = ()

@@ -37,51 +37,51 @@ class SyncInputs(msgspec.Struct, frozen=True):
         )
 
 
-class SetMetricTotal(msgspec.Struct, frozen=True, tag="metricReads", rename="camel"):
+class SetMetricTotal(msgspec.Struct, frozen=True, tag=True):
     """Set the total of the metric at index `metric`, in milli-units. Pod samples keep their proportions."""
 
     metric: int
     total_milli: int
 
 
-class AdvanceTime(msgspec.Struct, frozen=True, tag="timePasses", rename="camel"):
+class AdvanceTime(msgspec.Struct, frozen=True, tag=True):
     """Store the sync's recommendation and advance the clock, keeping the same observation."""
 
     by_ns: int
 
 
-class ScaleTarget(msgspec.Struct, frozen=True, tag="targetHas", rename="camel"):
+class ScaleTarget(msgspec.Struct, frozen=True, tag=True):
     """Scale the target to `replicas` and record the scale event."""
 
     replicas: int
 
 
-class SetMaxReplicas(msgspec.Struct, frozen=True, tag="maxReplicasIs", rename="camel"):
+class SetMaxReplicas(msgspec.Struct, frozen=True, tag=True):
     """Set `spec.maxReplicas`."""
 
     replicas: int
 
 
-class SetMinReplicas(msgspec.Struct, frozen=True, tag="minReplicasIs", rename="camel"):
+class SetMinReplicas(msgspec.Struct, frozen=True, tag=True):
     """Set `spec.minReplicas`."""
 
     replicas: int
 
 
-class SetTolerance(msgspec.Struct, frozen=True, tag="toleranceIs", rename="camel", omit_defaults=True):
+class SetTolerance(msgspec.Struct, frozen=True, tag=True):
     """Set the tolerance for one direction of `spec.behavior`, or the global tolerance if `direction` is empty."""
 
     tolerance: float
     direction: Literal["", "scaleUp", "scaleDown"] = ""
 
 
-class KeepMetrics(msgspec.Struct, frozen=True, tag="metricsAre", rename="camel"):
+class KeepMetrics(msgspec.Struct, frozen=True, tag=True):
     """Keep only the metrics at these indices."""
 
     metrics: tuple[int, ...]
 
 
-class EnableDirection(msgspec.Struct, frozen=True, tag="policySelected", rename="camel"):
+class EnableDirection(msgspec.Struct, frozen=True, tag=True):
     """Set `selectPolicy: Max` for a disabled direction."""
 
     direction: Literal["scaleUp", "scaleDown"]

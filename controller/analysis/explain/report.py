@@ -18,7 +18,8 @@ from controller.analysis.explain.limits import (
     explain_limits,
 )
 from controller.analysis.explain.metrics import explain_metrics, find_deciding_metric
-from controller.analysis.explain.response import Explanation, MetricExplanation, RequestCounts
+from controller.analysis.explain.raw import to_json_value
+from controller.analysis.explain.response import AlternativeExplanation, Explanation, MetricExplanation, RequestCounts
 from controller.analysis.explain.search import find_alternatives
 from controller.api.conditions import SCALED_TO_ZERO
 from controller.api.spec import ContainerResourceMetric, MetricSpec, ResourceMetric, UnknownMetric
@@ -63,7 +64,10 @@ def explain_sync(
         summary=_summarize(inputs, decision, metrics, write, not_written, causes),
         causes=causes,
         not_written=not_written,
-        alternatives=alternatives,
+        alternatives=tuple(
+            AlternativeExplanation(item.description, item.desired, to_json_value(item.changes, inputs.now))
+            for item in alternatives
+        ),
         alternatives_complete=found.complete,
         metrics=metrics,
         windows=explain_limits(inputs, decision),
@@ -150,6 +154,8 @@ def _describe_early_exit(inputs: SyncInputs, decision: Decision, metrics: tuple[
             return _describe_paused(inputs)
         case Path.UNDECIDED if any(metric.replicas is not None for metric in metrics):
             return _describe_blocked_scale_down(metrics)
+        case Path.UNDECIDED if errors := [metric.error for metric in metrics if metric.error]:
+            return "; ".join(errors)
         case _:
             return f"{decision.path.value}: {decision.error}" if decision.error else decision.path.value
 

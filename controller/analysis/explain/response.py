@@ -6,7 +6,6 @@ from typing import Any, Final
 import msgspec
 
 from controller.analysis.diagnosis.cause import Cause
-from controller.analysis.explain.alternatives import Alternative
 
 
 class PodExplanation(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -65,6 +64,21 @@ class MetricExplanation(msgspec.Struct, frozen=True, rename="camel"):
     queries: tuple[QueryExplanation, ...] = ()
 
 
+class AlternativeExplanation(msgspec.Struct, frozen=True):
+    """A change that would lead to a different outcome.
+
+    Attributes:
+        description: The alternative as a sentence.
+        desired: The resulting replica count, or None if it depends on metrics that the sync did not read.
+        changes: The changes to the inputs, in order. Each has a `type`. Amounts are in cores, bytes, seconds or the
+            metric's own unit.
+    """
+
+    description: str
+    desired: int | None
+    changes: list[dict[str, Any]]
+
+
 class RequestCounts(msgspec.Struct, frozen=True, rename="camel"):
     """Upper bounds on a sync's API requests. Metric queries may be shared with other HPAs."""
 
@@ -92,7 +106,7 @@ class Explanation(msgspec.Struct, frozen=True, rename="camel"):
 
     summary: str
     not_written: str
-    alternatives: tuple[Alternative, ...]
+    alternatives: tuple[AlternativeExplanation, ...]
     alternatives_complete: bool
     metrics: tuple[MetricExplanation, ...]
     windows: tuple[str, ...]

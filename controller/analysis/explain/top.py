@@ -100,7 +100,7 @@ class TopResponse(msgspec.Struct, frozen=True, rename="camel"):
         partial: A description of anything missing from the response, or "".
         gates: The controller's feature gates, if known.
         from_apis: The metric families that the controller reads from the metrics APIs, if known.
-        notes: Limitations of rows that were computed without a controller.
+        notes: Limitations, such as unwatched namespaces or rows that were computed without a controller.
     """
 
     rows: tuple[Row, ...]

@@ -31,11 +31,11 @@ class Summary(msgspec.Struct, frozen=True, rename="camel"):
     scale_ups: int
     scale_downs: int
     reversals: int
-    short_s: float
+    short_s: float = msgspec.field(name="overloadedSeconds")
     lost: float
     worst: float | None
-    duration_s: float
-    raised_s: float
+    duration_s: float = msgspec.field(name="durationSeconds")
+    raised_s: float = msgspec.field(name="raisedSeconds")
     extensions: tuple[str, ...]
 
 

@@ -39,7 +39,7 @@ class LocalClient(ControllerClient):
         """Create the client. `reason` explains why no controller is used."""
         super().__init__(f"API server {connection.config.server}", None, connection, None)
         self._client = client
-        self._notes = (_UNKNOWNS, f"hpa-controller was not queried: {reason}")
+        self._notes = (_UNKNOWNS, f"hpa-controller was not used: {reason}")
         self._responses: TTLCache[str, tuple[int, bytes]] = TTLCache(1, PERIOD_S)
 
     async def get(self, path: str) -> tuple[int, bytes]:

@@ -56,7 +56,7 @@ async def get_json(controller: ControllerClient, path: str, response_type: type[
     """GET a percent-encoded path and return the raw and decoded body.
 
     Raises:
-        UnreachableError: The request failed.
+        UnreachableError: The request failed, or the controller does not watch the namespace.
         ResponseError: The status is not 200, or the body does not match `response_type`.
     """
     status, body = await controller.get(path)
@@ -67,6 +67,8 @@ async def get_json(controller: ControllerClient, path: str, response_type: type[
             message = f"HTTP status {status}"
             if status == HTTPStatus.NOT_FOUND:
                 message += "; check that this is the controller's --introspection-bind-address"
+        if status == HTTPStatus.MISDIRECTED_REQUEST:
+            raise UnreachableError(message)
         raise ResponseError(f"{controller.name}: {message}", status)
     try:
         return body, msgspec.json.decode(body, type=response_type)

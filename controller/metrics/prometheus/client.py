@@ -185,6 +185,8 @@ class PrometheusMetricsClient:
         definition = discovered.external.get(metric)
         if definition is None:
             return self._report_missing(f"the external metric {metric}", metric, discovered)
+        if problem := definition.rule.check_external():
+            return ReadFailure(problem)
         matchers = Matchers(_parse_selector(query.metric))
         with attribute_to_rule(definition.rule.line):
             if definition.rule.mapping.namespaced:

@@ -55,6 +55,13 @@ class ResourceMapping(msgspec.Struct, frozen=True):
     namespaced: bool = True
     line: int = 0
 
+    def check_label(self, singular: str) -> str:
+        """Return an error message if no label is mapped to a core resource, otherwise ""."""
+        overridden = {wanted.resource.lower().removesuffix("s") for _, wanted in self.overrides if not wanted.group}
+        if self.template is not None or singular in overridden:
+            return ""
+        return f"no label is mapped to {singular}: set resources.overrides or resources.template"
+
 
 class SeriesFilter(msgspec.Struct, frozen=True):
     """One entry of `seriesFilters`. `positive` is True for `is` and False for `isNot`."""
@@ -77,6 +84,12 @@ class Rule(msgspec.Struct, frozen=True):
     name_as: str
     template: Template
     line: int
+
+    def check_external(self) -> str:
+        """Return why External queries fail, or "". As in prometheus-adapter, the file's other rules still work."""
+        if self.mapping.namespaced and (problem := self.mapping.check_label("namespace")):
+            return f"the rule at line {self.line}: {problem}, or set resources.namespaced: false"
+        return ""
 
     def metric_name(self, series: str) -> str | None:
         """Return the metric name for a series, or None if the rule does not apply to it."""
@@ -213,7 +226,7 @@ class _Reader:
             )
         return Rules(
             tuple(map(self.rule, (*self.items(defaults), *self.items(custom)))),
-            tuple(map(self.external_rule, self.items(external))),
+            tuple(map(self.rule, self.items(external))),
             None if usage is None or self.is_null(usage) else self.usage(usage),
         )
 
@@ -242,12 +255,6 @@ class _Reader:
             node.start_mark.line + 1,
         )
 
-    def external_rule(self, node: yaml.Node) -> Rule:
-        rule = self.rule(node)
-        if rule.mapping.namespaced:
-            self._check_labels(node, rule.mapping, "namespace", hint=", or set resources.namespaced: false")
-        return rule
-
     def usage(self, node: yaml.Node) -> UsageRules:
         fields = self.fields(node, {"cpu", "memory", "window"})
         for name in ("cpu", "memory"):
@@ -263,7 +270,8 @@ class _Reader:
     def _usage_rule(self, node: yaml.Node) -> UsageRule:
         fields = self.fields(node, {"containerQuery", "nodeQuery", "resources", "containerLabel"})
         mapping = self._mapping(fields.get("resources"))
-        self._check_labels(node, mapping, "namespace", "pod")
+        if problem := mapping.check_label("namespace") or mapping.check_label("pod"):
+            raise self.error(node, problem)
         return UsageRule(
             self._template(node, fields.get("containerQuery"), QUERY_FIELDS, "containerQuery"),
             mapping,
@@ -290,15 +298,6 @@ class _Reader:
             namespaced=namespaced is None or self.is_null(namespaced) or self._parse_bool(namespaced),
             line=node.start_mark.line + 1 if node is not None else 0,
         )
-
-    def _check_labels(self, node: yaml.Node, mapping: ResourceMapping, *required: str, hint: str = "") -> None:
-        """Reject a rule that maps no label to a required resource."""
-        overridden = {wanted.resource.lower().removesuffix("s") for _, wanted in mapping.overrides if not wanted.group}
-        for singular in required:
-            if mapping.template is None and singular not in overridden:
-                raise self.error(
-                    node, f"no label is mapped to {singular}: set resources.overrides or resources.template{hint}"
-                )
 
     def _filter(self, node: yaml.Node) -> SeriesFilter:
         fields = self.fields(node, {"is", "isNot"})

@@ -33,8 +33,13 @@ class Availability:
         election: LeaderStatus | None,
         identity: str = "",
         shard: Shard | None = None,
+        namespaces: tuple[str, ...] = (),
     ) -> None:
-        """Take a cache lookup by key, the election (None if disabled), and this instance's holder identity."""
+        """Take a cache lookup by key, the election (None if disabled), and this instance's holder identity.
+
+        `namespaces` lists the watched namespaces, and is empty if all are watched.
+        """
+        self._namespaces = namespaces
         self._get_hpa = get_hpa
         self._election = election
         self._identity = identity
@@ -54,13 +59,19 @@ class Availability:
             return "this instance failed to renew its Lease and stopped syncing; check its connection to the API server"
         return f"this instance is a standby; the leader is {election.holder}"
 
+    def check_namespace(self, namespace: str) -> str:
+        """Return why this instance does not cover a namespace, or the whole cluster if `namespace` is empty."""
+        if not self._namespaces or namespace in self._namespaces:
+            return ""
+        return f"the controller watches only --namespaces={','.join(self._namespaces)}"
+
     def check_hpa(self, key: str) -> str:
         """Return why this instance will not sync the HPA `namespace/name`."""
         if self._shard and (owner := find_shard(key.partition("/")[0], self._shard.total)) != self._shard.index:
             return f"HPA {key} belongs to shard {owner}, but this instance is shard {self._shard.index}"
         hpa = self._get_hpa(key)
         if hpa is None:
-            return f"HPA {key} not found"
+            return self.check_namespace(key.partition("/")[0]) or f"HPA {key} not found"
         if hpa.problem is not None:
             return f"HPA {key} cannot be decoded: {hpa.problem}"
         return self.check_leader()

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from http import HTTPStatus
 from typing import Final, cast
 
 import msgspec
@@ -75,6 +76,8 @@ def build_explain_route(
         count = parse_int_in_range(last, 1, LAST_MAX)
         if count is None:
             return error_response(400, f"invalid last={last!r}: expected an integer from 1 to {LAST_MAX}")
+        if unwatched := availability.check_namespace(request.match_info["namespace"]):
+            return error_response(HTTPStatus.MISDIRECTED_REQUEST, unwatched)
         key = f"{request.match_info['namespace']}/{request.match_info['name']}"
         detail = request.query.get("detail", "")
         async with lock:

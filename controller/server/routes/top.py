@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
+from http import HTTPStatus
 
 import msgspec
 from aiohttp import web
@@ -79,13 +80,19 @@ def build_top_route(
             selector = selectors.parse(expression) if expression else None
         except selectors.SelectorError as error:
             return error_response(400, f"invalid labelSelector: {error}")
+        unwatched = availability.check_namespace(namespace)
+        if unwatched and namespace:
+            return error_response(HTTPStatus.MISDIRECTED_REQUEST, unwatched)
+        notes = (unwatched,) if unwatched else ()
         # Caches are not thread-safe, so take a snapshot on the event loop.
         snapshot = [(hpa, top.get(hpa.key)) for hpa in autoscalers if namespace in ("", hpa.namespace)]
         now_ns, duplicates, problem = clock.now().wall_ns, frozenset(get_duplicates()), availability.check_leader()
 
         def render() -> bytes:
             rows = build_rows(snapshot, selector, now_ns, period_s, duplicates)
-            return msgspec.json.encode(TopResponse(tuple(rows), __version__, problem, get_settings().gates, from_apis))
+            return msgspec.json.encode(
+                TopResponse(tuple(rows), __version__, problem, get_settings().gates, from_apis, notes)
+            )
 
         async with lock:
             return json_response(await asyncio.to_thread(render))

@@ -41,7 +41,7 @@ def test_explain_resolves_namespace(cluster: FakeCluster, arguments: list[str], 
 def test_explain_yaml_equals_json(cluster: FakeCluster) -> None:
     body = json.loads(run_cli("explain", "shop/web", "-o=json", cluster.flag()).output)
     assert body["syncs"][0]["observation"]["pods"]
-    assert body["syncs"][0]["explained"]["alternatives"][0]["says"]
+    assert body["syncs"][0]["explained"]["alternatives"][0]["description"]
     assert yaml.safe_load(run_cli("explain", "shop/web", "-o=yaml", cluster.flag()).output) == body
 
 

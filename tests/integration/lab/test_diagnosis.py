@@ -61,6 +61,7 @@ def test_cause_and_remedy(
         text = " ".join(output.split())
         assert cause in text.partition(". ")[0]
         assert ("computed locally" in text) == is_local
+        assert "first error is" not in text
         assert "with maxReplicas" not in text
         assert "set resources.requests" not in text
         [finding] = (await run_json(harness, "doctor"))["findings"]
@@ -93,7 +94,8 @@ def test_commands_need_only_the_kubeconfig(monkeypatch: pytest.MonkeyPatch) -> N
                 "memory": 2**27,
             }
             assert sync["history"]["recommendations"][0]["at"][:10] == sync["time"][:10]
-            assert not re.findall(r'"\w+_\w+":', json.dumps(sync))
+            assert sync["explained"]["alternatives"]
+            assert not re.findall(r'"\w+(?:_\w+|Milli|Ns)":', json.dumps([sync, await run_json(harness, "top")]))
             [worker] = (await run_json(harness, "explain", "worker"))["syncs"]
             assert "(target 30" in worker["explained"]["summary"]
             doctor = await run(harness, "doctor")
@@ -107,5 +109,28 @@ def test_commands_need_only_the_kubeconfig(monkeypatch: pytest.MonkeyPatch) -> N
             assert [line.split()[0] for line in local.lines] == [line.split()[0] for line in remote.lines]
             assert "stabilization history" in local.errors
             (await run(harness, "explain", "nope")).assert_error(1, "HPA shop/nope not found")
+
+    run_in_virtual_time(main)
+
+
+def test_unwatched_namespace_is_computed_locally(tmp_path: Path) -> None:
+    scenario, manifests = (
+        tmp_path / "scenario.yaml",
+        (CASES / "injected-sidecar-wrong-remedy/scenario.yaml").read_text(),
+    )
+    scenario.write_text(manifests + "---\n" + manifests.replace("metadata: {name", "metadata: {namespace: shop, name"))
+
+    async def main() -> None:
+        async with start_lab(load_scenario(scenario), "--namespaces=default") as harness:
+            await asyncio.sleep(120)
+            for command in (("explain", "api"), ("top",), ("doctor",)):
+                result = await run(harness, *command, "-n=shop")
+                assert "mesh-proxy" in result.output
+                assert "computed locally" in result.output + result.errors
+                assert "--namespaces=default" in result.output + result.errors
+            assert "--namespaces=default" in (await run(harness, "top", "-A")).errors
+            address = f"--introspection-address={harness.activity.introspection_address()}"
+            (await run(harness, "explain", "shop/api", address)).assert_error(3, "--namespaces=default")
+            assert "computed locally" not in (await run(harness, "explain", "default/api")).output
 
     run_in_virtual_time(main)

@@ -65,3 +65,41 @@ def test_nan_is_reported_and_the_remedy_works() -> None:
                 await harness.wait_for_replicas(api=1)
 
     run_in_virtual_time(main)
+
+
+def test_pods_without_series_are_reported_after_time_to_scrape() -> None:
+    case = CASES / "prometheus-nan-never-scales-down"
+
+    async def main() -> None:
+        async with fake_prometheus() as fake:
+            fake.series = [{"__name__": "latency", "namespace": "default", "pod": "api-0"}]
+            fake.default = [sample("0.02", pod="api-0")]
+            server = f"--prometheus-url={fake.url}", f"--prometheus-rules={case / 'rules.yaml'}"
+            flags = *server, "--metrics-source=custom=prometheus", "--prometheus-sample-times=false"
+            async with start_lab(load_scenario(case / "scenario.yaml"), *flags) as harness:
+                await asyncio.sleep(47)
+                assert "prometheus-pods-missing" not in await run(harness, "doctor")
+                await asyncio.sleep(330)
+                for command in (("explain", "api"), ("doctor",)):
+                    text = await run(harness, *command)
+                    assert "prometheus-pods-missing" in text
+                    assert "no series for 3 of 4 pods" in text
+
+    run_in_virtual_time(main)
+
+
+def test_external_rule_without_namespace_label_loads_and_is_reported(tmp_path: Path) -> None:
+    rules = tmp_path / "rules.yaml"
+    rules.write_text("externalRules:\n- {seriesQuery: backlog, metricsQuery: sum(backlog)}\n")
+    scenario = load_scenario(CASES / "prometheus-query-never-shown" / "scenario.yaml")
+
+    async def main() -> None:
+        async with fake_prometheus() as fake:
+            fake.series = [{"__name__": "backlog"}]
+            server = f"--prometheus-url={fake.url}", f"--prometheus-rules={rules}"
+            async with start_lab(scenario, *server) as harness:
+                await asyncio.sleep(47)
+                assert "set resources.namespaced: false" in await run(harness, "explain", "default/worker")
+                assert "line 2: no label is mapped to namespace" in await run(harness, "rules", "-o=json", *server)
+
+    run_in_virtual_time(main)

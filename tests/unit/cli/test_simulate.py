@@ -135,7 +135,7 @@ def test_json_has_every_sync_and_a_summary(web: Path) -> None:
     assert syncs[0]["outcome"]["status"]["desiredReplicas"] == 8
     assert {line["simulation"] for line in (*syncs, last)} == {"default/web"}
     assert last["summary"]["replicasMost"] == 8
-    assert last["summary"]["shortS"] == 30
+    assert last["summary"]["overloadedSeconds"] == 30
     assert "variant" not in last
     several = run_cli("simulate", "-f", web, "--duration", "15s", "-o", "json", "--variant", "tolerance=0.3")
     assert [json.loads(line)["variant"] for line in several.lines] == ["baseline", "tolerance=0.3"] * 2
@@ -193,7 +193,7 @@ def test_model_flags_take_effect(web: Path) -> None:
     assert lines("--noise=0.4") != lines()
     assert json.loads(lines("--start-up-usage=5")[-1])["summary"]["replicasMost"] > plain["replicasMost"]
     assert json.loads(lines("--capacity=2")[-1])["summary"]["lost"] == 0 < plain["lost"]
-    assert json.loads(lines("--start-up=2m")[-1])["summary"]["shortS"] > plain["shortS"]
+    assert json.loads(lines("--start-up=2m")[-1])["summary"]["overloadedSeconds"] > plain["overloadedSeconds"]
     assert [json.loads(line)["t"] for line in lines("--metric-resolution=1m") if '"scaledTo":8' in line] == [60]
     assert len(lines("--horizontal-pod-autoscaler-sync-period=1m")) == 4
 

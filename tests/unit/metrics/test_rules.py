@@ -60,15 +60,6 @@ def test_parse_complete_file() -> None:
         ("rules:\n- seriesQuery: a\n  metricsQuery: b\n  resources: {namespaced: 'no'}\n", "4", "true or false"),
         ("resourceRules: {cpu: {containerQuery: a}}\n", "1", "memory is required"),
         (WHOLE.replace("1m30s", "5 m"), "13", "duration"),
-        ("externalRules:\n- seriesQuery: a\n  metricsQuery: b\n", "2", "no label is mapped to namespace"),
-        (
-            (
-                "externalRules:\n- seriesQuery: a\n  metricsQuery: b\n  resources:\n"
-                "    overrides: {namespace: {group: a, resource: namespace}, pod: {resource: pod}}\n"
-            ),
-            "2",
-            "no label is mapped to namespace",
-        ),
         ("resourceRules:\n  cpu: {containerQuery: a}\n  memory: {}\n", "2", "no label is mapped to namespace"),
         (WHOLE.replace(", pod: {resource: pod}}}}", "}}}"), "12", "no label is mapped to pod"),
         ("rules: x\n", "1", "expected a list"),

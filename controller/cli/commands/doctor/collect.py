@@ -78,7 +78,7 @@ async def _add_controller_syncs(
     if top.partial:  # A standby replica may have outdated state.
         raise ResponseError(top.partial)
     rows = {_get_key(row): row for row in sorted(top.rows, key=_rank)}
-    causes, missing = {}, list(snapshot.missing)
+    causes, missing = {}, [*snapshot.missing, *top.notes]
     for key in list(rows)[:_EXPLAINED_MAX]:
         with suppress(ResponseError):  # Counted below.
             _, response = await get_json(controller, f"/explain/{key}?detail={DETAIL_CAUSES}", ExplainResponse)

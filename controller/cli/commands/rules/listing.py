@@ -91,4 +91,5 @@ async def list_metrics(
         f"the rule at line {rule.line} provides no metric: {reason}"
         for rule, reason in catalog.find_unused_rules(discovered)
     ]
+    problems += filter(None, (rule.check_external() for rule in rules.external))
     return Listing(sorted(metrics), problems, notes)

@@ -7,6 +7,7 @@ from itertools import accumulate
 from typing import Final
 from urllib.parse import urlencode
 
+import msgspec
 from msgspec.structs import replace
 from rich.text import Text
 
@@ -63,7 +64,9 @@ async def _top(args: argparse.Namespace) -> None:
         latest = response
         errors.reset()
         if args.output != "text":
-            print_object(response, args.output, stream=args.watch)
+            document = msgspec.to_builtins(response)
+            del document["gates"]  # Internal settings that only `doctor` needs.
+            print_object(document, args.output, stream=args.watch)
         else:
             _show(args, response, namespace)
 
