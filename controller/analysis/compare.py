@@ -67,10 +67,11 @@ class StatusComparison(msgspec.Struct, frozen=True):
     @property
     def replicas_differ(self) -> bool:
         """Whether the controllers chose different replica counts."""
-        return _replicas_differ(self.fields)
+        return has_replica_difference(self.fields)
 
 
-def _replicas_differ(fields: Sequence[Field]) -> bool:
+def has_replica_difference(fields: Sequence[Field]) -> bool:
+    """Return whether the differing fields include the desired replica count."""
     return any(field.name == "desiredReplicas" for field in fields)
 
 
@@ -99,7 +100,7 @@ def compare_status(
             fields = diff_statuses(after, _compute_status(before, after, _shift(candidate, shift_ns)))
             if not fields:
                 return StatusComparison("agree")
-            closest = min(closest or fields, fields, key=lambda found: (_replicas_differ(found), len(found)))
+            closest = min(closest or fields, fields, key=lambda found: (has_replica_difference(found), len(found)))
     fields = closest or ()
     if any(condition.reason in WRITE_FAILED for condition in after.conditions):
         return StatusComparison("input", "the other controller's scale write failed", fields)

@@ -46,7 +46,7 @@ from controller.reconciler.status_throttle import StatusThrottle
 from controller.reconciler.sync_period import SyncPeriods
 from controller.reconciler.write_gate import WriteGate
 from controller.reconciler.writer import Writer
-from controller.server.dashboard.routes import dashboard_routes
+from controller.server.dashboard.routes import build_dashboard_routes
 from controller.server.preflight import PreflightChecks
 from controller.server.routes import modes
 from controller.server.server import Server, ServerOptions
@@ -273,7 +273,7 @@ class Components:
             reporters=reporters if self.elector is None else (self.elector, *reporters),
             introspection={
                 **self.observers.routes(self.elector, self.client),
-                **dashboard_routes(self.dashboard),
+                **build_dashboard_routes(self.dashboard),
                 modes.PATH: modes.build_modes_route(modes.ModesSource(self._lease_namespace, options.modes_configmap)),
             },
         )

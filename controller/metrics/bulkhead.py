@@ -17,6 +17,8 @@ SLOW_FAILURE_S: Final = 5.0
 
 QUARANTINE_PERMITS: Final = 4
 QUARANTINED_MAX: Final = 20_000
+RETRY_PRIORITY_S: Final = 300.0
+"""How long a newly quarantined query is retried before older ones, which are less likely to recover."""
 
 _Rank = tuple[float, ...]
 
@@ -30,6 +32,18 @@ class Outcome:
     """The outcome of a request. Set `has_failed` for a failure that is not raised as an exception."""
 
     has_failed: bool = False
+
+
+@dataclass(frozen=True)
+class _Failures:
+    """The times of a quarantined query's first and last consecutive failure."""
+
+    first_s: float
+    last_s: float
+
+    def rank(self, now_s: float) -> _Rank:
+        """Order retries: recently quarantined queries, then those that failed only once, then in rotation."""
+        return now_s - self.first_s > RETRY_PRIORITY_S, self.last_s > self.first_s, self.last_s
 
 
 class Bulkhead:
@@ -50,7 +64,7 @@ class Bulkhead:
         self._group_permits = max(1, permits * 3 // 4)
         self._groups: WeakValueDictionary[Hashable, _Pool] = WeakValueDictionary()
         self._quarantine = _Pool(min(permits, QUARANTINE_PERMITS))
-        self._quarantined: LRUCache[Hashable, _Rank] = LRUCache(QUARANTINED_MAX)
+        self._quarantined: LRUCache[Hashable, _Failures] = LRUCache(QUARANTINED_MAX)
 
     @asynccontextmanager
     async def permit(self, key: Hashable, group: Hashable = None) -> AsyncIterator[Outcome]:
@@ -78,11 +92,11 @@ class Bulkhead:
 
     async def _acquire(self, stack: AsyncExitStack, key: Hashable, group: Hashable) -> list["_Pool"]:
         """Acquire the request's permits on `stack`, and return the regular pools they came from."""
-        if (rank := self._quarantined.get(key)) is not None:
+        if (failures := self._quarantined.get(key)) is not None:
             try:
                 # Bound the wait, so that the HPA can still scale up on its other metrics.
                 async with asyncio.timeout(self._timeout_s):
-                    await self._quarantine.acquire(rank)
+                    await self._quarantine.acquire(failures.rank(asyncio.get_running_loop().time()))
             except TimeoutError:
                 raise BulkheadError("request not sent: this query timed out earlier and is awaiting a retry") from None
             stack.callback(self._quarantine.release)
@@ -100,8 +114,8 @@ class Bulkhead:
         now_s = asyncio.get_running_loop().time()
         is_timeout = has_failed and now_s - start_s >= self._timeout_s / 2
         if is_timeout or (has_failed and now_s - start_s >= SLOW_FAILURE_S):
-            # Retry queries that timed out only once first, then the others in rotation.
-            self._quarantined[key] = (key in self._quarantined, now_s)
+            earlier = self._quarantined.get(key)
+            self._quarantined[key] = _Failures(earlier.first_s if earlier else now_s, now_s)
         else:
             self._quarantined.pop(key, None)
         for pool in pools:

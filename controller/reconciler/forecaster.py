@@ -12,7 +12,7 @@ from cachetools import TTLCache
 
 from controller.algorithm.extensions.predictive import get_reported_floor
 from controller.algorithm.replica_calculator.pods import MetricError, calculate_requests
-from controller.analysis.simulation.model import get_target, load_key, target_per_pod
+from controller.analysis.simulation.model import get_target, get_target_per_pod, load_key
 from controller.analysis.simulation.plan import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, Plan, get_load_metrics, make_plan
 from controller.api.annotations import Queries, get_queries
 from controller.api.observed import Forecast, Observation, Pod, Scale
@@ -145,7 +145,7 @@ def _get_target_per_pod(autoscaler: Autoscaler, metric: MetricSpec, pods: Sequen
         requests = calculate_requests(pods, "cpu", container, pod_level=autoscaler.settings.gates.pod_level_resources)
         if not (request_milli := max(requests.values(), default=0)):
             raise MetricError("no pod with a CPU request was found")
-    return target_per_pod(metric, request_milli / 1000)
+    return get_target_per_pod(metric, request_milli / 1000)
 
 
 def _estimate_start_up_ns(pods: Sequence[Pod]) -> int:

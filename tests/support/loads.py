@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from typing import Any
 
 from controller.analysis.simulation.curve import MINUTE_NS, Curve, Samples
-from controller.analysis.simulation.model import Demand, WorkloadModel, load_key, target_per_pod
+from controller.analysis.simulation.model import Demand, WorkloadModel, get_target_per_pod, load_key
 from controller.api.spec import Autoscaler
 
 
 def build_model(autoscaler: Autoscaler, curve: Curve, capacity: float = 1e3, **fields: Any) -> WorkloadModel:
     """Build a model in which `curve` and `capacity` are multiples of each metric's target."""
-    targets = {load_key(metric): target_per_pod(metric, 1) for metric in autoscaler.metrics}
+    targets = {load_key(metric): get_target_per_pod(metric, 1) for metric in autoscaler.metrics}
     loads = {
         key: Demand(curve=curve, scale=target, target=target, capacity=capacity * target, limit=capacity * target)
         for key, target in targets.items()

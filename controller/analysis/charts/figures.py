@@ -35,7 +35,7 @@ _UNITS: Final = {"%": ("% of requests", 1), "cpu": ("cores", 1), "memory": ("MiB
 _AXIS: Final = {"gridcolor": "--grid", "zerolinecolor": "--border", "automargin": True, "ticklabelstandoff": 6}
 
 
-def timeline_figure(points: Sequence[Point], extra: Mapping[str, Values], *, elapsed: bool = False) -> Figure:
+def build_timeline_figure(points: Sequence[Point], extra: Mapping[str, Values], *, elapsed: bool = False) -> Figure:
     """Plot replicas and events above one panel per metric.
 
     Args:
@@ -44,34 +44,36 @@ def timeline_figure(points: Sequence[Point], extra: Mapping[str, Values], *, ela
         elapsed: Whether times count from the start of a simulation.
     """
     replicas = [
-        _line("Ready", [point.ready for point in points], "--area", width=0)
+        _build_line("Ready", [point.ready for point in points], "--area", width=0)
         | {"fill": "tozeroy", "fillcolor": "--area"},
-        _line("Current", [point.current for point in points], "--muted", width=1.5, dash="dot"),
-        _line("Desired", [point.desired for point in points], "--blue", width=2.5),
+        _build_line("Current", [point.current for point in points], "--muted", width=1.5, dash="dot"),
+        _build_line("Desired", [point.desired for point in points], "--blue", width=2.5),
     ]
     if any(point.floor is not None for point in points):
         extra = {**extra, "Replica floor": [point.floor for point in points]}
     if any(point.observed_floor is not None for point in points):
         extra = {**extra, "Predictive floor (not applied)": [point.observed_floor for point in points]}
-    replicas += [*_dashed_lines(extra), *_event_markers(points)]
-    panels = [("Replicas", replicas), *_metric_panels(points)]
+    replicas += [*_build_dashed_lines(extra), *_build_event_markers(points)]
+    panels = [("Replicas", replicas), *_build_metric_panels(points)]
     return _stack([point.at_ms for point in points], panels, elapsed=elapsed)
 
 
-def comparison_figure(times_ms: Sequence[int], replicas: Mapping[str, Values], *, elapsed: bool) -> Figure:
+def build_comparison_figure(times_ms: Sequence[int], replicas: Mapping[str, Values], *, elapsed: bool) -> Figure:
     """Plot the replicas of several variants. The first is a wide band, so that the others cannot hide it."""
     (name, baseline), *others = replicas.items()
-    traces = [_line(name, baseline, "--sky", width=7), *_dashed_lines(dict(others))]
+    traces = [_build_line(name, baseline, "--sky", width=7), *_build_dashed_lines(dict(others))]
     return _stack(times_ms, [("Replicas", traces)], elapsed=elapsed)
 
 
-def scatter_figure(x_title: str, y_title: str, series: Mapping[str, Sequence[tuple[float, float, str]]]) -> Figure:
+def build_scatter_figure(
+    x_title: str, y_title: str, series: Mapping[str, Sequence[tuple[float, float, str]]]
+) -> Figure:
     """Plot named series of (x, y, hover label). The first series is muted, and the others are highlighted."""
     styles = zip(cycle(("--blue", *_COLORS)), cycle(("square", "star", "diamond", "triangle-up")))
     traces: list[Trace] = []
     for name, rows in series.items():
         color, symbol = next(styles) if traces else ("--muted", "circle-open")
-        traces.append(_markers(name, rows, color, symbol, 15 if traces else 6))
+        traces.append(_build_markers(name, rows, color, symbol, 15 if traces else 6))
     axes = {axis: _AXIS | {"title": {"text": _escape(text)}} for axis, text in (("xaxis", x_title), ("yaxis", y_title))}
     return {"data": traces, "layout": {"height": 480, **axes}}
 
@@ -80,17 +82,17 @@ def _escape(text: str) -> str:
     return html.escape(text, quote=False)
 
 
-def _line(name: str, values: Values, color: str, **style: Any) -> Trace:
+def _build_line(name: str, values: Values, color: str, **style: Any) -> Trace:
     mode = "lines" if len(values) > 1 else "lines+markers"
     return {"name": _escape(name), "mode": mode, "y": values, "line": {"color": color, "shape": "hv", **style}}
 
 
-def _dashed_lines(series: Mapping[str, Values]) -> Iterator[Trace]:
+def _build_dashed_lines(series: Mapping[str, Values]) -> Iterator[Trace]:
     for (name, values), color, dash in zip(series.items(), cycle(_COLORS), cycle(_DASHES)):
-        yield _line(name, values, color, dash=dash, width=2)
+        yield _build_line(name, values, color, dash=dash, width=2)
 
 
-def _markers(name: str, rows: Sequence[tuple[float, float, str]], color: str, symbol: str, size: int) -> Trace:
+def _build_markers(name: str, rows: Sequence[tuple[float, float, str]], color: str, symbol: str, size: int) -> Trace:
     return {
         "name": _escape(name),
         "mode": "markers",
@@ -102,15 +104,15 @@ def _markers(name: str, rows: Sequence[tuple[float, float, str]], color: str, sy
     }
 
 
-def _event_markers(points: Sequence[Point]) -> Iterator[Trace]:
+def _build_event_markers(points: Sequence[Point]) -> Iterator[Trace]:
     events = list(find_events(points))
     for kind, (name, symbol, color) in _MARKERS.items():
         if rows := [(event.at_ms, event.replicas, event.text[:60]) for event in events if event.kind == kind]:
             visible = len(rows) <= _MARKERS_MAX or "legendonly"
-            yield _markers(name, rows, color, symbol, 12) | {"hoverinfo": "x+text", "visible": visible}
+            yield _build_markers(name, rows, color, symbol, 12) | {"hoverinfo": "x+text", "visible": visible}
 
 
-def _metric_panels(points: Sequence[Point]) -> Iterator[_Panel]:
+def _build_metric_panels(points: Sequence[Point]) -> Iterator[_Panel]:
     """Yield a panel for each metric that ever had a value. A spec change can add and remove metrics."""
     series: dict[tuple[int, str, str], dict[int, MetricValue]] = {}
     for position, point in enumerate(points):
@@ -130,10 +132,10 @@ def _metric_panels(points: Sequence[Point]) -> Iterator[_Panel]:
         times, low, high, targets = zip(*bands, (points[max(found)].at_ms, *bands[-1][1:]), strict=True)
         guide = {"x": times, "hoverinfo": "skip"}
         traces = [
-            _line("Tolerance", low, "--band", width=0) | guide | {"showlegend": False},
-            _line("Tolerance", high, "--band", width=0) | guide | {"fill": "tonexty", "fillcolor": "--band"},
-            _line("Target", targets, "--muted", width=1.5, dash="dash") | guide,
-            _line("Metric", values, "--teal", width=2, shape="linear"),
+            _build_line("Tolerance", low, "--band", width=0) | guide | {"showlegend": False},
+            _build_line("Tolerance", high, "--band", width=0) | guide | {"fill": "tonexty", "fillcolor": "--band"},
+            _build_line("Target", targets, "--muted", width=1.5, dash="dash") | guide,
+            _build_line("Metric", values, "--teal", width=2, shape="linear"),
         ]
         title = f"{name} ({label})" if label else name
         yield title, [{"legendgroup": trace["name"], "showlegend": not number} | trace for trace in traces]

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from controller.analysis.charts.figures import timeline_figure
+from controller.analysis.charts.figures import build_timeline_figure
 from controller.analysis.charts.points import Point, build_point, format_utc
 from controller.analysis.charts.report import Section, Table, render_report
 from controller.analysis.recording.source import Frame
@@ -86,7 +86,7 @@ class Report:
             lines = dict(zip((f"Desired with {label}" for label in labels), chart.variant_replicas, strict=True))
             table = Table(("Time (UTC)", "Current", "Desired", *labels, "Reason"), chart.rows)
             paragraphs = list(self._describe(self._recordings[count - 1], chart))
-            sections.append(Section(hpa, paragraphs, timeline_figure(chart.points, lines), table))
+            sections.append(Section(hpa, paragraphs, build_timeline_figure(chart.points, lines), table))
         return render_report(title, sections, [*([CAVEAT] if self._variants else []), *self._notes, *self.partial()])
 
     def _describe(self, recording: str, chart: _Chart) -> Iterator[str]:

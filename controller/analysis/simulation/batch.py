@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from controller.algorithm.behavior import get_longest_policy_period, get_windows_ns
 from controller.analysis.simulation.curve import DAY_NS
 from controller.analysis.simulation.meter import ROUNDING_SLACK
-from controller.analysis.simulation.model import WorkloadModel, get_target, is_cpu, load_key, target_amount
+from controller.analysis.simulation.model import WorkloadModel, get_target, get_target_amount, is_cpu, load_key
 from controller.api.spec import Autoscaler, ExternalMetric, ObjectMetric, Rules, tolerances_for_hpa
 from controller.util.timestamps import NANOSECONDS
 
@@ -107,7 +107,7 @@ class BatchModel:
         maximum = tile([item.spec.replicas_max for item in variants])
         low = tile([1 - tolerances_for_hpa(item).down for item in variants])
         high = tile([1 + tolerances_for_hpa(item).up for item in variants])
-        targets = [tile([target_amount(item.metrics[i]) for item in variants]) for i in range(len(self._metrics))]
+        targets = [tile([get_target_amount(item.metrics[i]) for item in variants]) for i in range(len(self._metrics))]
         replicas = np.array([[model.initial_replicas(item, t_ns) for t_ns in starts_ns] for item in variants], float)
         behavior = _Behavior(variants[0], replicas, period_ns)
         # The newest pods are removed first, so the number of pods above an age is the lowest count since then.

@@ -116,20 +116,20 @@ def has_value_target(metric: MetricSpec) -> bool:
     return target.average_value_milli is None and target.average_utilization is None
 
 
-def target_amount(metric: MetricSpec) -> int:
+def get_target_amount(metric: MetricSpec) -> int:
     """Return the target in percent for a Utilization target, and otherwise in milli-units."""
     target = get_target(metric)
     return target.average_value_milli or target.average_utilization or target.value_milli or 0
 
 
-def target_per_pod(metric: MetricSpec, request: float) -> float:
+def get_target_per_pod(metric: MetricSpec, request: float) -> float:
     """Return the target in the metric's unit, given the pod's resource request."""
-    amount = target_amount(metric)
+    amount = get_target_amount(metric)
     return request * amount / 100 if get_target(metric).average_utilization else amount / 1000
 
 
 def with_target(autoscaler: Autoscaler, index: int, amount: int) -> Autoscaler:
-    """Return the HPA with another `target_amount` for the metric at `index`, which must not have a Value target."""
+    """Return the HPA with another `get_target_amount` for the metric at `index`, which must not have a Value target."""
     metrics = list(autoscaler.metrics)
     target = get_target(metrics[index])
     field = "average_utilization" if target.average_utilization else "average_value_milli"

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from controller.analysis.simulation.curve import MINUTE_NS
-from controller.analysis.simulation.model import WorkloadModel, has_value_target, is_cpu, load_key, target_per_pod
+from controller.analysis.simulation.model import WorkloadModel, get_target_per_pod, has_value_target, is_cpu, load_key
 from controller.api.observed import Forecast
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric
 
@@ -55,7 +55,7 @@ class SimulatedForecaster:
         self._autoscaler = autoscaler
         self._start_up_ns = model.start_up_ns
         self._targets = {
-            load_key(metric): target_per_pod(metric, model.loads[load_key(metric)].request)
+            load_key(metric): get_target_per_pod(metric, model.loads[load_key(metric)].request)
             for metric in get_load_metrics(autoscaler)
         }
         self._first_ns: int | None = None

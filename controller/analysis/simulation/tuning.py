@@ -15,9 +15,9 @@ from controller.analysis.simulation.loop import Simulation
 from controller.analysis.simulation.model import (
     WorkloadModel,
     get_target,
+    get_target_amount,
     has_value_target,
     load_key,
-    target_amount,
     with_target,
 )
 from controller.analysis.simulation.plan import NO_METRIC, get_load_metrics
@@ -229,7 +229,7 @@ class _SearchSpace:
     def vary_target(self, candidate: Autoscaler, count: int) -> list[Autoscaler]:
         """Return the candidate with `count` ascending targets, which may repeat."""
         metric = self._current.metrics[self.index]
-        amount = target_amount(metric)
+        amount = get_target_amount(metric)
         # If target × (1 + tolerance) reaches what a pod can serve, saturated pods never cause a scale-up.
         usable = min(0.9, 0.99 / (1 + tolerances_for_hpa(candidate).up))
         highest = amount * usable * self._demand.capacity / self._demand.target

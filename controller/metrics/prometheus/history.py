@@ -26,6 +26,13 @@ _CHUNK_S: Final = 86_400
 """The range of one request. Prometheus rejects more than 11,000 points per series."""
 
 _GENERATED_PREFIX_MAX: Final = 58
+_SUFFIX: Final = "[bcdfghjklmnpqrstvwxz24-9]{5}"
+_HASH_DIGIT: Final = "[4-9bcdf]"
+"""A pod template hash is a 32-bit decimal number in these digits. A CronJob's timestamp starts with 2 or 3."""
+
+_HASH_MIN: Final = 6
+"""Only one hash in 40,000 is shorter, whereas name parts such as `db` are common."""
+
 _HASH_MAX: Final = 10
 _USAGE: Final = {
     "cpu": "rate(container_cpu_usage_seconds_total{%s}[2m])",
@@ -45,7 +52,7 @@ class LoadHistory:
 
     async def build_query(self, autoscaler: Autoscaler, metric: MetricSpec, annotation: Queries) -> str:
         """Build the query from cAdvisor's series, the query annotation or a rule, or raise `PrometheusError`."""
-        namespace, pods = autoscaler.namespace, pod_name_pattern(autoscaler.spec.target)
+        namespace, pods = autoscaler.namespace, build_pod_name_pattern(autoscaler.spec.target)
         if isinstance(metric, ResourceMetric | ContainerResourceMetric) and metric.name in _USAGE:
             container = '!~"|POD"' if isinstance(metric, ResourceMetric) else f"={quote(metric.container)}"
             usage = _USAGE[metric.name] % f"namespace={quote(namespace)},pod=~{quote(pods)},container{container}"
@@ -87,14 +94,20 @@ class LoadHistory:
         await self._server.close()
 
 
-def pod_name_pattern(target: Reference) -> str:
+def build_pod_name_pattern(target: Reference) -> str:
     """Return a regular expression for the names of a workload's pods. cAdvisor's series have no pod labels."""
     name = target.name.replace(".", "[.]")
     if target.kind == "StatefulSet":
         return f"{name}-[0-9]+"
-    if len(target.name) + _HASH_MAX + 2 > _GENERATED_PREFIX_MAX:
-        # The API server truncates the prefix of a generated name.
-        return f"{target.name}-"[:_GENERATED_PREFIX_MAX].replace(".", "[.]") + "[0-9a-f]*-?[a-z0-9]{5}"
-    if target.kind in ("Deployment", "Rollout"):
-        return f"{name}-[0-9a-f]+-[a-z0-9]{{5}}"
-    return f"{name}-([0-9]+|([0-9a-f]+-)?[a-z0-9]{{5}})"
+    # The API server truncates the prefix of a generated name, which can cut off some or all of the hash.
+    prefix = f"{target.name}-"[:_GENERATED_PREFIX_MAX].replace(".", "[.]")
+    room = _GENERATED_PREFIX_MAX - len(target.name) - 1
+    if room <= 0 or target.kind in ("ReplicaSet", "ReplicationController"):
+        return prefix + _SUFFIX
+    if target.kind not in ("Deployment", "Rollout"):
+        # A custom resource can create its pods directly or through any other workload.
+        return f"{prefix}([0-9]+|([0-9a-f]+-|[0-9a-f]{{{room}}})?{_SUFFIX})"
+    template_hash = f"{_HASH_DIGIT}{{{_HASH_MIN},{_HASH_MAX}}}-"
+    if room <= _HASH_MAX:
+        template_hash = f"({template_hash}|{_HASH_DIGIT}{{{room}}})"
+    return prefix + template_hash + _SUFFIX

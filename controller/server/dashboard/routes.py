@@ -11,7 +11,7 @@ import msgspec
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from controller.analysis.charts.figures import timeline_figure
+from controller.analysis.charts.figures import build_timeline_figure
 from controller.analysis.charts.points import NS_PER_MS, find_events, format_utc
 from controller.analysis.charts.report import build_environment, read_asset
 from controller.analysis.explain.formatting import format_duration
@@ -43,7 +43,7 @@ _Reader = Callable[[web.Request], Awaitable[tuple[object, object]]]
 """Returns a request's parsed query and its data."""
 
 
-def dashboard_routes(source: DataSource) -> dict[str, Handler]:
+def build_dashboard_routes(source: DataSource) -> dict[str, Handler]:
     """Return the handlers by path. Wrap them with `protect_routes`."""
 
     async def read_overview(request: web.Request) -> tuple[object, object]:
@@ -110,7 +110,7 @@ _templates.globals.update(
     version=__version__,
     link=format_query,
     find_events=find_events,
-    timeline_figure=timeline_figure,
+    build_timeline_figure=build_timeline_figure,
     list_steps=list_steps,
     format_alternatives=format_alternatives,
 )

@@ -20,7 +20,7 @@ from controller.cli.remote.client import ShardedClient, connect_cluster, connect
 from controller.cli.remote.flags import ControllerLocation
 from controller.server.browser_security import protect_routes
 from controller.server.dashboard.model import DataSource, DetailQuery, HpaNotFoundError, OverviewQuery, UnavailableError
-from controller.server.dashboard.routes import dashboard_routes
+from controller.server.dashboard.routes import build_dashboard_routes
 from tests.integration.cli.fakes import FakeCluster
 from tests.support.builders import observation, scale, usage
 from tests.support.cli import run_cli
@@ -49,7 +49,10 @@ def load_fleet(directory: Path, prefix: str = "") -> DataSource:
 
 @asynccontextmanager
 async def serve(source: DataSource) -> AsyncIterator[aiohttp.ClientSession]:
-    async with listen(dashboard_routes(source)) as port, aiohttp.ClientSession(f"http://127.0.0.1:{port}") as http:
+    async with (
+        listen(build_dashboard_routes(source)) as port,
+        aiohttp.ClientSession(f"http://127.0.0.1:{port}") as http,
+    ):
         yield http
 
 
@@ -141,7 +144,7 @@ async def test_controller_is_read_only_and_validates_host(monkeypatch: pytest.Mo
 
 async def test_remote_source_uses_port_forward(tmp_path: Path) -> None:
     local, cluster = load_fleet(tmp_path), FakeCluster(tmp_path)
-    async with cluster.serve(), listen(protect_routes(dashboard_routes(local))) as port:
+    async with cluster.serve(), listen(protect_routes(build_dashboard_routes(local))) as port:
         remote = RemoteSource(partial(connect_controller, ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
         with pytest.raises(UnavailableError):
             await remote.get_overview(OverviewQuery())
@@ -157,7 +160,7 @@ async def test_shards_are_merged_and_missing_shard_is_reported(tmp_path: Path) -
     async with cluster.serve(), AsyncExitStack() as stack:
         enter = stack.enter_async_context
         connection, _ = await enter(connect_cluster(ControllerLocation(kubeconfig=cluster.flag().split("=")[1])))
-        ports = [await enter(listen(dashboard_routes(load_fleet(tmp_path, name)))) for name in ("bank", "shop")]
+        ports = [await enter(listen(build_dashboard_routes(load_fleet(tmp_path, name)))) for name in ("bank", "shop")]
         shards = [await enter(connect_controller(ControllerLocation(f"127.0.0.1:{port}"))) for port in (*ports, 1)]
         remote = RemoteSource(lambda: nullcontext(ShardedClient(connection, shards)))
         for query in (OverviewQuery(sort="replicas", offset=1, limit=2), OverviewQuery(order="reverse", limit=3)):

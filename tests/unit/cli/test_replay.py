@@ -77,10 +77,18 @@ def test_namespace_defaults_to_default(tmp_path: Path) -> None:
     assert run_cli("replay", path, "--name=default/web").code == 0
 
 
-def test_name_selects_one_hpa(both: Path) -> None:
+def test_bare_name_selects_a_single_hpa_recording(tmp_path: Path) -> None:
+    path, metadata = tmp_path / "shop.jsonl", {"namespace": "shop", "name": "web"}
+    path.write_bytes(encode_lines(HEADER | {"hpa": HEADER["hpa"] | {"metadata": metadata}}, tick(15)))
+    assert run_cli("replay", path, "--name=web").lines == run_cli("replay", path).lines
+    run_cli("replay", path, "--name=eb").assert_error(2, "found shop/web")
+
+
+@pytest.mark.parametrize("name", ["default/api", "api", "hpa/api"])
+def test_name_selects_one_hpa(both: Path, name: str) -> None:
     result = run_cli("replay", both)
     assert [line.split()[2] for line in result.lines[1:3]] == ["default/web", "default/api"]
-    only = run_cli("replay", both, "--name=default/api")
+    only = run_cli("replay", both, f"--name={name}")
     assert (only.code, len(only.lines)) == (0, 9)
     assert "default/web" not in only.output
 
@@ -228,6 +236,7 @@ def test_manifest_needs_name_for_multi_hpa_recording(both: Path, tmp_path: Path)
     (tmp_path / "mine.yaml").write_text(MANIFEST)
     flags = ("--hpa", tmp_path / "mine.yaml")
     run_cli("replay", both, *flags).assert_error(2, "--name")
+    run_cli("replay", both, *flags, "--name=web").assert_error(2, "--name NAMESPACE/NAME")
     assert run_cli("replay", "--check", both, *flags).code == 2
     result = run_cli("replay", both, *flags, "--name=default/web")
     assert (result.code, result.errors) == (0, "")

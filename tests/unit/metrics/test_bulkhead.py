@@ -105,3 +105,36 @@ async def test_cancelled_waiter_does_not_leak_permit(*, after_grant: bool) -> No
             waiter.cancel()
     waiter.cancel()
     assert await asyncio.wait_for(source.read(2), 1)
+
+
+@pytest.mark.parametrize("start_s", [600, 2400], ids=["first-rotation", "later-rotation"])
+async def test_brief_hang_is_retried_before_permanent_hangs(start_s: float) -> None:
+    source = Source(Bulkhead(32), hanging=200)
+    async with running(*map(source.poll, range(201))):
+        await asyncio.sleep(start_s)
+        source.hanging.add(200)
+        await asyncio.sleep(120)
+        source.hanging.remove(200)
+        repaired_s = now_s()
+        await asyncio.sleep(120)
+    assert source.last_disturbed_s[200] < repaired_s + 90 < source.last_success_s[200]
+
+
+async def test_new_hangs_do_not_starve_a_repaired_query() -> None:
+    source = Source(Bulkhead(32), hanging=1)
+    async with running(*map(source.poll, range(10))):
+        await asyncio.sleep(600)
+        source.hanging = set(range(10))
+        await asyncio.sleep(120)
+        source.hanging.remove(0)
+        await asyncio.sleep(360)
+    assert source.last_success_s[0] >= now_s() - PERIOD_S
+
+
+async def test_thousand_queries_recover_from_an_outage() -> None:
+    source = Source(Bulkhead(32), hanging=1000)
+    async with running(*map(source.poll, range(1000))):
+        await asyncio.sleep(120)
+        source.hanging.clear()
+        await asyncio.sleep(60)
+    assert max(source.last_disturbed_s.values()) < 155 < min(source.last_success_s[key] for key in range(1000))

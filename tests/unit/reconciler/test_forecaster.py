@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from controller.analysis.charts.figures import timeline_figure
+from controller.analysis.charts.figures import build_timeline_figure
 from controller.analysis.charts.points import build_point
 from controller.api.spec import ExternalMetric
 from controller.metrics.prometheus.history import LoadHistory
@@ -68,7 +68,7 @@ async def test_floor_precedes_peak_within_max_replicas(
         assert message in cluster.message
         assert cluster.replicas("web") == replicas
         sync = cluster.syncs["web"][-1][1]
-        figure = timeline_figure([build_point(0, sync.autoscaler.spec, (), sync.decision, None)], {})
+        figure = build_timeline_figure([build_point(0, sync.autoscaler.spec, (), sync.decision, None)], {})
         assert [trace["y"] for trace in figure["data"] if "floor" in trace["name"]] == [[30]]
 
 

@@ -25,7 +25,7 @@ from controller.manager.options import from_arguments
 from controller.manager.wiring import Components
 from controller.server.browser_security import protect_routes
 from controller.server.dashboard.model import DataSource
-from controller.server.dashboard.routes import dashboard_routes
+from controller.server.dashboard.routes import build_dashboard_routes
 from controller.server.listener import BindError, Listener
 from controller.telemetry import log
 
@@ -51,7 +51,7 @@ async def _serve(args: argparse.Namespace, source: DataSource | None) -> None:
     async with AsyncExitStack() as stack:
         if source is None:
             source, shadow = await _connect(args, stack)
-        listener = Listener(f"127.0.0.1:{args.port}", protect_routes(dashboard_routes(source)), flag="--port")
+        listener = Listener(f"127.0.0.1:{args.port}", protect_routes(build_dashboard_routes(source)), flag="--port")
         await listener.start()
         stack.push_async_callback(listener.stop)
         for number in (signal.SIGINT, signal.SIGTERM):

@@ -52,7 +52,11 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         help="compare the results with the recorded outcomes; exit 1 if any differ",
     )
     parser.add_argument(
-        "--name", type=strip_resource_type, default="", metavar="NAMESPACE/NAME", help="replay only this HPA"
+        "--name",
+        type=strip_resource_type,
+        default="",
+        metavar="NAME",
+        help="replay only the HPAs with this name, or one HPA as NAMESPACE/NAME",
     )
     add_output_flag(parser)
     parser.add_argument("--report", type=output_file, metavar="FILE.html", help="write a self-contained HTML report")
@@ -109,14 +113,13 @@ def _replay(
         source: ReplaySource | None = None
         try:
             source = open_source()
-            if args.name and source.hpa not in ("", args.name):
+            if source.hpa and not _matches_name(source.hpa, args.name):
                 seen.add(source.hpa)
                 continue
-            variants = tuple(
-                item.resolve(source, args.name, "choose it with --name NAMESPACE/NAME") for item in requests
-            )
+            key = args.name if "/" in args.name else source.hpa
+            variants = tuple(item.resolve(source, key, "choose it with --name NAMESPACE/NAME") for item in requests)
             frames = _FrameFilter(source, args.name, _variants_to_run(args.output, variants, report), report)
-            for line in _format_output(args.output, source, frames, variants, args.name or source.hpa):
+            for line in _format_output(args.output, source, frames, variants, key):
                 print_lines(line)
             shown += frames.count
             seen |= frames.seen
@@ -136,6 +139,10 @@ def _replay(
     return code
 
 
+def _matches_name(key: str, name: str) -> bool:
+    return name in ("", key, key.partition("/")[2])
+
+
 class _FrameFilter:
     """Yields the frames that match `--name` and adds them to the report. `seen` collects all HPA keys."""
 
@@ -149,7 +156,7 @@ class _FrameFilter:
     def __iter__(self) -> Iterator[Frame]:
         for frame in self._source.frames(self._variants_to_run):
             self.seen.add(frame.hpa)
-            if self._name in ("", frame.hpa):
+            if _matches_name(frame.hpa, self._name):
                 self.count += 1
                 if self._report is not None:
                     self._report.add(frame)

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from controller.analysis.compare import has_replica_difference
 from controller.analysis.explain.formatting import format_metric_statuses
 from controller.analysis.explain.shadow import PATH, Difference, Differences, ShadowResponse
 from controller.api.codec.autoscalers import parse_status
@@ -69,7 +70,7 @@ def format_comparison(response: ShadowResponse, hpa: str, last: int, width: int)
     `hpa` is a filter: `namespace/name`, `namespace/`, or "" for all HPAs.
     """
     # Prefer the differences that matter for a migration when choosing the last few.
-    ranked = sorted(response.latest, key=lambda item: (_replicas_differ(item), item.kind == "logic"))
+    ranked = sorted(response.latest, key=lambda item: (has_replica_difference(item.fields), item.kind == "logic"))
     response = _filter(msgspec.structs.replace(response, latest=tuple(ranked)), hpa, last)
     hpas, skipped = response.hpas, response.left_to_others
     if skipped:
@@ -110,17 +111,15 @@ def _format_table(response: ShadowResponse) -> Iterator[str]:
         )
 
 
-def _replicas_differ(item: Difference) -> bool:
-    return any(field.name == "desiredReplicas" for field in item.fields)
-
-
 def _matches(hpa: str, key: str) -> bool:
     return hpa in ("", key) or (hpa.endswith("/") and key.startswith(hpa))
 
 
 def _format_difference(item: Difference, width: int) -> Iterator[str]:
     verdict = (
-        "chose different replicas" if _replicas_differ(item) else "chose the same replicas with a different status"
+        "chose different replicas"
+        if has_replica_difference(item.fields)
+        else "chose the same replicas with a different status"
     )
     heading = f"{item.time}  {item.hpa}: {item.writer} {verdict} ({item.kind}): {item.because}"
     yield from textwrap.wrap(_escape(heading), width, subsequent_indent="    ")

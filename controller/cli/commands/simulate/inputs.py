@@ -19,9 +19,9 @@ from controller.analysis.simulation.model import (
     Demand,
     WorkloadModel,
     get_target,
+    get_target_per_pod,
     is_cpu,
     load_key,
-    target_per_pod,
 )
 from controller.api.spec import Autoscaler, ContainerResourceMetric, MetricSpec, ResourceMetric, Target
 from controller.cli.commands.simulate.options import Subject, UsageError, select_hpa
@@ -83,7 +83,7 @@ def build_model(
                 )
             request = 1.0 if is_cpu(metric) else 2.0**30
             notes.append(f"{key}: the request is a guess; add the workload to the manifest, or use --request")
-        target = target_per_pod(metric, request)
+        target = get_target_per_pod(metric, request)
         capacity = limit or (request if request > target else _ASSUMED_CAPACITY * target)
         curve, origin = curves.get(key) or _build_default_load(baseline, target)
         loads[key] = Demand(

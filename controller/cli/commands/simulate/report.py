@@ -6,7 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from controller.algorithm.result import Written
-from controller.analysis.charts.figures import comparison_figure, timeline_figure
+from controller.analysis.charts.figures import build_comparison_figure, build_timeline_figure
 from controller.analysis.charts.points import Point, build_point
 from controller.analysis.charts.report import Section, Table, render_report
 from controller.analysis.simulation.loop import Step
@@ -52,8 +52,10 @@ class Report:
         table = Table(("Variant", *map(str.capitalize, HEADERS)), rows)
         times_ms = [point.at_ms for point in next(iter(self._points.values()))]
         replicas = {name: [point.replicas for point in points] for name, points in variants}
-        comparison = comparison_figure(times_ms, replicas, elapsed=elapsed) if len(variants) > 1 else None
+        comparison = build_comparison_figure(times_ms, replicas, elapsed=elapsed) if len(variants) > 1 else None
         sections = [Section("Summary", description.splitlines(), comparison, table, _DEFINITIONS)]
         for name, points in variants:
-            sections.append(Section(name, figure=timeline_figure(points, {"Demand": self._demand}, elapsed=elapsed)))
+            sections.append(
+                Section(name, figure=build_timeline_figure(points, {"Demand": self._demand}, elapsed=elapsed))
+            )
         return render_report(title, sections)

@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.analysis.charts.figures import scatter_figure
+from controller.analysis.charts.figures import build_scatter_figure
 from controller.analysis.charts.report import Section, Table, render_report
-from controller.analysis.simulation.model import get_target, target_amount
+from controller.analysis.simulation.model import get_target, get_target_amount
 from controller.analysis.simulation.tuning import Tuning, Usage
 from controller.api.quantity import to_stored_form
 from controller.api.spec import Autoscaler, MetricSpec, tolerances_for_hpa
@@ -84,7 +84,7 @@ class Recommendation:
             Section(
                 "Cost and unserved load",
                 [self._describe_verdict()],
-                scatter_figure("Pod-hours", "Unserved load (%)", series),
+                build_scatter_figure("Pod-hours", "Unserved load (%)", series),
             ),
             Section("Validation", [self._describe_table()], table=Table(_HEADERS, self._build_rows())),
         ]
@@ -139,5 +139,5 @@ def build_patch(spec: dict[str, Any], current: Autoscaler, best: Autoscaler) -> 
 
 
 def _format_target(metric: MetricSpec) -> str:
-    amount = target_amount(metric)
+    amount = get_target_amount(metric)
     return f"{amount}%" if get_target(metric).average_utilization else to_stored_form(f"{amount}m")
