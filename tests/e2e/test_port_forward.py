@@ -18,6 +18,7 @@ from controller.kube.port_forward import PodPort, get
 from controller.kube.rest.connection import Connection
 from controller.server.listener import Listener
 from controller.util.clock import SystemClock
+from tests.support.cluster import autoscalers
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.kwok import Kwok, on_node
 from tests.support.cluster.namespaces import create_namespace
@@ -91,10 +92,10 @@ async def holder(plane: ControlPlane) -> str:
     return f"{namespace}/{name}"
 
 
-def _run_explain(kubeconfig: Path, *arguments: str) -> tuple[int, str, str]:
+def _run_explain(kubeconfig: Path, *arguments: str, key: str = "shop/web") -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
-        code = main(["explain", "shop/web", "--kubeconfig", str(kubeconfig), *arguments])
+        code = main(["explain", key, "--kubeconfig", str(kubeconfig), *arguments])
     return code, out.getvalue(), err.getvalue()
 
 
@@ -109,12 +110,24 @@ async def test_missing_permission_is_reported(plane: ControlPlane, holder: str) 
     assert holder
     code, _, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("unknown"))
     assert (code, err.count("\n")) == (3, 1)
-    assert 'cannot list resource "leases"' in err
-    await define_cluster_role(plane.admin, "e2e:looks-only", _RULES[:2])
-    await bind_cluster_role(plane.admin, "e2e:looks-only", user("looker"))
-    code, _, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("looker"))
-    assert (code, err.count("\n")) == (3, 1)
-    assert "pods/portforward" in err
+    assert 'cannot list resource "horizontalpodautoscalers"' in err
+
+
+async def test_local_fallback_names_the_missing_permission(plane: ControlPlane, holder: str) -> None:
+    namespace = holder.partition("/")[0]
+    target = autoscalers.reference(DEPLOYMENT, "hpa-controller")
+    hpa = autoscalers.manifest("web", target, [autoscalers.resource("cpu", averageUtilization=50)])
+    await plane.admin.create(autoscalers.path(namespace), hpa)
+    read = {
+        "apiGroups": ["", "apps", "autoscaling", "coordination.k8s.io"],
+        "resources": ["pods", "deployments", "deployments/scale", "horizontalpodautoscalers", "leases"],
+        "verbs": ["get", "list"],
+    }
+    await define_cluster_role(plane.admin, "e2e:reader", [read])
+    await bind_cluster_role(plane.admin, "e2e:reader", user("reader"))
+    code, out, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("reader"), key=f"{namespace}/web")
+    assert code == 0, err
+    assert "pods/portforward" in out + err
 
 
 async def test_closed_port_is_reported(plane: ControlPlane, holder: str) -> None:
