@@ -233,10 +233,10 @@ logFormat: json
 
 ## Pods
 
-# -- Container resources. Memory use grows with the number of HPAs and pods. Null removes them.
+# -- Container resources. The CPU request suits about 2,000 HPAs. Memory grows with HPAs and pods. Null removes them.
 resources:
   requests:
-    cpu: 150m
+    cpu: 250m
     memory: 320Mi
   limits:
     memory: 1Gi
