@@ -128,7 +128,8 @@ async def _run(arguments: argparse.Namespace) -> int:
         await register_metrics_apis(plane.admin, server.port, plane.files.authority)
         await install_controller_rbac(plane.admin)
         account = await controller_account(plane, "soak", proxy.url)
-        flags = (f"--namespaces={workloads.namespace}", f"--record-max-bytes={_RECORDED_MAX}")
+        # The sync log must fill up during the warm-up, or its growth would look like a leak.
+        flags = (f"--namespaces={workloads.namespace}", f"--record-max-bytes={_RECORDED_MAX}", "--sync-log-mib=2")
         async with ControllerProcess.start(
             plane, "soak", *flags, kubeconfig=account.kubeconfig, user=account.user
         ) as controller:
