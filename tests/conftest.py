@@ -1,5 +1,8 @@
 import asyncio
+from collections.abc import Iterator
 
+import pytest
+import structlog
 from hypothesis import Phase, settings
 
 # looptime calls get_event_loop() in every test. Prevent asyncio from creating a loop in synchronous tests:
@@ -9,3 +12,11 @@ asyncio.set_event_loop(None)
 # Skip the explain phase, because its line tracing dominates the run time of property tests.
 settings.register_profile("suite", deadline=None, phases=[phase for phase in Phase if phase is not Phase.explain])
 settings.load_profile("suite")
+
+
+@pytest.fixture(autouse=True, scope="module")
+def restore_logging() -> Iterator[None]:
+    """Undo the global structlog configuration of commands that ran in process, so that later tests see their logs."""
+    config = structlog.get_config()
+    yield
+    structlog.configure(**config)
