@@ -189,7 +189,8 @@ class DoctorCluster:
             return "ForeignWriter" in {event["reason"] for event in events}
 
         await wait_until(is_detected, "the foreign writer to be noticed")
-        for name, reason in {"narrow": "AmbiguousSelector", "no-adapter": "FailedGetPodsMetric"}.items():
+        ambiguous = dict.fromkeys(("broad", "narrow", "duplicate-a", "duplicate-b"), "AmbiguousSelector")
+        for name, reason in {**ambiguous, "no-adapter": "FailedGetPodsMetric"}.items():
             what = f"{name} to be inactive: {reason}"
             await wait_until(partial(self._inactive, name, reason), what)
 

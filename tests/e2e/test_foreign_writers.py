@@ -139,6 +139,8 @@ async def test_yields_to_foreign_writer_until_it_stops(
             await wait_until(partial(_has_event, env, "ForeignWriter"), "the event")
             assert (await ours.metrics()).total("hpa_controller_foreign_writers") == 1
             assert (await ours.shadow_report())["leftToOthers"] == {f"{env.namespace}/{WORKER}": BUILTIN}
+            # The informer detects the foreign writer. Only a later sync is withheld.
+            await ours.wait_for_syncs(2)
             explained = await ours.explain(f"{env.namespace}/{WORKER}")
             assert explained["syncs"][-1]["withheld"]["reason"] == "foreign-writer"
 

@@ -97,7 +97,7 @@ async def test_cpu_load_scales_deployment_up_and_down(measured: tuple[ControlPla
     # The target is 100m per pod.
     await _wait_until_settled(plane, kwok, namespace, 400, 4)
     await _wait_until_settled(plane, kwok, namespace, 100, 1)
-    reported = [event["message"] for event in await autoscalers.list_events(plane.admin, namespace, "web")]
+    reported = await autoscalers.wait_for_rescale_events(plane.admin, namespace, "web", 4, 1)
     assert any(text.startswith("New size: 4; reason: cpu resource utilization") for text in reported)
     assert any(text.startswith("New size: 1; reason: All metrics below target") for text in reported)
 

@@ -65,7 +65,8 @@ async def test_conflict_with_manual_scale_causes_new_decision(
         metrics = [autoscalers.external("queue", averageValue="10")]
         manifest = autoscalers.manifest("web", autoscalers.reference(DEPLOYMENT, "web"), metrics)
         await admin.create(autoscalers.path(namespace), manifest)
-        # After the first sync the scale comes from the informer, so the next scale request is the update.
+        # Once the informer is up to date, it provides the scale, so the next scale request is the update.
+        await proxied_controller.wait_for_metric("hpa_controller_watch_alive", 1, resource="deployments")
         await proxied_controller.wait_for_syncs(2)
         start = control_plane.audit_log.position()
         with proxy.holding("PUT", f"/namespaces/{namespace}{SCALE_END}") as hold:

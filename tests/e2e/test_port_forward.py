@@ -23,7 +23,7 @@ from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.kwok import Kwok, on_node
 from tests.support.cluster.namespaces import create_namespace
 from tests.support.cluster.pods import is_ready
-from tests.support.cluster.roles import bind_cluster_role, define_cluster_role, user
+from tests.support.cluster.roles import bind_cluster_role, define_cluster_role, user, wait_allowed
 from tests.support.cluster.waiting import wait_until
 from tests.support.cluster.workload_kinds import DEPLOYMENT
 from tests.support.introspection import FakeController, make_sync
@@ -125,6 +125,7 @@ async def test_local_fallback_names_the_missing_permission(plane: ControlPlane, 
     }
     await define_cluster_role(plane.admin, "e2e:reader", [read])
     await bind_cluster_role(plane.admin, "e2e:reader", user("reader"))
+    await wait_allowed(plane.admin, user("reader"), "list", "leases.coordination.k8s.io")
     code, out, err = await asyncio.to_thread(_run_explain, plane.kubeconfig_for("reader"), key=f"{namespace}/web")
     assert code == 0, err
     assert "pods/portforward" in out + err

@@ -86,7 +86,7 @@ async def test_revoked_scale_permission_affects_only_that_kind(
     await roles.define_cluster_role(admin, role, [*others, scales])
     await roles.bind_cluster_role(admin, role, roles.user(user))
     await roles.bind_role(admin, roles.LEASE_NAMESPACE, roles.LEASE_ROLE, roles.user(user))
-    await roles.wait_allowed(admin, roles.user(user), "watch", "horizontalpodautoscalers.autoscaling")
+    await roles.wait_allowed(admin, roles.user(user), "update", "deployments/scale.apps")
     metrics_server.values.set_external(namespace, QUEUE, Series("20"))
     for kind in (DEPLOYMENT, STATEFUL_SET):
         await admin.create(kind.path(namespace), kind.manifest(kind.plural, 2))
@@ -101,6 +101,7 @@ async def test_revoked_scale_permission_affects_only_that_kind(
         await roles.define_cluster_role(
             admin, role, [*others, {**scales, "verbs": ["get"]}, {**scales, "resources": ["statefulsets/scale"]}]
         )
+        await roles.wait_denied(admin, roles.user(user), "update", "deployments/scale.apps")
         metrics_server.values.set_external(namespace, QUEUE, Series("40"))
         await stateful_set.wait_for_replicas(4)
         await controller.wait_for_logged_error(f'User "{user}" cannot update resource "deployments/scale"')

@@ -102,6 +102,8 @@ async def test_steady_state_shares_reads_and_skips_writes(
         start = ControllerProcess.start(control_plane, f"reads-{scale_reads}", QUICK, f"--scale-reads={scale_reads}")
         controller = await stack.enter_async_context(start)
         # Let the caches fill and the statuses settle.
+        if scale_reads == "cache":
+            await controller.wait_for_metric("hpa_controller_watch_alive", 1, resource="deployments")
         await controller.wait_for_syncs(4 * len(names))
         syncs, position = (await controller.metrics()).syncs(), control_plane.audit_log.position()
         await controller.wait_for_syncs(8 * len(names))

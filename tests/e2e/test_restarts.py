@@ -176,10 +176,9 @@ async def test_scaling_resumes_after_restart(
         )
         assert lease["spec"]["leaseTransitions"] == 0
         events = [
-            event["message"]
+            message
             for target in env.workloads
-            for event in await autoscalers.list_events(control_plane.admin, namespace, target)
-            if event["reason"] == "SuccessfulRescale"
+            for message in await autoscalers.wait_for_rescale_events(control_plane.admin, namespace, target, 5)
         ]
         assert len(events) == len(env.workloads)
         assert all(message.startswith("New size: 5; ") for message in events)

@@ -76,11 +76,7 @@ async def run_cases(admin: ApiClient, namespace: str, cases: Sequence[Case]) -> 
             loads[case.name].set_total(case.low_milli)
         await wait_converged(admin, namespace, {case.name: case.shrunk for case in cases})
         for case in cases:
-            rescales = [
-                event["message"]
-                for event in await autoscalers.list_events(admin, namespace, case.name)
-                if event["reason"] == "SuccessfulRescale"
-            ]
+            rescales = await autoscalers.wait_for_rescale_events(admin, namespace, case.name, case.grown, case.shrunk)
             assert f"New size: {case.grown}; reason: {case.reported} above target" in rescales, case.name
             assert f"New size: {case.shrunk}; reason: All metrics below target" in rescales, case.name
 

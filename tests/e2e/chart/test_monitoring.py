@@ -119,6 +119,15 @@ async def test_dashboard_queries_return_data(
             pytest.fail(f"queries without data: {sorted(pending)}")
         for _, expression in queries():
             await prometheus.query(expression)
+
+        async def has_alerts() -> bool:
+            rules = await prometheus.rules()
+            active = {rule["name"] for rule in rules if rule["alerts"]}
+            assert active >= {"HPAControllerDeadMansSwitch", "HPANotActive", "HPAPinnedAtMax", "HPAMetricsStale"}
+            return all(rule["health"] != "unknown" for rule in rules)
+
+        # Prometheus evaluates rules on a separate schedule, so alerts lag behind queries.
+        await wait_until(has_alerts, "the alerts to be evaluated", ignoring=(AssertionError,))
         await check_states(prometheus, namespace)
 
 

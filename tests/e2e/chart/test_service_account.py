@@ -107,26 +107,25 @@ async def test_default_permissions_are_sufficient_and_all_used(
         async def has_event() -> bool:
             return bool(await autoscalers.list_events(control_plane.admin, namespace, "fleet"))
 
-        async def watches_replication_controllers() -> bool:
-            return any(
-                (item.verb, item.resource) == ("watch", "replicationcontrollers") for item in controller.requests()
-            )
+        async def uses_all_permissions() -> bool:
+            # A 404 response also shows that the request was authorized.
+            used = [request for request in controller.requests() if request.code != 403]
+            unused = [
+                (verb, rule["apiGroups"], rule["resources"])
+                for rule in (PERMISSIONS[section][index] for section, index in RULES)
+                for verb in rule["verbs"]
+                if not any(uses_rule(request, verb, rule) for request in used)
+                # Streaming watches replace lists, and only repeated events are patched.
+                and not (verb == "list" and "watch" in rule["verbs"])
+                and not (verb == "patch" and rule["resources"] == ["events"])
+            ]
+            assert not unused, f"unused permissions: {unused}"
+            return True
 
         await wait_until(has_event, "an event of the last rescale")
-        await wait_until(watches_replication_controllers, "the scale informer, which an HPA's second sync starts")
+        # The first Lease renewal and the scale informers' watches can come after the last rescale.
+        await wait_until(uses_all_permissions, "every permission to be used", ignoring=(AssertionError,))
         assert (await controller.metrics()).total("hpa_controller_leading") == 1
-        # A 404 response also shows that the request was authorized.
-        used = [request for request in controller.requests() if request.code != 403]
-        unused = [
-            (verb, rule["resources"])
-            for rule in (PERMISSIONS[section][index] for section, index in RULES)
-            for verb in rule["verbs"]
-            if not any(uses_rule(request, verb, rule) for request in used)
-            # Streaming watches replace lists, and only repeated events are patched.
-            and not (verb == "list" and "watch" in rule["verbs"])
-            and not (verb == "patch" and rule["resources"] == ["events"])
-        ]
-        assert unused == []
         assert {request.code for request in controller.requests() if request.code >= 400} <= {404, 409}, (
             controller.requests()
         )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from tests.support.cluster.waiting import wait_until
+
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -104,3 +106,16 @@ async def list_events(client: ApiClient, namespace: str, name: str) -> list[dict
     query = {"fieldSelector": f"involvedObject.kind=HorizontalPodAutoscaler,involvedObject.name={name}"}
     found = (await client.get(f"/api/v1/namespaces/{namespace}/events", query))["items"]
     return sorted(found, key=lambda event: int(event["metadata"]["resourceVersion"]))
+
+
+async def wait_for_rescale_events(client: ApiClient, namespace: str, name: str, *sizes: int) -> list[str]:
+    """Wait until an HPA has a SuccessfulRescale event for each size. Return the messages of all its rescales."""
+
+    async def get_messages() -> list[str]:
+        events = await list_events(client, namespace, name)
+        messages = [event["message"] for event in events if event["reason"] == "SuccessfulRescale"]
+        for size in sizes:
+            assert any(text.startswith(f"New size: {size};") for text in messages), messages
+        return messages
+
+    return await wait_until(get_messages, f"rescale events of {name} with sizes {sizes}", ignoring=(AssertionError,))

@@ -99,15 +99,29 @@ async def wait_allowed(
     admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None = None
 ) -> None:
     """Wait until a SubjectAccessReview allows the verb on `resource`, given as `plural.group`."""
+    await _wait_for_review(admin, subject, verb, resource, namespace, is_allowed=True)
+
+
+async def wait_denied(
+    admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None = None
+) -> None:
+    """Wait until a SubjectAccessReview no longer allows the verb on `resource`, given as `plural.group`."""
+    await _wait_for_review(admin, subject, verb, resource, namespace, is_allowed=False)
+
+
+async def _wait_for_review(
+    admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None, *, is_allowed: bool
+) -> None:
     plural, _, api_group = resource.partition(".")
     attributes = {"verb": verb, "resource": plural, "group": api_group, "namespace": namespace or ""}
 
-    async def is_allowed() -> bool:
+    async def is_effective() -> bool:
         review = {"spec": {"resourceAttributes": attributes, **_identity(subject)}}
         response = await admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-        return bool(response["status"]["allowed"])
+        return bool(response["status"]["allowed"]) is is_allowed
 
-    await wait_until(is_allowed, f"{subject['name']} to be allowed to {verb} {resource}", ignoring=(ApiError,))
+    outcome = "allowed" if is_allowed else "forbidden"
+    await wait_until(is_effective, f"{subject['name']} to be {outcome} to {verb} {resource}", ignoring=(ApiError,))
 
 
 def _identity(subject: Mapping[str, str]) -> dict[str, Any]:
