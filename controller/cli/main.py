@@ -152,7 +152,15 @@ def _run(program: str, argv: list[str]) -> int:
     parser = build_parser(name)
     args = parser.parse_args(argv[1:])
     check_output_files(parser, args)
+    _discard_logs()
     return int(_import_command(name).run(args))
+
+
+def _discard_logs() -> None:
+    """Keep structlog's default logger out of standard output. Commands that need a log configure their own."""
+    import structlog  # noqa: PLC0415 - too slow for help and completion
+
+    structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
 
 
 def _format_help(program: str) -> str:

@@ -32,6 +32,10 @@ from controller.util.clock import SystemClock
 TIMEOUT_S: Final = 30.0
 
 
+class _ApiServerError(UnreachableError):
+    """A request to the API server failed, as opposed to a request to the controller."""
+
+
 class ControllerClient:
     """A connection to a running controller.
 
@@ -216,10 +220,10 @@ async def connect_cluster(
 
 def describe_fallback(error: UnreachableError, location: ControllerLocation) -> str:
     """Return the reason for working without a controller, or raise `error` if that cannot help or was not wanted."""
-    is_server_down = isinstance(error.__cause__, TransportError) and str(error).startswith("API server")
-    if location.address or location.lease_namespace or is_server_down:
+    cause = error.__cause__ if isinstance(error, _ApiServerError) else None
+    if location.address or location.lease_namespace or isinstance(cause, TransportError):
         raise error
-    if isinstance(error.__cause__, AuthError) and str(error).startswith("API server"):
+    if isinstance(cause, AuthError):
         return "you may not search the cluster for it; if it is installed, pass --lease-namespace"
     return str(error)
 
@@ -245,4 +249,4 @@ async def find_leaders(
 def _wrap_api_error(config: RestConfig, error: ApiError, hint: str = "") -> UnreachableError | ConfigurationError:
     if is_configuration_error(error):
         return ConfigurationError(str(error))
-    return UnreachableError(f"API server {config.server} ({config.source}): {error}{hint}")
+    return _ApiServerError(f"API server {config.server} ({config.source}): {error}{hint}")

@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
-import structlog
 from msgspec.structs import replace
 
 from controller.algorithm.decision import conclude, decide
@@ -49,8 +48,6 @@ async def sync_locally(client: RestClient, namespace: str, name: str = "") -> Lo
     Raises:
         ApiError, DecodeError: The HPAs or pods cannot be listed.
     """
-    # The results contain every failure, so the controller's log would only clutter the output.
-    structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
     bodies = list_objects(client, Collection("horizontalpodautoscalers", namespace))
     listed = [decode_watched_autoscaler(body)[0] async for body in bodies]
     syncs = LocalSyncs({hpa.key: hpa for hpa in listed if name in ("", hpa.name)})

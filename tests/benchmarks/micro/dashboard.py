@@ -67,5 +67,5 @@ async def main(hpas: int) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--hpas", type=int, default=10_000)
-    log.configure("error", "text")
+    log.configure("error", "console")
     asyncio.run(main(parser.parse_args().hpas))

@@ -34,7 +34,7 @@ def run(args: argparse.Namespace) -> int:
     """Serve the dashboard until SIGINT or SIGTERM."""
     try:
         recordings = load_recordings(args.paths) if args.paths else None
-        log.configure("error", "text")
+        log.configure("error", "console")
         return run_request(_serve(args, recordings))
     except (BindError, RecordingError) as error:
         return print_error(str(error), EXIT_USAGE)

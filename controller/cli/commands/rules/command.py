@@ -4,8 +4,6 @@ import argparse
 import asyncio
 from collections.abc import Iterator
 
-import structlog
-
 from controller.api.codec.errors import DecodeError, escape_controls
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.selectors import SelectorError
@@ -41,7 +39,6 @@ def run(args: argparse.Namespace) -> int:
         return print_error(str(error), EXIT_USAGE)
     if server is None or not args.prometheus_rules:
         return print_error("--prometheus-rules and --prometheus-url are required", EXIT_USAGE)
-    structlog.configure(logger_factory=structlog.ReturnLoggerFactory())  # The output includes every failure.
     try:
         return asyncio.run((_evaluate if args.hpa else _list)(args, read_rules(args.prometheus_rules), server))
     except ConfigurationError as error:
