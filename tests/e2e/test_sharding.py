@@ -126,5 +126,8 @@ async def test_server_filters_the_same_namespaces_as_the_controller(tmp_path: Pa
         shard = Shard(2, 3)
         controller = await start_shard(plane, stack, "filtered", shard)
         assert {row["namespace"] for row in await controller.rows()} == set(filter(shard.owns, NAMESPACES))
-        watches = [request for request in controller.requests() if request.verb == "watch"]
-        assert {request.query.get("shardSelector") for request in watches} == {shard.selector}
+
+        async def find_watch_selectors() -> set[str | None]:
+            return {request.query.get("shardSelector") for request in controller.requests() if request.verb == "watch"}
+
+        assert await wait_until(find_watch_selectors, "the watches in the audit log") == {shard.selector}

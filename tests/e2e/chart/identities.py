@@ -71,7 +71,7 @@ async def install_release(plane: ControlPlane, helm: Helm, values: Mapping[str, 
     path = plane.files.state / f"token-{namespace}"
     path.touch(mode=0o600)
     path.write_text(token)
-    flags = tuple(flag for flag in controller_flags(deployment) if not flag.startswith(_PORT_FLAGS))
+    flags = local_flags(deployment)
     kubeconfig = plane.kubeconfig({"tokenFile": str(path)})
     subject = roles.service_account(namespace, account)
     if not values.get("shadow"):
@@ -83,6 +83,11 @@ async def install_release(plane: ControlPlane, helm: Helm, values: Mapping[str, 
     finally:
         await helm.run("uninstall", RELEASE, "--namespace", namespace)
         await delete_namespace(plane.admin, namespace)
+
+
+def local_flags(deployment: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a Deployment's controller flags without the fixed ports."""
+    return tuple(flag for flag in controller_flags(deployment) if not flag.startswith(_PORT_FLAGS))
 
 
 def lease_path(installed: Release) -> str:
