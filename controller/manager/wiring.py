@@ -161,6 +161,7 @@ class Components:
         self.controller = HorizontalController(self.autoscalers, self.queue, steps, get_settings, clock)
         self.handler = EnqueueHandler(self.controller, selector_index, self.monitor, get_settings, clock)
         self.informers.add_event_handler(self.handler)
+        self.informers.add_event_handler(self.event_recorder)
         self.foreign_writers.add_listener(self.handler.on_foreign_write)
         # The detector is the last handler, so its listeners have already seen each update that it reports.
         self.informers.add_event_handler(self.foreign_writers)

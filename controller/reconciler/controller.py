@@ -115,7 +115,7 @@ class HorizontalController:
         """Start or resume the sync of one HPA, like upstream's `reconcileKey`. Errors are logged, not raised."""
         hpa = self._autoscalers.get(key)
         if hpa is None:
-            _log.info("HPA has been deleted", hpa=key)
+            self._steps.reporter.report_deleted(key)
             self._steps.histories.forget(key)
             self._retried.discard(key)
             return Deleted()

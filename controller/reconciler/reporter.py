@@ -31,6 +31,11 @@ class Reporter:
         """Count a sync that the write gate stopped."""
         self._monitor.count_postponed_sync(reason)
 
+    def report_deleted(self, key: str) -> None:
+        """Log that an HPA no longer exists, and stop exporting its series."""
+        _log.info("HPA has been deleted", hpa=key)
+        self._monitor.delete_desired_replicas(*key.split("/", 1))
+
     def report_invalid(self, sync: Sync) -> None:
         """Report a sync that was skipped because the HPA could not be decoded."""
         _log.error("failed to decode HPA", hpa=sync.key, error=sync.hpa.problem)
@@ -47,7 +52,7 @@ class Reporter:
         if (evaluation := record.decision.evaluation) is None:
             return
         for metric, result, duration_s in zip(
-            sync.autoscaler.metrics, evaluation.results, inputs.durations_s, strict=False
+            sync.autoscaler.metrics, evaluation.results, inputs.durations_s, strict=True
         ):
             if isinstance(result, MetricFailure):
                 self._monitor.observe_metric_computation_result("none", result.cause, metric_type(metric), duration_s)

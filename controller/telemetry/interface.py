@@ -22,6 +22,10 @@ class Monitor(Protocol):
         """Record the desired replica count of an HPA."""
         ...
 
+    def delete_desired_replicas(self, namespace: str, name: str) -> None:
+        """Remove the series of a deleted HPA."""
+        ...
+
     def add_hpa_count(self, change: int) -> None:
         """Add `change` to the number of HPAs: 1 for a new HPA, -1 for a deleted one."""
         ...

@@ -132,6 +132,10 @@ class PrometheusMonitor:
         """Record the desired replica count of an HPA."""
         self._desired[namespace, name] = replicas
 
+    def delete_desired_replicas(self, namespace: str, name: str) -> None:
+        """Remove the series of a deleted HPA. Upstream keeps it until the process exits."""
+        self._desired.pop((namespace, name), None)
+
     def add_hpa_count(self, change: int) -> None:
         """Add `change` to the number of HPAs."""
         self._autoscalers.inc(change)

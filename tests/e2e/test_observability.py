@@ -178,6 +178,7 @@ async def test_scaling_is_visible_in_kubectl_and_upstream_metrics(
     await admin.delete(autoscalers.path(namespace, "web"))
     remaining = len((await admin.get("/apis/autoscaling/v2/horizontalpodautoscalers"))["items"])
     await controller.wait_for_metric(f"{PREFIX}_num_horizontal_pod_autoscalers", remaining)
+    await controller.wait_for_metric(f"{PREFIX}_desired_replicas", 0, namespace=namespace, hpa_name="web")
 
 
 @pytest.mark.parametrize("fault", FAULT_MESSAGES)

@@ -43,18 +43,44 @@ class CorrelatedEvent(msgspec.Struct, frozen=True, gc=False):
     last_ns: int
 
 
+class _RecentEvents(msgspec.Struct):
+    """The aggregation and spam filter state of one HPA. Each value ends with the monotonic time of its last use."""
+
+    messages: dict[tuple[str, str], tuple[list[str], int]] = {}
+    """The distinct messages, by event type and reason."""
+    buckets: dict[str, tuple[float, int]] = {}
+    """The remaining tokens, by event type."""
+
+    def aggregate(self, event: Event, now_ns: int) -> bool:
+        """Record a message and return whether its event should be combined with similar events."""
+        key = event.type, event.reason
+        messages, last_ns = self.messages.get(key) or ([], now_ns)
+        if now_ns - last_ns > AGGREGATE_INTERVAL_S * NANOSECONDS:
+            messages = []
+        if event.message not in messages:
+            messages.append(event.message)
+        self.messages[key] = messages[1 - AGGREGATE_EVENTS_MAX :], now_ns
+        return len(messages) >= AGGREGATE_EVENTS_MAX
+
+    def take_token(self, event: Event, now_ns: int) -> bool:
+        """Return whether the spam filter allows the event."""
+        tokens, last_ns = self.buckets.get(event.type) or (SPAM_BURST, now_ns)
+        tokens = min(tokens + (now_ns - last_ns) / (SPAM_REFILL_S * NANOSECONDS), SPAM_BURST)
+        self.buckets[event.type] = tokens - 1 if tokens >= 1 else tokens, now_ns
+        return tokens >= 1
+
+
 class EventCorrelator:
     """Decides whether an event creates an Event object, updates one, or is dropped."""
 
     def __init__(self) -> None:
-        self._messages: LRUCache[_Key, tuple[list[str], int]] = LRUCache(CACHE_SIZE)
+        self._recent: LRUCache[_Key, _RecentEvents] = LRUCache(CACHE_SIZE)
         self._events: LRUCache[_Key, CorrelatedEvent] = LRUCache(CACHE_SIZE)
-        self._buckets: LRUCache[_Key, tuple[float, int]] = LRUCache(CACHE_SIZE)
 
     def correlate(self, hpa: ObjectReference, event: Event, timestamp_ns: int, now: Now) -> CorrelatedEvent | None:
         """Return the object to write for an event emitted at `timestamp_ns`, or None if the spam filter drops it."""
-        spam_key = (hpa.uid, hpa.namespace, hpa.name, event.type)
-        if self._aggregate((*spam_key, event.reason), event.message, now.monotonic_ns):
+        recent = self._recent.setdefault((hpa.uid, hpa.namespace, hpa.name), _RecentEvents())
+        if recent.aggregate(event, now.monotonic_ns):
             event = Event(event.type, event.reason, COMBINED_PREFIX + event.message)
         key = _build_event_key(hpa, event)
         if previous := self._events.get(key):
@@ -63,27 +89,15 @@ class EventCorrelator:
             name = f"{hpa.name[:_NAME_PREFIX_MAX].rstrip('-.')}.{timestamp_ns:x}"
             result = CorrelatedEvent(hpa, event, name, 1, timestamp_ns, timestamp_ns)
         self._events[key] = result
-        return result if self._take_token(spam_key, now.monotonic_ns) else None
+        return result if recent.take_token(event, now.monotonic_ns) else None
 
     def forget(self, failed: CorrelatedEvent) -> None:
         """Forget an event that could not be written, so that its next occurrence creates a new object."""
         self._events.pop(_build_event_key(failed.hpa, failed.event), None)
 
-    def _aggregate(self, key: _Key, message: str, now_ns: int) -> bool:
-        """Record a message and return whether its event should be combined with similar events."""
-        messages, last_ns = self._messages.get(key) or ([], now_ns)
-        if now_ns - last_ns > AGGREGATE_INTERVAL_S * NANOSECONDS:
-            messages = []
-        if message not in messages:
-            messages.append(message)
-        self._messages[key] = messages[1 - AGGREGATE_EVENTS_MAX :], now_ns
-        return len(messages) >= AGGREGATE_EVENTS_MAX
-
-    def _take_token(self, key: _Key, now_ns: int) -> bool:
-        tokens, last_ns = self._buckets.get(key) or (SPAM_BURST, now_ns)
-        tokens = min(tokens + (now_ns - last_ns) / (SPAM_REFILL_S * NANOSECONDS), SPAM_BURST)
-        self._buckets[key] = tokens - 1 if tokens >= 1 else tokens, now_ns
-        return tokens >= 1
+    def forget_hpa(self, uid: str, namespace: str, name: str) -> None:
+        """Release the aggregation and spam filter state of a deleted HPA."""
+        self._recent.pop((uid, namespace, name), None)
 
 
 def _build_event_key(hpa: ObjectReference, event: Event) -> _Key:

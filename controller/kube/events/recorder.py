@@ -49,6 +49,11 @@ class EventRecorder:
         except asyncio.QueueFull:
             self.dropped["queue-full"] += 1
 
+    def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
+        """Handle an HPA informer event by releasing the state of a deleted HPA."""
+        if old is not None and (new is None or not old.same_uid(new)):
+            self._correlator.forget_hpa(old.uid, old.namespace, old.name)
+
     async def run(self) -> None:
         """Write queued events until cancelled."""
         while True:

@@ -273,6 +273,9 @@ class FakeMonitor:
     def observe_desired_replicas(self, namespace: str, name: str, replicas: int) -> None:
         self.desired[namespace, name] = replicas
 
+    def delete_desired_replicas(self, namespace: str, name: str) -> None:
+        self.desired.pop((namespace, name), None)
+
     def add_hpa_count(self, change: int) -> None:
         self.autoscalers += change
 

@@ -8,6 +8,7 @@ import pytest
 
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.events import Event
+from controller.api.objects import HorizontalPodAutoscaler
 from controller.kube.events.correlator import COMBINED_PREFIX
 from controller.kube.events.recorder import QUEUED_MAX, EventRecorder
 from controller.util.timestamps import format_rfc3339
@@ -15,6 +16,11 @@ from tests.support.control_loop.tasks import running
 from tests.support.kube_clients import LoopClock, StubRequest, StubResponse, half, stub_client
 
 pytestmark = pytest.mark.looptime
+
+
+def build_hpa(name: str = "web", uid: str = "u") -> HorizontalPodAutoscaler:
+    metadata = {"name": name, "namespace": "shop", "uid": uid, "resourceVersion": "7"}
+    return decode_watched_autoscaler(json.dumps({"metadata": metadata, "spec": {}}).encode())[0]
 
 
 class Harness:
@@ -32,8 +38,7 @@ class Harness:
         return next(self._responses, StubResponse())
 
     async def emit(self, *messages: str, name: str = "web", uid: str = "u", warning: bool = False) -> None:
-        metadata = {"name": name, "namespace": "shop", "uid": uid, "resourceVersion": "7"}
-        hpa, _ = decode_watched_autoscaler(json.dumps({"metadata": metadata, "spec": {}}).encode())
+        hpa = build_hpa(name, uid)
         for message in messages:
             self.recorder.emit(hpa, Event("Warning" if warning else "Normal", "SuccessfulRescale", message))
         async with running(self.recorder.run()):
@@ -57,6 +62,17 @@ async def test_spam_filter_is_per_hpa_and_type_and_refills(monkeypatch: pytest.M
     await asyncio.sleep(301)
     await events.emit("a", "a")
     assert (events.bodies[-1]["count"], events.recorder.dropped["spam-filtered"]) == (31, 6)
+
+
+@pytest.mark.parametrize(("new", "written"), [(build_hpa(), 25), (build_hpa(uid="new"), 26), (None, 26)])
+async def test_spam_filter_state_is_released_only_on_deletion(
+    monkeypatch: pytest.MonkeyPatch, new: HorizontalPodAutoscaler | None, written: int
+) -> None:
+    events = Harness(monkeypatch)
+    await events.emit(*"a" * 25)
+    events.recorder.on_change(build_hpa(), new)
+    await events.emit("a")
+    assert len(events.bodies) == written
 
 
 async def test_similar_events_are_combined_from_tenth_message(monkeypatch: pytest.MonkeyPatch) -> None:
