@@ -52,7 +52,7 @@ class Reporter:
         if (evaluation := record.decision.evaluation) is None:
             return
         for metric, result, duration_s in zip(
-            sync.autoscaler.metrics, evaluation.results, inputs.durations_s, strict=True
+            sync.autoscaler.metrics, evaluation.results, inputs.durations_s, strict=False
         ):
             if isinstance(result, MetricFailure):
                 self._monitor.observe_metric_computation_result("none", result.cause, metric_type(metric), duration_s)

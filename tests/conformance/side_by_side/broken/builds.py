@@ -18,7 +18,6 @@ from controller.algorithm.history import History
 from controller.algorithm.replica_calculator import arithmetic, pods
 from controller.algorithm.result import MetricFailure, Proposal
 from controller.analysis import compare
-from controller.api.selector_index import SelectorIndex
 from controller.api.spec import Tolerance
 from controller.kube import scale
 from controller.reconciler import controller
@@ -33,7 +32,7 @@ class Build:
     """A deliberate bug. `replacement` is called with the original function, followed by its arguments."""
 
     name: str
-    module: ModuleType | type
+    module: ModuleType
     function: str
     replacement: Callable[..., Any]
     scenarios: tuple[str, ...]
@@ -127,7 +126,13 @@ BUILDS: tuple[Build, ...] = (
     ),
     Build("last-metric-wins", decision, "compute_replicas_for_metrics", _last_wins, ("largest-wins",)),
     Build("shrinks-on-failure", decision, "compute_replicas_for_metrics", _shrink_on_failure, ("partial-failure",)),
-    Build("overlap-ignored", SelectorIndex, "find_matching", lambda *_: (), ("ambiguous-selector",), namespace_at=1),
+    Build(
+        "overlap-ignored",
+        decision,
+        "validate_selector",
+        lambda original, scale, _overlapping: original(scale, ()),
+        ("ambiguous-selector",),
+    ),
     Build("smallest-is-largest", behavior, "_select_policy", _smallest_is_largest, ("smallest-policy",)),
     Build("percent-cut-off", behavior, "_limit_scale_up", _percent_cut_off, ("percent-policies",)),
     Build(
