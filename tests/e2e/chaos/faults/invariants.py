@@ -179,17 +179,18 @@ def check_recovery(
     return [Violation("resumed", f"{len(late)} HPAs were not synced within {within_s:.1f} s: {', '.join(late[:5])}")]
 
 
-def check_leaks(taken: Sequence[Mapping[str, ResourceUsage]]) -> list[Violation]:
+def check_leaks(taken: Sequence[Mapping[str, ResourceUsage]], pooled: int = 0) -> list[Violation]:
     """Find resource growth in chronological samples, keyed by process.
 
     The minimum of the first third is compared with the minimum of the last third, which ignores in-flight work.
     Memory may grow by 25% plus 32 MB, because histories fill up and the allocator retains freed memory.
+    `pooled` allows that many more descriptors, for runs that end before idle connections are closed.
     """
     processes = dict.fromkeys(process for moment in taken for process in moment)
     return [
         violation
         for process in processes
-        for violation in _find_growth(process, [moment[process] for moment in taken if process in moment])
+        for violation in _find_growth(process, [moment[process] for moment in taken if process in moment], pooled)
     ]
 
 
@@ -202,12 +203,12 @@ def min_usage(usage: Sequence[ResourceUsage]) -> ResourceUsage:
     )
 
 
-def _find_growth(process: str, usage: Sequence[ResourceUsage]) -> list[Violation]:
+def _find_growth(process: str, usage: Sequence[ResourceUsage], pooled: int) -> list[Violation]:
     third = -(-len(usage) // 3)
     first, last = min_usage(usage[:third]), min_usage(usage[-third:])
     bounds = (
         ("memory_bytes", first.memory_bytes, last.memory_bytes, 1.25 * first.memory_bytes + 32e6),
-        ("descriptors", first.descriptors, last.descriptors, first.descriptors + 32),
+        ("descriptors", first.descriptors, last.descriptors, first.descriptors + 32 + pooled),
         ("tasks", first.tasks, last.tasks, first.tasks + 32),
     )
     return [
