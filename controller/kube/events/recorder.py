@@ -51,7 +51,7 @@ class EventRecorder:
 
     def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Handle an HPA informer event by releasing the state of a deleted HPA."""
-        if old is not None and (new is None or not old.same_uid(new)):
+        if old is not None and not old.same_uid(new):
             self._correlator.forget_hpa(old.uid, old.namespace, old.name)
 
     async def run(self) -> None:
