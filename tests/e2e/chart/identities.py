@@ -13,7 +13,6 @@ from tests.e2e.chart.releases import controller_flags
 from tests.support.cluster import roles
 from tests.support.cluster.controller_process import ControllerProcess
 from tests.support.cluster.namespaces import create_namespace, delete_namespace
-from tests.support.cluster.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
@@ -151,13 +150,8 @@ async def revoke_rule(
 
 async def wait_for_url_access(plane: ControlPlane, user: str, path: str) -> None:
     """Wait until a user is allowed to get a non-resource URL."""
-    review = {"spec": {"user": user, "nonResourceAttributes": {"path": path, "verb": "get"}}}
-
-    async def is_effective() -> bool:
-        response = await plane.admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-        return bool(response["status"].get("allowed"))
-
-    await wait_until(is_effective, f"{user} to be allowed to get {path}")
+    spec = {"user": user, "nonResourceAttributes": {"path": path, "verb": "get"}}
+    await roles.wait_for_review(plane.admin, spec, is_allowed=True)
 
 
 async def wait_for_authorization(
@@ -176,10 +170,5 @@ async def wait_for_authorization(
             rule.get("named", ""), ""
         ),
     }
-    review = {"spec": {"user": installed.user, "resourceAttributes": attributes}}
-
-    async def is_effective() -> bool:
-        response = await plane.admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-        return bool(response["status"].get("allowed")) is expected
-
-    await wait_until(is_effective, f"the role to {'have' if expected else 'lack'} {rule['resources']}")
+    spec = {"user": installed.user, "resourceAttributes": attributes}
+    await roles.wait_for_review(plane.admin, spec, is_allowed=expected)

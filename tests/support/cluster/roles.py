@@ -99,29 +99,34 @@ async def wait_allowed(
     admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None = None
 ) -> None:
     """Wait until a SubjectAccessReview allows the verb on `resource`, given as `plural.group`."""
-    await _wait_for_review(admin, subject, verb, resource, namespace, is_allowed=True)
+    spec = _build_review_spec(subject, verb, resource, namespace)
+    await wait_for_review(admin, spec, is_allowed=True, ignoring=(ApiError,))
 
 
 async def wait_denied(
     admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None = None
 ) -> None:
     """Wait until a SubjectAccessReview no longer allows the verb on `resource`, given as `plural.group`."""
-    await _wait_for_review(admin, subject, verb, resource, namespace, is_allowed=False)
+    spec = _build_review_spec(subject, verb, resource, namespace)
+    await wait_for_review(admin, spec, is_allowed=False, ignoring=(ApiError,))
 
 
-async def _wait_for_review(
-    admin: ApiClient, subject: Mapping[str, str], verb: str, resource: str, namespace: str | None, *, is_allowed: bool
+async def wait_for_review(
+    admin: ApiClient, spec: Mapping[str, Any], *, is_allowed: bool, ignoring: tuple[type[Exception], ...] = ()
 ) -> None:
-    plural, _, api_group = resource.partition(".")
-    attributes = {"verb": verb, "resource": plural, "group": api_group, "namespace": namespace or ""}
+    """Wait until a SubjectAccessReview with this spec has the given result. Exceptions in `ignoring` are retried."""
 
     async def is_effective() -> bool:
-        review = {"spec": {"resourceAttributes": attributes, **_identity(subject)}}
-        response = await admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
+        response = await admin.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": spec})
         return bool(response["status"]["allowed"]) is is_allowed
 
-    outcome = "allowed" if is_allowed else "forbidden"
-    await wait_until(is_effective, f"{subject['name']} to be {outcome} to {verb} {resource}", ignoring=(ApiError,))
+    await wait_until(is_effective, f"{spec} to be {'allowed' if is_allowed else 'forbidden'}", ignoring=ignoring)
+
+
+def _build_review_spec(subject: Mapping[str, str], verb: str, resource: str, namespace: str | None) -> dict[str, Any]:
+    plural, _, api_group = resource.partition(".")
+    attributes = {"verb": verb, "resource": plural, "group": api_group, "namespace": namespace or ""}
+    return {"resourceAttributes": attributes, **_identity(subject)}
 
 
 def _identity(subject: Mapping[str, str]) -> dict[str, Any]:
