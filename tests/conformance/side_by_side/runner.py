@@ -6,7 +6,7 @@ import asyncio
 import sys
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from tests.conformance.side_by_side.driver import ScenarioDriver
 from tests.conformance.side_by_side.scenarios import SCENARIOS
@@ -22,13 +22,16 @@ from tests.support.cluster.roles import SHADOWS, install_controller_rbac, instal
 from tests.support.cluster.workload_kinds import FLEET, SWARM, create_custom_kind
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
     import pytest
 
     from tests.conformance.side_by_side.compare import Observation, Recording
     from tests.conformance.side_by_side.scenario import Scenario
+    from tests.support.cluster.api_client import ApiClient
+
+    _DriverFactory: TypeAlias = Callable[[ApiClient, MetricsServer, str, Scenario], ScenarioDriver]
 
 _WORKLOADS = ("deployment-controller", "replicaset-controller")
 
@@ -58,15 +61,19 @@ _FLAGS = (
 )
 
 
-def builtin_plane(directory: Path) -> AbstractAsyncContextManager[tuple[ControlPlane, MetricsServer]]:
-    """Start a cluster that runs the built-in HPA controller."""
-    return start_cluster(directory, "horizontal-pod-autoscaler-controller")
+def builtin_plane(directory: Path, *flags: str) -> AbstractAsyncContextManager[tuple[ControlPlane, MetricsServer]]:
+    """Start a cluster that runs the built-in HPA controller. `flags` override the shared flags."""
+    return start_cluster(directory, "horizontal-pod-autoscaler-controller", flags=flags)
 
 
 @asynccontextmanager
-async def start_cluster(directory: Path, *controllers: str) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
+async def start_cluster(
+    directory: Path, *controllers: str, flags: Sequence[str] = ()
+) -> AsyncIterator[tuple[ControlPlane, MetricsServer]]:
     """Start a cluster with real Deployments, a KWOK node, the fake metrics server and any extra `controllers`."""
-    start = ControlPlane.start(directory, controllers=[*_WORKLOADS, *controllers], controller_manager_flags=_FLAGS)
+    start = ControlPlane.start(
+        directory, controllers=[*_WORKLOADS, *controllers], controller_manager_flags=[*_FLAGS, *flags]
+    )
     async with start as plane, MetricsServer.start(plane.files) as server, Kwok.start(plane):
         for kind in (FLEET, SWARM):
             await create_custom_kind(plane.admin, kind)
@@ -90,13 +97,13 @@ def select_scenarios(names: Collection[str] | None) -> list[Scenario]:
 
 @asynccontextmanager
 async def start_shadow(
-    plane: ControlPlane, name: str, program: Sequence[str | Path] = ()
+    plane: ControlPlane, name: str, *flags: str, program: Sequence[str | Path] = ()
 ) -> AsyncIterator[ControllerProcess]:
     """Run a controller with --shadow and read-only permissions. `program` selects a modified build."""
     await install_shadow_rbac(plane.admin)
     kubeconfig = plane.kubeconfig_for(name, [SHADOWS])
     async with ControllerProcess.start(
-        plane, name, *_FLAGS, "--shadow", kubeconfig=kubeconfig, program=program, environment=_ENVIRONMENT
+        plane, name, *_FLAGS, *flags, "--shadow", kubeconfig=kubeconfig, program=program, environment=_ENVIRONMENT
     ) as controller:
         yield controller
 
@@ -141,19 +148,26 @@ async def record_broken(
 
 
 async def run_groups(
-    plane: ControlPlane, server: MetricsServer, groups: Mapping[str, Sequence[Scenario]]
+    plane: ControlPlane,
+    server: MetricsServer,
+    groups: Mapping[str, Sequence[Scenario]],
+    driver: _DriverFactory = ScenarioDriver,
 ) -> dict[str, Recording]:
     """Run groups of scenarios concurrently. Each group's name is the prefix of its namespaces."""
     async with asyncio.TaskGroup() as group:
         tasks = {
-            part: group.create_task(_run_scenarios(plane, server, scenarios, part))
+            part: group.create_task(_run_scenarios(plane, server, scenarios, part, driver))
             for part, scenarios in groups.items()
         }
     return {part: task.result() for part, task in tasks.items()}
 
 
 async def _run_scenarios(
-    plane: ControlPlane, server: MetricsServer, scenarios: Sequence[Scenario], prefix: str = "control"
+    plane: ControlPlane,
+    server: MetricsServer,
+    scenarios: Sequence[Scenario],
+    prefix: str = "control",
+    driver: _DriverFactory = ScenarioDriver,
 ) -> Recording:
     """Run the scenarios concurrently, each in a new namespace."""
 
@@ -161,7 +175,7 @@ async def _run_scenarios(
         async with _SCENARIO_SLOTS:
             namespace = await create_namespace(plane.admin, f"{prefix}-{scenario.name}")
             try:
-                return await ScenarioDriver(plane.admin, server, namespace, scenario).run()
+                return await driver(plane.admin, server, namespace, scenario).run()
             finally:
                 # Deleting only the HPAs stops all activity and is much cheaper than emptying the namespace.
                 await plane.admin.delete(autoscalers.path(namespace))
