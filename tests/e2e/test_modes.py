@@ -50,6 +50,7 @@ async def test_mode_changes_apply_without_restart(
 
         async def assert_no_writes(length: int) -> None:
             """Change the load and assert that the controller writes only its Lease and events."""
+            await controller.wait_for_syncs(2)  # A write from before the mode change may still be in flight.
             mark = control_plane.audit_log.position()
             metrics_server.values.set_external(namespace, QUEUE, Series(str(length)))
             await controller.wait_for_syncs(4)

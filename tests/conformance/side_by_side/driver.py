@@ -42,6 +42,8 @@ _QUIET_PERIODS_WITHOUT_READS = 3
 # A step that does not settle within this many extra periods is recorded as it is.
 _TIMEOUT_PERIODS = 30
 _OLD = dt.timedelta(minutes=10)
+# KWOK pods are not backdated. They must be older than a 1 s sample window, or the first sync fails in some runs only.
+_KWOK_POD_AGE_S = 2.0
 # Whether an edit conflicts with a status write depends only on timing.
 _IGNORED_EVENT = "FailedUpdateStatus"
 
@@ -82,6 +84,8 @@ class ScenarioDriver:
         async with workload:
             if scenario.replicas:
                 await workload.wait_for_replicas(scenario.replicas, timeout_s=60.0)
+            if isinstance(workload, KwokWorkload):
+                await asyncio.sleep(_KWOK_POD_AGE_S)
             await self._create_autoscaler()
             observed.append(await self._wait_until_stable(first))
             for step in others:

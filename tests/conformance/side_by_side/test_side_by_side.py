@@ -96,5 +96,6 @@ async def test_every_broken_build_is_detected(
         pending = [build for build in pending if not caught[build.name] or unstable.intersection(build.scenarios)]
         if not pending:
             break
+        print(f"attempt {attempt + 1}:", [build.name for build in pending], unstable)  # noqa: T201  # shown on failure
     assert [build.name for build in pending] == [], f"undetected builds; unstable scenarios: {unstable}"
     findings.caught = caught

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
@@ -92,17 +92,17 @@ async def test_default_permissions_are_sufficient_and_all_used(
         "requests": (REPLICATION_CONTROLLER, autoscalers.pods("requests", averageValue="10")),
         "fleet": (FLEET, autoscalers.external("queue", averageValue="10")),
     }
-    async with installed.run_controller(control_plane) as controller:
+    async with AsyncExitStack() as stack:
+        workloads = []
         for name, (kind, metric) in kinds.items():
-            async with WorkloadSimulator(
-                control_plane.admin, kind, namespace, name, on_pods=set_pod_metrics
-            ) as workload:
-                await control_plane.admin.create(kind.path(namespace), kind.manifest(name, 2, requests={"cpu": "100m"}))
-                # A new HPA is synced immediately, and would log an error without pods and metrics.
-                await workload.wait_for_replicas(2)
-                hpa = autoscalers.manifest(name, autoscalers.reference(kind, name), [metric])
-                await control_plane.admin.create(autoscalers.path(namespace), hpa)
-                await workload.wait_for_replicas(4)
+            await create(control_plane, namespace, name, kind, metric)
+            workload = WorkloadSimulator(control_plane.admin, kind, namespace, name, on_pods=set_pod_metrics)
+            workloads.append(await stack.enter_async_context(workload))
+            await workload.wait_for_replicas(2)
+        # Start the controller last. It would log an error if it saw an HPA before the HPA's pods.
+        controller = await stack.enter_async_context(installed.run_controller(control_plane))
+        for workload in workloads:
+            await workload.wait_for_replicas(4)
 
         async def has_event() -> bool:
             return bool(await autoscalers.list_events(control_plane.admin, namespace, "fleet"))
