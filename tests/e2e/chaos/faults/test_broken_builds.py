@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.usefixtures("controller_rbac")
 
+# Some bugs show only if the random load calls for a write during the fault.
+INJECTIONS_MAX = 3
+
 
 @pytest.mark.parametrize(
     ("broken", "replicas", "fault", "rules"),
@@ -41,9 +44,12 @@ async def test_broken_build_violates_invariant(
 ) -> None:
     await control_plane.ensure_running()
     async with _broken(control_plane, registered_metrics_server, broken, replicas) as testbed:
-        await BY_NAME[fault].inject(testbed)
-        found = await testbed.violations()
-    assert rules <= {violation.rule for violation in found}
+        for _ in range(INJECTIONS_MAX):
+            await BY_NAME[fault].inject(testbed)
+            violated = {violation.rule for violation in await testbed.violations()}
+            if rules <= violated:
+                break
+    assert rules <= violated
 
 
 async def test_slow_recovery_after_kill_is_detected(
