@@ -6,10 +6,12 @@ import math
 import random
 import ssl
 import tempfile
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass
 
+from controller.api.sharding import find_shard
 from controller.telemetry.monitor import LAG_BUCKETS
 from controller.workqueue.rate_limiter import SLEW
 from tests.benchmarks.cluster import audit
@@ -27,7 +29,8 @@ from tests.support.cluster.roles import install_controller_rbac
 from tests.support.cluster.waiting import wait_until
 
 _PROBES = 100
-_WARM_UP_SYNCS_PER_HPA = 2
+_WARM_UP_SYNCS_PER_HPA = 3
+"""The first sync bypasses the caches, and the second one starts the scale informer."""
 
 
 @dataclass(frozen=True)
@@ -123,13 +126,13 @@ async def measure(testbed: Testbed, case: Case, periods: int) -> Result:
 
 
 async def _warm_up(testbed: Testbed, controllers: list[Controller]) -> list[Metrics]:
-    """Wait for two syncs per HPA, because the first one bypasses caches. Return the last scrape of each process."""
+    """Wait until every shard has finished its warm-up syncs. Return the last scrape of each process."""
+    hpas = Counter(find_shard(app.namespace, len(controllers)) for app in testbed.apps)
 
     async def scrape_if_warm() -> list[Metrics]:
         scrapes = await asyncio.gather(*(controller.scrape() for controller in controllers))
-        return (
-            scrapes if sum(scrape.syncs() for scrape in scrapes) >= _WARM_UP_SYNCS_PER_HPA * len(testbed.apps) else []
-        )
+        is_warm = all(scrape.syncs() >= _WARM_UP_SYNCS_PER_HPA * hpas[index] for index, scrape in enumerate(scrapes))
+        return scrapes if is_warm else []
 
     return await wait_until(
         scrape_if_warm,

@@ -9,6 +9,8 @@ import msgspec
 from tests.benchmarks.cluster.cases import BUILT_IN, DEFAULTS, DEFERRED, FAST, SHARDED
 
 _HPAS_PER_SHARD = 10_000
+_CORES_PER_SHARD = 0.8
+_SHARDS_MAX = 32
 
 
 class ProcessUsage(msgspec.Struct):
@@ -120,14 +122,18 @@ def _render_shards(runs: list[list[ProcessUsage]], measured_hpas: int) -> Iterat
     memory = linear_regression([usage.hpas for usage in usages], [usage.memory_mib for usage in usages])
     rows = []
     for hpas in (10_000, 20_000, 50_000, 100_000):
-        cores = cpu.slope * _HPAS_PER_SHARD + max(0, cpu.intercept) * hpas / measured_hpas
-        memory_mib = memory.slope * _HPAS_PER_SHARD + memory.intercept
-        rows.append((f"{hpas:,}", hpas // _HPAS_PER_SHARD, f"{cores:.2f}", f"{memory_mib:.0f}"))
+        for shards in range(hpas // _HPAS_PER_SHARD, _SHARDS_MAX + 1):
+            cores = cpu.slope * hpas / shards + max(0, cpu.intercept) * hpas / measured_hpas
+            if cores <= _CORES_PER_SHARD:
+                break
+        memory_mib = memory.slope * hpas / shards + memory.intercept
+        rows.append((f"{hpas:,}", shards, f"{cores:.2f}", f"{memory_mib:.0f}"))
     yield "### Sizing (extrapolation)"
     yield (
         "These figures are **extrapolated, not measured**, from a linear fit of the usage per shard. They assume the\n"
         "status interval, balanced shards and an API server that keeps up. A shard's fixed CPU cost is assumed to\n"
-        "grow with the cluster, because it includes dropping the watch events of other shards."
+        "grow with the cluster, because it includes dropping the watch events of other shards.\n"
+        f"The table aims for at most {_HPAS_PER_SHARD:,} HPAs and {_CORES_PER_SHARD} cores per shard."
     )
     yield _render_table(("HPAs", "Shards", "CPU per shard (cores)", "Memory per shard (MiB)"), rows)
 
