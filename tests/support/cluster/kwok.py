@@ -49,7 +49,8 @@ class Kwok:
             port = int(holder.getsockname()[1])
         home = plane.files.state / "kwok"
         home.mkdir(mode=0o700)
-        environment = {"HOME": str(home), "KWOK_WORKDIR": str(home)}
+        # KWOK 0.8.0 can crash at startup with "concurrent map writes". That race needs two threads.
+        environment = {"HOME": str(home), "KWOK_WORKDIR": str(home), "GOMAXPROCS": "1"}
         process = ServerProcess("kwok", _command(plane, port, extra_config), plane.files.logs / "kwok.log", environment)
         kwok = cls(plane, process, names, port)
         process.start()
