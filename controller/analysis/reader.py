@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
@@ -26,7 +26,7 @@ from controller.analysis.diagnosis.snapshot import (
 )
 from controller.analysis.diagnosis.tools import HELM, find_origin
 from controller.api.codec.errors import UNDECODABLE, DecodeError
-from controller.api.codec.objects import decode_identity
+from controller.api.codec.objects import decode_identity, decode_list
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.events import PostedEvent
 from controller.api.metrics_apis import METRICS_APIS
@@ -34,7 +34,7 @@ from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
 from controller.api.selector_index import SelectorIndex
 from controller.kube.discovery import ApiResource, Discovery, NoMatch, get_group_versions, get_resources
-from controller.kube.errors import ApiError, AuthError, NotFound, ServerFailure, TransportError
+from controller.kube.errors import ApiError, AuthError, NotFound, ResponseTooLarge, ServerFailure, TransportError
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.list_watch import Collection, list_objects
 from controller.kube.rest.client import RestClient
@@ -48,6 +48,7 @@ _EVENTS_MAX: Final = 500
 _CONCURRENCY: Final = 16
 _REPORTS_MAX: Final = 5000
 """The most objects to read from one list of events or autoscalers."""
+_REPORTS_BYTES_MAX: Final = 24 * 2**20
 _AUTOSCALERS: Final = {
     "VerticalPodAutoscaler": ("autoscaling.k8s.io", "v1", "verticalpodautoscalers"),
     "ScaledObject": ("keda.sh", "v1alpha1", "scaledobjects"),
@@ -175,19 +176,17 @@ class ClusterReader:
 
     async def read_events(self, name: str) -> tuple[list[PostedEvent], str]:
         """Return the Events of the HPA `name`, and the reason that some or all are missing, or ""."""
-        events: list[PostedEvent] = []
         selector = f"involvedObject.kind=HorizontalPodAutoscaler,involvedObject.name={name}"
         try:
             async with asyncio.timeout(_EVENTS_TIMEOUT_S):
-                async for body in self._list("events", field_selector=selector):
-                    if len(events) == _EVENTS_MAX:
-                        return events, f"only the first {_EVENTS_MAX} of the HPA's Events were read"
-                    with suppress(*UNDECODABLE):  # Tenants can create Events, even without a time.
-                        if (event := reports.decode_event(msgspec.json.decode(body))).first_ns:
-                            events.append(event)
-        except (ApiError, DecodeError, TimeoutError) as error:
-            return events, f"cannot list the HPA's Events, so decisions may be missing: {str(error) or 'timed out'}"
-        return events, ""
+                items = await self._list_reports(("api", "v1"), "events", fieldSelector=selector)
+        except (ApiError, TimeoutError) as error:
+            return [], f"cannot list the HPA's Events, so decisions may be missing: {str(error) or 'timed out'}"
+        events = [event for event in map(reports.decode_event, items) if event.first_ns]  # The times are optional.
+        if len(events) <= _EVENTS_MAX and not self.skipped:
+            return events, ""
+        events.sort(key=lambda event: (event.reason == "SuccessfulRescale", event.last_ns))
+        return events[-_EVENTS_MAX:], f"the HPA has too many Events, so at most {_EVENTS_MAX} of them are shown"
 
     async def read_apis(self, hpas: Sequence[HorizontalPodAutoscaler]) -> ServedApis | None:
         """Check the metrics APIs that the HPAs use. Return None if discovery fails."""
@@ -248,14 +247,27 @@ class ClusterReader:
                     self._skip(f"cannot list {plural}: {reason}")
         return found
 
-    async def _list_reports(self, prefix: tuple[str, ...], plural: str, **query: str) -> list[Any]:
-        """Return the first `_REPORTS_MAX` objects of a resource as JSON values. Raises ApiError."""
+    async def _list_reports(self, prefix: tuple[str, ...], plural: str, **query: str) -> Iterator[Any]:
+        """Return the first `_REPORTS_MAX` objects of a resource as JSON values. Raises ApiError.
+
+        Tenants can make these objects large, so the response is limited and the objects are decoded one at a time.
+        """
         path = path_of(*prefix, *(("namespaces", self._namespace) if self._namespace else ()), plural)
-        body = await self.client.get(path, RequestClass.LIST, query={"limit": str(_REPORTS_MAX), **query})
-        page = decode_response(body, dict[str, Any], f"a list of {plural}")
-        if reports.get_field(page, "metadata.continue", str):
+        body = bytearray()
+
+        def add_part(part: memoryview) -> None:
+            body.extend(part)
+            if len(body) > _REPORTS_BYTES_MAX:
+                raise ResponseTooLarge(f"the list of {plural} is larger than {_REPORTS_BYTES_MAX // 2**20} MiB")
+
+        await self.client.get_in_parts(path, RequestClass.LIST, add_part, query={"limit": str(_REPORTS_MAX), **query})
+        try:
+            page = decode_list(bytes(body))
+        except DecodeError as error:
+            raise ServerFailure(f"cannot decode the list of {plural}: {error}", HTTPStatus.OK) from error
+        if page.metadata.continue_:
             self._skip(f"only the first {_REPORTS_MAX} {plural} were read; check one namespace at a time")
-        return reports.get_field(page, "items", list)
+        return _decode_items(page.items or ())
 
     async def _add_custom_resource(self, key: TargetKey, workload: Workload) -> Workload:
         """Add the conditions and field managers of a custom resource, and the scale paths of its CRD."""
@@ -378,6 +390,12 @@ class ClusterReader:
 
     def _list(self, resource: str, **selectors: str) -> AsyncIterator[bytes]:
         return list_objects(self.client, Collection(resource, self._namespace), **selectors)
+
+
+def _decode_items(items: Iterable[msgspec.Raw]) -> Iterator[Any]:
+    for item in items:
+        with suppress(*UNDECODABLE):
+            yield msgspec.json.decode(item)
 
 
 def _decode_target(body: bytes, kind: str) -> Workload:

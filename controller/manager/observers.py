@@ -92,7 +92,7 @@ class SyncObservers:
             from_apis,
         )
         self.routes: Mapping[str, Handler] = {
-            EXPLAIN_PATH: build_explain_route(self._sync_log, availability, client),
+            EXPLAIN_PATH: build_explain_route(self._sync_log, availability, clock.now, client),
             TOP_PATH: build_top_route(
                 self._summaries, autoscalers, availability, clock, get_settings, from_apis, period_s, get_duplicates
             ),

@@ -7,11 +7,12 @@ from typing import Final
 
 import msgspec
 
-from controller.analysis.explain.history import describe_coverage, fold, merge_events, select_decision
+from controller.analysis.explain.history import CONTEXT_MS, describe_coverage, fold, merge_events, select_decision
 from controller.analysis.explain.response import HistoryEntry, HistoryReport
 from controller.api.events import PostedEvent
 from controller.server.observers.sync_log import CompressedSync, SyncLog
 from controller.util.localtime import Moment
+from controller.util.timestamps import format_rfc3339_ms
 
 SYNCS_MAX: Final = 5760
 """The number of syncs that one query reads. This is a day at the default sync period."""
@@ -19,8 +20,6 @@ SYNCS_MAX: Final = 5760
 NO_CLUSTER: Final = "Events were not read, because there is no connection to a cluster"
 
 _END_OF_TIME_MS: Final = 2**63
-_CONTEXT_MS: Final = 5 * 60_000
-"""The time before and after a requested moment whose decisions are listed."""
 
 
 class HistoryQuery(msgspec.Struct, frozen=True):
@@ -82,11 +81,11 @@ class HpaHistory:
             return self.syncs[: index + 1]
         return [self._archived[at_ms]] if at_ms in self._archived else []
 
-    def query(self, query: HistoryQuery) -> HistoryReport:
+    def query(self, query: HistoryQuery, now_ns: int) -> HistoryReport:
         """List the decisions since a time, or select one decision and list those around it."""
         start_ms, end_ms = query.since or 0, _END_OF_TIME_MS
         if query.at is not None:
-            start_ms, end_ms = query.at - _CONTEXT_MS, query.at + query.span + _CONTEXT_MS
+            start_ms, end_ms = query.at - CONTEXT_MS, query.at + query.span + CONTEXT_MS
         start, end = (bisect_left(self.syncs, at_ms, key=_get_time_ms) for at_ms in (start_ms, end_ms))
         routine = [sync.decode().build_entry() for sync in self.syncs[start:end]]
         notable, selected = self.list_notable(start_ms, end_ms), None
@@ -95,8 +94,8 @@ class HpaHistory:
             selected = next((entry for entry in (*notable, *routine) if entry.at_ms == at_ms), None)
             # The entries next to the period show the replica count that the HPA had, and when it changed again.
             notable += self.list_notable(0, start_ms)[-1:] + self.list_notable(end_ms, _END_OF_TIME_MS)[:1]
-        entries = sorted({*notable, *routine}, key=lambda entry: (entry.time, entry.summary))
-        return HistoryReport(tuple(fold(entries)), selected, self.describe_coverage())
+        entries = sorted({*notable, *routine}, key=lambda entry: (entry.time, entry.kind != "external", entry.summary))
+        return HistoryReport(tuple(fold(entries)), selected, self.describe_coverage(), format_rfc3339_ms(now_ns))
 
 
 def _get_time_ms(sync: CompressedSync) -> int:

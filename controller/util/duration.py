@@ -39,6 +39,12 @@ def parse_duration(text: str) -> int:
     return -total_ns if matched[1] == "-" else total_ns
 
 
+def parse_long_duration(text: str) -> int:
+    """Parse a Go duration, or whole days or weeks as in PromQL, into nanoseconds. Raises ValueError."""
+    days = re.fullmatch("([0-9]{1,9})([dw])", text)
+    return int(days[1]) * (7 if days[2] == "w" else 1) * 24 * _UNITS_NS["h"] if days else parse_duration(text)
+
+
 def format_duration(duration_ns: int) -> str:
     """Format nanoseconds as a Go duration, such as `5m0s`. Below one second, use the largest exact unit."""
     sign, rest_ns = ("-", -duration_ns) if duration_ns < 0 else ("", duration_ns)

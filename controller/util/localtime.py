@@ -7,16 +7,18 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
-from controller.util.duration import parse_duration
+from controller.util.duration import parse_long_duration
 
 DATE_AND_TIME: Final = "%Y-%m-%d %H:%M:%S %Z"
 TIME_OF_DAY: Final = "%H:%M:%S"
 
+_MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 86_400_000
 _UNIX_SECONDS_DIGITS: Final = 10
+_DAY: Final = r"\d{4}-\d\d-\d\d|today|yesterday"
 _TYPED: Final = re.compile(
-    r"(?:(?P<day>\d{4}-\d\d-\d\d|today|yesterday)[ T])?(?P<minute>\d?\d:\d\d)(?P<second>:\d\d(?:\.\d+)?)?"
-    r" ?(?P<offset>Z|UTC|[+-]\d\d(?::?\d\d)?)?"
+    rf"(?:(?P<day>{_DAY})[ T])?(?P<minute>\d?\d:\d\d)(?P<second>:\d\d(?:\.\d+)?)?"
+    r" ?(?:(?P<offset>Z|UTC|[+-]\d\d(?::?\d\d)?)|(?P<abbreviation>[A-Z]{3,5}))?"
 )
 _PRINTED: Final = re.compile(r"(?<![^ (])(\d{4}-\d\d-\d\dT)?\d\d:\d\d:\d\d(?:\.\d+)?Z")
 _EXAMPLES: Final = "14:02, yesterday 14:02, 2026-01-31 14:02, 2026-01-31T13:02:10Z, or a duration such as 90m"
@@ -29,30 +31,40 @@ class Moment(msgspec.Struct, frozen=True):
     span_ms: int = 1
 
 
+class FutureTimeError(ValueError):
+    """A time is well-formed, but it has not come yet."""
+
+
 def parse_moment(text: str, now_ms: int, zone: tzinfo | None = None) -> Moment:
     """Parse a past time: a time of day with an optional date and UTC offset, a duration before now, or Unix time.
 
-    A time without a date means its latest occurrence.
+    A time without a date means its latest occurrence, and a date without a time means the start of that day. The
+    abbreviation of the local zone is accepted too, so that printed times can be copied.
 
     Raises:
         ValueError: The time is malformed or in the future, or a change of daylight saving time makes it ambiguous.
     """
     text = text.strip()
     try:
-        if typed := _TYPED.fullmatch(text):
-            starts_ms, span_ms = _find_instants(typed, now_ms, zone), 1000 if typed["second"] else 60_000
+        if typed := _TYPED.fullmatch(f"{text} 00:00" if re.fullmatch(_DAY, text) else text):
+            starts_ms, span_ms = _find_instants(typed, now_ms, zone), 1000 if typed["second"] else _MINUTE_MS
         elif re.fullmatch(r"\d{10}|\d{13}", text):
             span_ms = 1000 if len(text) == _UNIX_SECONDS_DIGITS else 1
             starts_ms = [int(text) * span_ms]
         else:
-            starts_ms, span_ms = [now_ms - parse_duration(text.removesuffix(" ago")) // 1_000_000], 1000
+            age_ms = parse_long_duration(text.removesuffix(" ago")) // 1_000_000
+            starts_ms, span_ms = [max(now_ms - age_ms, 0)], 1000 if age_ms % _MINUTE_MS else _MINUTE_MS
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text[:60]!r} is not a time such as {_EXAMPLES}") from None
     if not starts_ms:
         raise ValueError(f"{text} does not exist, because the clocks moved forward then; give a later time")
+    if name := typed and typed["abbreviation"]:
+        starts_ms = [start_ms for start_ms in starts_ms if format_local(start_ms, zone, "%Z") == name]
+        if not starts_ms:
+            raise ValueError(f"{name} is not your time zone at that time; use an offset such as +01:00 instead")
     past_ms = [start_ms for start_ms in starts_ms if start_ms <= now_ms]
     if not past_ms:
-        raise ValueError(f"{text} is in the future; the time is now {format_local(now_ms, zone)}")
+        raise FutureTimeError(f"{text} is in the future; the time is now {format_local(now_ms, zone)}")
     if len(past_ms) > 1:
         choices = " or ".join(format_local(start_ms, zone, "%Y-%m-%dT%H:%M:%S%z") for start_ms in past_ms)
         raise ValueError(f"{text} occurred twice, because the clocks moved back then; use {choices}")

@@ -86,7 +86,7 @@ class FakeController:
     def routes(self) -> dict[str, Handler]:
         """Return the `/explain`, `/top` and `/shadow` handlers by path."""
         return {
-            response.PATH: build_explain_route(self.sync_log, self.state),
+            response.PATH: build_explain_route(self.sync_log, self.state, now),
             TOP_PATH: build_top_route(
                 self.top,
                 self.hpas.values(),

@@ -14,13 +14,14 @@ import msgspec
 
 from controller.analysis.summary import MetricValue, Point
 from controller.util.localtime import format_local
+from controller.util.text import printable
 
 
 class TimelineEvent(msgspec.Struct, frozen=True):
     """A marker at the sync that explains it. `replicas` is its vertical position."""
 
     at_ms: int
-    kind: Literal["up", "down", "rollout", "failure", "withheld", "steady"]
+    kind: Literal["up", "down", "rollout", "failure", "withheld", "steady", "external"]
     text: str
     replicas: int = 0
 
@@ -37,7 +38,7 @@ def find_events(points: Sequence[Point]) -> Iterator[TimelineEvent]:
             yield TimelineEvent(point.at_ms, "rollout", "Rollout started")
         revisions = set(point.revisions) or revisions
         if point.error and not (previous and previous.error):
-            yield TimelineEvent(point.at_ms, "failure", f"Failed: {point.error}")
+            yield TimelineEvent(point.at_ms, "failure", f"Failed: {printable(point.error)}")
         if point.scaled_to is not None:
             yield _build_rescale(point.at_ms, "Scaled", point.current or 0, point.scaled_to)
 

@@ -11,7 +11,6 @@ import msgspec
 
 from controller.api.codec.errors import UNDECODABLE
 from controller.api.events import PostedEvent
-from controller.api.limits import EVENT_CHARACTERS_MAX
 from controller.util.text import to_one_line
 from controller.util.timestamps import parse_rfc3339
 
@@ -28,6 +27,7 @@ _BAD_IF_FALSE: Final = ("Progressing", "Ready", "PodScheduled", "Reconciled", "S
 _STARTING: Final = ("ContainerCreating", "PodInitializing", "ContainersNotReady", "ContainersNotInitialized")
 """The reasons that every pod passes through."""
 _CONDITIONS_MAX: Final = 3
+_MESSAGE_CHARACTERS_MAX: Final = 1000
 
 
 class OtherAutoscaler(msgspec.Struct, frozen=True):
@@ -117,13 +117,15 @@ def find_applied_replicas(metadata: Mapping[str, Any]) -> str:
 def decode_event(raw: Any) -> PostedEvent:
     """Decode a core/v1 Event, which may have been written through either events API. Missing times are 0."""
     first_ns = get_time_ns(raw, "firstTimestamp") or get_time_ns(raw, "eventTime") or get_time_ns(raw, "lastTimestamp")
+    last_ns = get_time_ns(raw, "series.lastObservedTime") or get_time_ns(raw, "lastTimestamp")
+    # The API server checks neither the length nor the characters of these fields.
     return PostedEvent(
-        get_field(raw, "type", str),
-        get_field(raw, "reason", str),
-        get_field(raw, "message", str)[:EVENT_CHARACTERS_MAX],
-        get_field(raw, "count", int) or get_field(raw, "series.count", int) or 1,
-        first_ns,
-        get_time_ns(raw, "lastTimestamp") or get_time_ns(raw, "series.lastObservedTime") or first_ns,
+        type=to_one_line(get_field(raw, "type", str)),
+        reason=to_one_line(get_field(raw, "reason", str)),
+        message=to_one_line(get_field(raw, "message", str), _MESSAGE_CHARACTERS_MAX),
+        count=max(get_field(raw, "count", int) or get_field(raw, "series.count", int), 1),
+        first_ns=first_ns,
+        last_ns=max(last_ns or first_ns, first_ns),
     )
 
 

@@ -9,22 +9,25 @@ from msgspec.structs import replace
 
 from controller.analysis.explain.response import EntryKind, HistoryEntry
 from controller.analysis.formatting import strip_selector
-from controller.api.events import COMBINED_PREFIX, PostedEvent
+from controller.api.events import ABOVE_MAX, COMBINED_PREFIX, PostedEvent
 from controller.util.localtime import Moment
 from controller.util.timestamps import format_rfc3339, format_rfc3339_ms
 
-_RESCALE: Final = re.compile(r"New size: ([0-9]{1,10}); reason: (.*)", re.DOTALL)
+_RESCALE: Final = re.compile(r"New size: ([0-9]{1,10}); reason: ?(.*)")
 _VARYING: Final = re.compile(
     r"\([^()]*\)|, (?:so the recommendation|which is within tolerance)[^;.]*|[0-9]+(?:[.:][0-9]+)*(?:m|[KMGT]i)?"
 )
 """The parts of a summary that change with each measurement."""
+CONTEXT_MS: Final = 5 * 60_000
+"""The time before and after a requested moment in which decisions are related to that moment."""
+_KINDS_WITH_EVENT: Final = ("up", "down", "failure")
 _EVENT_DELAYS_S: Final = range(-2, 11)
 """The possible delays from a sync to its Event, which is created after the scale write."""
 
 
 def merge_events(logged: Sequence[HistoryEntry], events: Iterable[PostedEvent]) -> list[HistoryEntry]:
     """Add the rescales and warnings from Events that the controller has not logged itself, and sort by time."""
-    reported = {(entry.at_ms // 1000, entry.scaled_to) for entry in logged if entry.kind not in ("steady", "withheld")}
+    reported = {(entry.at_ms // 1000, entry.scaled_to) for entry in logged if entry.kind in _KINDS_WITH_EVENT}
     added = (
         entry
         for event in events
@@ -46,11 +49,11 @@ def _convert_event(event: PostedEvent) -> Iterator[HistoryEntry]:
             )
         return
     size, reason = int(rescale[1]), strip_selector(rescale[2]) or "the Event gives no reason"
-    # The reason describes the metrics, so it is the only hint at the direction.
-    kind: EntryKind = "up" if reason.endswith(("above target", "Spec.MinReplicas")) else "down"
+    # The reason is the only hint at the direction. Stabilization, which gives no reason, and replica floors scale up.
+    kind: EntryKind = "down" if reason.endswith(("below target", ABOVE_MAX)) else "up"
     entry = HistoryEntry(last, kind, f"Scaled to {size}: {reason}.", size, is_event=True)
     # A combined Event has only the message of its last occurrence.
-    has_first = first != last and message == event.message
+    has_first = event.count > 1 and first != last and message == event.message
     if has_first:
         yield replace(entry, time=first)
     if (unknown := event.count - 1 - has_first) > 0:
@@ -80,8 +83,9 @@ def _get_outcome(entry: HistoryEntry) -> tuple[str, str] | None:
 def select_decision(moment: Moment, notable: Sequence[HistoryEntry], syncs_ms: Sequence[int]) -> int | None:
     """Return the time of the decision that a user means by `moment`, or None if the history does not have it.
 
-    Users remember times roughly, so a rescale or failure within or next to the moment's span is preferred. Otherwise,
-    the result is the last of the sorted `syncs_ms` before the span ends. It is never a later sync.
+    Users remember times roughly, so a rescale or failure within or next to the moment's span is preferred. Tenants can
+    forge Events, so a logged entry wins over an Event. Otherwise, the result is the last of the sorted `syncs_ms`
+    before the span ends. It is never a later sync, or a sync from more than `CONTEXT_MS` before.
     """
     start_ms, end_ms = moment.start_ms, moment.start_ms + moment.span_ms
     near = [entry for entry in notable if start_ms - moment.span_ms <= entry.at_ms < end_ms + moment.span_ms]
@@ -91,11 +95,12 @@ def select_decision(moment: Moment, notable: Sequence[HistoryEntry], syncs_ms: S
             key=lambda entry: (
                 not start_ms <= entry.at_ms < end_ms,
                 entry.scaled_to is None,
+                entry.is_event,
                 abs(entry.at_ms - start_ms),
             ),
         ).at_ms
     index = bisect_left(syncs_ms, end_ms)
-    return syncs_ms[index - 1] if index else None
+    return syncs_ms[index - 1] if index and syncs_ms[index - 1] >= start_ms - CONTEXT_MS else None
 
 
 def describe_coverage(syncs_since_ms: int | None, logged: Sequence[HistoryEntry], events_error: str) -> tuple[str, ...]:
@@ -106,14 +111,19 @@ def describe_coverage(syncs_since_ms: int | None, logged: Sequence[HistoryEntry]
         logged: The rescales and failures that the controller keeps for longer, oldest first.
         events_error: The reason that the Events could not be read, or "".
     """
-    parts, since_ms = [], syncs_since_ms
-    if syncs_since_ms is not None:
-        parts.append(f"its syncs since {format_rfc3339(syncs_since_ms * 1_000_000)}")
-    if logged and (syncs_since_ms is None or logged[0].at_ms < syncs_since_ms):
-        since_ms = logged[0].at_ms
-        parts.append(f"its latest rescales and failures back to {format_rfc3339(since_ms * 1_000_000)}")
+    # Rescales and failures are evicted separately, so their periods differ.
+    starts_ms = {
+        "rescales back to": next((entry.at_ms for entry in logged if entry.scaled_to is not None), None),
+        "failures back to": next((entry.at_ms for entry in logged if entry.kind == "failure"), None),
+    }
+    parts = [] if syncs_since_ms is None else [f"its syncs since {format_rfc3339(syncs_since_ms * 1_000_000)}"]
+    parts += [
+        f"its {name} {format_rfc3339(start_ms * 1_000_000)}"
+        for name, start_ms in starts_ms.items()
+        if start_ms is not None and (syncs_since_ms is None or start_ms < syncs_since_ms)
+    ]
     kept = f"the controller has {', and '.join(parts)}; a restart or failover clears them"
-    if since_ms is None:
+    if not parts:
         kept = "no hpa-controller that could be reached has syncs of this HPA"
     events = events_error or (
         "other decisions are known only from the HPA's Events, which have no metric values, omit syncs that "

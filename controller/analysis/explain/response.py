@@ -188,14 +188,15 @@ class SyncReport(msgspec.Struct, frozen=True, rename="camel"):
 
 _SHORT_RUN_MS: Final = 6 * 3_600_000
 
-EntryKind = Literal["up", "down", "failure", "withheld", "steady"]
+EntryKind = Literal["up", "down", "failure", "withheld", "steady", "external"]
 
 
 class HistoryEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """A past decision, or a run of decisions with the same outcome. Times are in RFC 3339 format.
 
     Attributes:
-        kind: A rescale `up` or `down`, a `failure`, a rescale that was `withheld` from the target, or `steady`.
+        kind: A rescale `up` or `down`, a `failure`, a rescale that was `withheld` from the target, `steady`, or an
+            `external` change of the replicas that a sync noticed.
         summary: The decision and its reasons.
         scaled_to: The count written to the scale subresource, or None.
         is_event: Whether the entry comes from a Kubernetes Event instead of the controller's memory.
@@ -232,7 +233,7 @@ class HistoryEntry(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
     def describe_origin(self) -> str:
         """Return the reason that only the summary of this decision can be shown."""
         if self.is_event:
-            return "this is from one of the HPA's Events, which do not record the metric values or the calculation"
+            return "Events do not record the metric values or the calculation, and other clients can create them"
         return "only the summary of this decision is still in memory; to keep more, raise --sync-log-mib"
 
 
@@ -243,11 +244,13 @@ class HistoryReport(msgspec.Struct, frozen=True):
         entries: The decisions, oldest first.
         selected: The decision that `--at` refers to, or None. If its inputs are still logged, `syncs` explains it.
         coverage: The periods that the history covers, and what is missing.
+        now: The present time by the clock that dates the decisions, in RFC 3339 format.
     """
 
     entries: tuple[HistoryEntry, ...]
     selected: HistoryEntry | None
     coverage: tuple[str, ...]
+    now: str
 
 
 class ExplainResponse(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):

@@ -6,6 +6,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import groupby
 from typing import Final
 from urllib.parse import quote
@@ -27,7 +28,7 @@ from controller.analysis.explain.response import (
     list_steps,
 )
 from controller.analysis.formatting import plural
-from controller.cli.errors import ResponseError
+from controller.cli.errors import ResponseError, UsageError
 from controller.cli.flags import add_output_flag
 from controller.cli.output import EXIT_OK, print_object, print_styled
 from controller.cli.remote.flags import (
@@ -38,7 +39,7 @@ from controller.cli.remote.flags import (
     resolve_hpa,
 )
 from controller.util.flags import int_between
-from controller.util.localtime import TIME_OF_DAY, Moment, format_local, localize, parse_moment
+from controller.util.localtime import TIME_OF_DAY, FutureTimeError, Moment, format_local, localize, parse_moment
 from controller.util.text import printable
 from controller.util.timestamps import parse_rfc3339
 
@@ -47,6 +48,7 @@ WIDTH_MIN: Final = 60
 WIDTH_MAX: Final = 200
 _TEXT_MAX: Final = 4000
 _CLOSE_MS: Final = 60_000
+_FAR_FUTURE_MS: Final = 10**15
 _COLORS: Final = {"up": "green", "down": "green", "failure": "red"}
 
 
@@ -56,12 +58,15 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     period = parser.add_mutually_exclusive_group()
     period.add_argument(
         "--at",
-        type=_past_time,
+        type=_check_time,
         metavar="TIME",
         help='explain the decision at a local time, such as 14:02, "yesterday 14:02" or 2026-01-31T13:02Z',
     )
     period.add_argument(
-        "--since", type=_past_time, metavar="TIME", help="list the decisions since a time, or for a duration such as 2h"
+        "--since",
+        type=_check_time,
+        metavar="TIME",
+        help="list the decisions since a time, or for a duration such as 2h",
     )
     period.add_argument(
         "--last",
@@ -76,11 +81,14 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     add_builtin_flags(parser)
 
 
-def _past_time(text: str) -> Moment:
+def _check_time(text: str) -> str:
+    """Reject a malformed time. Only the controller's clock can tell whether a time is in the future."""
     try:
-        return parse_moment(text, time.time_ns() // 1_000_000)
+        with suppress(FutureTimeError):
+            parse_moment(text, time.time_ns() // 1_000_000)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
+    return text
 
 
 async def run(args: argparse.Namespace) -> int:
@@ -89,18 +97,26 @@ async def run(args: argparse.Namespace) -> int:
     from controller.cli.remote.request import get_json, poll
 
     detail = f"&detail={DETAIL_SUMMARY}" if args.output == "text" else ""
-    period = f"since={args.since.start_ms}" if args.since else f"last={args.last}"
-    if args.at:
-        period = f"at={args.at.start_ms}&span={args.at.span_ms}"
     shown: tuple[str, str] | None = None
+    moment: Moment | None = None
 
     async def fetch(controller: ControllerClient) -> tuple[bytes, ExplainResponse]:
+        nonlocal moment
         namespace, name = resolve_hpa(args, controller.namespace)
         path = f"/explain/{quote(namespace, safe='')}/{quote(name, safe='')}"
-        query = period if shown is None else "last=1"
+        query = f"last={args.last if shown is None else 1}"
+        if shown is None and (typed := args.at or args.since):
+            # Decisions are dated by the controller's clock, which differs from this machine's in a fast lab or
+            # with clock skew. An empty period returns only that clock's time.
+            _, empty = await get_json(controller, f"{path}?since={_FAR_FUTURE_MS}", ExplainResponse)
+            if empty.history is None:
+                raise ResponseError(f"{controller.name}: version {empty.version} cannot search by time; upgrade it")
+            try:
+                moment = parse_moment(typed, parse_rfc3339(empty.history.now) // 1_000_000)
+            except ValueError as error:
+                raise UsageError(f"{'--at' if args.at else '--since'}: {error}") from error
+            query = f"at={moment.start_ms}&span={moment.span_ms}" if args.at else f"since={moment.start_ms}"
         body, response = await get_json(controller, f"{path}?{query}{detail}", ExplainResponse)
-        if not query.startswith("last=") and response.history is None:
-            raise ResponseError(f"{controller.name}: version {response.version} cannot search by time; upgrade it")
         if not response.syncs and response.history is None:
             raise ResponseError(f"{controller.name}: no recent sync of {namespace}/{name}")
         return body, response
@@ -114,7 +130,7 @@ async def run(args: argparse.Namespace) -> int:
                 if shown is not None:
                     sys.stdout.write("\n")
                 width = shutil.get_terminal_size((100, 40)).columns
-                print_styled(render_explanation(response, width, args.at or args.since, is_period=not args.at))
+                print_styled(render_explanation(response, width, moment, is_period=not args.at))
             shown = latest
     return EXIT_OK
 
@@ -140,8 +156,9 @@ def render_explanation(
     yield from _render_entries(history.entries, width) if history.entries else [Text("  none found")]
     if not is_period:  # The answer comes last, where a long list cannot push it off the screen.
         yield from (Text(""), *_render_selected(response, history, moment, width))
-    # The coverage matters only if the answer may be incomplete.
-    if not response.syncs:
+    # The answer may be incomplete unless the controller was already logging decisions before the requested time.
+    start_ms = moment.start_ms - moment.span_ms
+    if not response.syncs or not any(entry.at_ms <= start_ms and not entry.is_event for entry in history.entries):
         notes = (localize(note, moment.start_ms) for note in (*history.coverage, *response.notes))
         yield from _render_section("What the history covers", notes, width)
 
@@ -154,10 +171,12 @@ def _render_selected(response: ExplainResponse, history: HistoryReport, moment: 
     if abs(selected.at_ms - moment.start_ms) >= _CLOSE_MS:
         yield from _wrap(f"{missing} This is the closest one.", width, style="yellow")
     if response.syncs:
+        if selected.kind == "external":
+            yield from (*_wrap(selected.summary, width, style="yellow"), Text(""))
         yield from _render_sync(response, response.syncs[-1], width)
         return
     yield Text.assemble((response.hpa, "bold"), f"  {format_local(selected.at_ms)}")
-    yield from _wrap(localize(selected.summary, selected.at_ms), width, style=_COLORS.get(selected.kind, ""))
+    yield from _wrap(localize(selected.describe(), selected.last_ms), width, style=_COLORS.get(selected.kind, ""))
     yield from _wrap(f"note: {selected.describe_origin()}", width, style="yellow")
 
 

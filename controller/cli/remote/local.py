@@ -119,7 +119,8 @@ class LocalClient(ControllerClient):
         found = [body async for body in list_objects(self._client, hpas, field_selector=f"metadata.name={name}")]
         if not (found or history.notable):
             return ErrorResponse(f"HPA {key} not found")
-        return ExplainResponse(key, (), __version__, notes=self._notes[1:], history=history.query(query))
+        report, problem = history.query(query, SystemClock().now().wall_ns), "" if found else f"HPA {key} not found"
+        return ExplainResponse(key, (), __version__, problem, self._notes[1:], report)
 
     async def _explain(self, namespace: str, name: str, *, detailed: bool) -> ExplainResponse | ErrorResponse:
         reader, key = ClusterReader(self._client, namespace), f"{namespace}/{name}"

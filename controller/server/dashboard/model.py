@@ -119,7 +119,8 @@ class Detail(msgspec.Struct, frozen=True, rename="camel"):
     """The timeline of one HPA and the explanation of one sync.
 
     Attributes:
-        history_ms: The times of the oldest and newest available syncs.
+        start_ms: The start of the time range. A repeated Event in `entries` may begin earlier.
+        oldest_ms: The time of the oldest known decision, or None.
         selected_ms: The time of the explained sync, between `previous_ms` and `next_ms`.
         explanation: None if no sync is available at the requested time.
         entries: The rescales and failures in the time range, including those that are older than `points`.
@@ -132,7 +133,8 @@ class Detail(msgspec.Struct, frozen=True, rename="camel"):
     row: HpaRow
     findings: list[Finding]
     points: list[Point] = []
-    history_ms: tuple[int, int] | None = None
+    start_ms: int = 0
+    oldest_ms: int | None = None
     selected_ms: int | None = None
     previous_ms: int | None = None
     next_ms: int | None = None

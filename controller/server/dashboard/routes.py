@@ -10,6 +10,7 @@ from urllib.parse import unquote, urlencode
 import msgspec
 from aiohttp import web
 from aiohttp.typedefs import Handler
+from msgspec.structs import replace
 
 from controller.analysis.charts.figures import TimelineEvent, build_timeline_figure, find_events
 from controller.analysis.charts.report import build_environment, read_asset
@@ -28,6 +29,7 @@ from controller.server.dashboard.model import (
 )
 from controller.server.routes.common import error_response, json_response
 from controller.util.localtime import find_zone, format_local, localize
+from controller.util.text import printable
 from controller.util.version import __version__
 
 _PACKAGE: Final = "controller.server.dashboard"
@@ -55,7 +57,7 @@ def build_dashboard_routes(source: DataSource) -> dict[str, Handler]:
     async def read_detail(request: web.Request) -> tuple[object, object]:
         query = msgspec.convert(dict(request.query), DetailQuery, strict=False)
         key = "{namespace}/{name}".format_map(request.match_info)
-        return query, await source.get_detail(key, msgspec.structs.replace(query, tz=_get_zone_name(request)))
+        return query, await source.get_detail(key, replace(query, tz=_get_zone_name(request)))
 
     return {
         "/": partial(_serve_page, "overview.html", read_overview),
@@ -68,7 +70,7 @@ def build_dashboard_routes(source: DataSource) -> dict[str, Handler]:
 
 def format_query(query: OverviewQuery | DetailQuery, **changes: Any) -> str:
     """Return the query string, including `?`, with some parameters changed. Defaults are omitted."""
-    return f"?{urlencode(msgspec.to_builtins(msgspec.structs.replace(query, **changes)))}"
+    return f"?{urlencode(msgspec.to_builtins(replace(query, **changes)))}"
 
 
 def _get_zone_name(request: web.Request) -> str:
@@ -108,7 +110,15 @@ async def _serve_asset(request: web.Request) -> web.StreamResponse:
 
 def _list_events(detail: Detail) -> list[TimelineEvent]:
     """Return the history's entries with their reasons, and the events that only the points reveal, in time order."""
-    events = [TimelineEvent(item.at_ms, item.kind, item.describe(), item.scaled_to or 0) for item in detail.entries]
+    points_ms = {point.at_ms for point in detail.points[1:]}
+    events = [
+        # The summary is shortened first, so that a long Event cannot hide the remark about its origin.
+        TimelineEvent(
+            item.at_ms, item.kind, replace(item, summary=printable(item.summary)).describe(), item.scaled_to or 0
+        )
+        for item in detail.entries
+        if item.kind != "external" or item.at_ms not in points_ms
+    ]
     known = {(event.at_ms, event.kind) for event in events}
     events += (event for event in find_events(detail.points) if (event.at_ms, event.kind) not in known)
     return sorted(events, key=lambda event: event.at_ms)

@@ -5,7 +5,6 @@ of one HPA shows a timeline, which is built by replaying the HPA's logged syncs.
 """
 
 import asyncio
-import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -146,7 +145,9 @@ class Timeline:
         selected_ms: int | None = latest_ms
         if query.at:
             try:
-                moment = _parse_at(query, now_ms)
+                # Links hold exact milliseconds, which have any number of digits in a recording or an Event.
+                is_link = query.at in map(str, times_ms)
+                moment = Moment(int(query.at)) if is_link else parse_moment(query.at, now_ms, find_zone(query.tz))
             except ValueError as error:
                 selected_ms, detail = None, replace(detail, problem=str(error))
             else:
@@ -160,15 +161,17 @@ class Timeline:
             detail,
             points=[point for point in self._points if start_ms <= point.at_ms <= start_ms + range_ms],
             entries=history.list_notable(start_ms, start_ms + range_ms + 1),
-            history_ms=(times_ms[0], latest_ms),
+            start_ms=start_ms,
+            oldest_ms=times_ms[0],
             selected_ms=selected_ms,
             previous_ms=max((other_ms for other_ms in times_ms if other_ms < position_ms), default=None),
             next_ms=min((other_ms for other_ms in times_ms if other_ms > position_ms), default=None),
         )
         if selected_ms is None:  # A link to an evicted sync must not show another decision.
-            missing = f"the decision at {format_local(at_ms, find_zone(query.tz))} is no longer in the history"
+            missing = f"the history has no decision at {format_local(at_ms, find_zone(query.tz))}"
             return replace(detail, problem=detail.problem or missing)
-        if explanation := self._explain(history, selected_ms, workload):
+        # The target's present state and Events are no evidence for an earlier decision.
+        if explanation := self._explain(history, selected_ms, workload if selected_ms == latest_ms else Workload()):
             return replace(detail, explanation=explanation)
         return replace(detail, selected=next((item for item in history.notable if item.at_ms == selected_ms), None))
 
@@ -191,13 +194,6 @@ class Timeline:
             report = build_report(sync, detailed=False, search=True, workload=workload, earlier=earlier)
             self._explained = at_ms, report.explained
         return self._explained[1]
-
-
-def _parse_at(query: DetailQuery, now_ms: int) -> Moment:
-    """Parse the requested time. Links hold exact milliseconds, which are close to zero in some recordings."""
-    if re.fullmatch("[0-9]{1,9}|[0-9]{11,15}", query.at):
-        return Moment(int(query.at))
-    return parse_moment(query.at, now_ms, find_zone(query.tz))
 
 
 _INDEX_TTL_NS_PER_HPA: Final = 3_000_000

@@ -2,7 +2,7 @@
 
 import sys
 import zlib
-from collections import Counter, defaultdict
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Sequence
 from typing import Final
 
@@ -34,7 +34,8 @@ def unpack(block: bytes) -> list[bytes]:
 class Archive:
     """Evicts the oldest entry of the largest series in the largest namespace, which is max-min fairness.
 
-    A namespace never loses an entry while another namespace uses more memory.
+    A namespace never loses an entry while another namespace uses more memory. The entries of deleted HPAs are evicted
+    before all others.
 
     Attributes:
         size_bytes: Approximate memory use.
@@ -45,6 +46,7 @@ class Archive:
         self._blocks: dict[Series, tuple[bytes, ...]] = {}
         self._series_bytes: defaultdict[str, dict[Series, int]] = defaultdict(dict)
         self._namespace_bytes: Counter[str] = Counter()
+        self._deleted: OrderedDict[Series, None] = OrderedDict()
         self.size_bytes = 0
 
     def append(self, series: Series, entry: bytes) -> None:
@@ -55,6 +57,8 @@ class Archive:
             self._store(series, (*blocks[:-1], pack([*last, entry])))
         else:
             self._store(series, (*blocks, pack([entry]))[-_BLOCKS_MAX:])
+        while self.size_bytes > self._capacity_bytes and self._deleted:
+            self._store(next(iter(self._deleted)), ())
         while self.size_bytes > self._capacity_bytes:
             sizes_bytes = self._series_bytes[max(self._namespace_bytes, key=self._namespace_bytes.__getitem__)]
             largest = max(sizes_bytes, key=sizes_bytes.__getitem__)
@@ -66,16 +70,16 @@ class Archive:
         """Return the blocks of both series of the HPA `namespace/name`."""
         return self._blocks.get((key, True), ()) + self._blocks.get((key, False), ())
 
-    def remove(self, key: str) -> None:
-        """Remove all entries of an HPA."""
-        for is_rescale in (True, False):
-            self._store((key, is_rescale), ())
+    def mark_deleted(self, key: str) -> None:
+        """Keep an HPA's series only while there is room, or until a new HPA with the same name appends to them."""
+        self._deleted.update((series, None) for series in ((key, True), (key, False)) if series in self._blocks)
 
     def _store(self, series: Series, blocks: tuple[bytes, ...]) -> None:
         namespace = series[0].partition("/")[0]
         sizes_bytes = self._series_bytes[namespace]
         change_bytes = -sizes_bytes.pop(series, 0)
         self._blocks.pop(series, None)
+        self._deleted.pop(series, None)
         if blocks:
             self._blocks[series], sizes_bytes[series] = blocks, _SERIES_BYTES + sum(map(sys.getsizeof, blocks))
             change_bytes += sizes_bytes[series]

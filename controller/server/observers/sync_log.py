@@ -4,6 +4,7 @@ Only the inputs are stored. The algorithm is pure, so running it again reproduce
 
 Notable syncs outlive the others: rescales, and the syncs at which a failure or a withheld rescale begins or ends. One
 archive keeps their inputs. Another keeps their one-sentence summaries, which are much smaller and last much longer.
+It also notes when another client has changed the replicas.
 """
 
 import sys
@@ -16,14 +17,14 @@ import msgspec
 
 from controller.algorithm.decision import conclude
 from controller.algorithm.record import BlockReason, SyncInputs, SyncRecord
-from controller.algorithm.result import Decision, SyncResult, Write
+from controller.algorithm.result import Decision, SyncResult, Write, WriteFailed
 from controller.analysis.explain.report import build_entry, classify
 from controller.analysis.explain.response import HistoryEntry
 from controller.api.limits import LOGGED_PODS_BYTES_MAX
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Pod
 from controller.server.observers.archive import Archive, pack, unpack
-from controller.util.timestamps import Now
+from controller.util.timestamps import Now, format_rfc3339_ms
 
 CAPACITY_BYTES: Final = 20 * 1024 * 1024
 _SUMMARIES_SHARE: Final = 0.4
@@ -103,6 +104,8 @@ class SyncLog:
         self._inputs = Archive(int(capacity_bytes * _INPUTS_SHARE))
         self._unsettled: dict[str, tuple[str, int | None]] = {}
         """The outcome and any withheld count of each HPA whose last sync failed or withheld a rescale."""
+        self._replicas: dict[str, int] = {}
+        """The replica count that each HPA's last sync left."""
 
     @property
     def size_bytes(self) -> int:
@@ -113,6 +116,8 @@ class SyncLog:
         """Append a sync. If its pods are too large, keep at most its summary."""
         key = sys.intern(sync.autoscaler.key)
         data = None if _are_too_large(sync.observation.pods) else _encode(LoggedSync.from_record(sync))
+        if change := self._track_replicas(key, sync):
+            self._summaries.append((key, False), msgspec.msgpack.encode(change))
         if self._track_outcome(key, sync):
             entry = build_entry(sync.inputs, sync.decision, sync.write, sync.blocked)
             series = key, entry.scaled_to is not None
@@ -131,11 +136,12 @@ class SyncLog:
             self._recent_bytes -= self._blocks.popleft().size_bytes
 
     def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
-        """Drop the notable syncs of a deleted HPA, which would otherwise never expire."""
-        if old is not None and new is None:
-            self._summaries.remove(old.key)
-            self._inputs.remove(old.key)
+        """Let the notable syncs of a deleted HPA expire first. Like its Events, they can still be found by name."""
+        if old is not None and not old.same_uid(new):
+            self._summaries.mark_deleted(old.key)
+            self._inputs.mark_deleted(old.key)
             self._unsettled.pop(old.key, None)
+            self._replicas.pop(old.key, None)
 
     def get_summaries(self, key: str) -> Iterator[HistoryEntry]:
         """Return the summaries of an HPA's notable syncs, unsorted. The iterator can be consumed in any thread."""
@@ -176,6 +182,18 @@ class SyncLog:
         logged = sync.decode()
         inputs = await self._inspect(logged.inputs)
         return CompressedSync(pack([_encode(msgspec.structs.replace(logged, inputs=inputs))]), 0)
+
+    def _track_replicas(self, key: str, sync: SyncRecord) -> HistoryEntry | None:
+        """Remember the replica count, and return an entry if another client has changed it since the last sync."""
+        if (current := sync.decision.replicas) is None:
+            return None
+        previous = self._replicas.pop(key, current)
+        if not isinstance(sync.write, WriteFailed):  # A write that timed out may have been applied all the same.
+            self._replicas[key] = current if sync.result.scaled_to is None else sync.result.scaled_to
+        if previous == current:
+            return None
+        summary = f"Scaled externally from {previous} to {current}: a person or another controller set the replicas."
+        return HistoryEntry(format_rfc3339_ms(sync.now.wall_ns), "external", summary)
 
     def _track_outcome(self, key: str, sync: SyncRecord) -> bool:
         """Remember the outcome of a sync, and return whether the sync is notable."""

@@ -1,7 +1,7 @@
 """`/explain/{namespace}/{name}`: the recent syncs of an HPA with their inputs and reasons."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from typing import Final, cast
 
@@ -26,7 +26,7 @@ from controller.server.history import NO_CLUSTER, HistoryQuery, HpaHistory
 from controller.server.observers.sync_log import CompressedSync, LoggedSync, SyncLog
 from controller.server.routes.common import Availability, error_response, json_response
 from controller.util.flags import parse_int_in_range
-from controller.util.timestamps import format_rfc3339_ms
+from controller.util.timestamps import Now, format_rfc3339_ms
 from controller.util.version import __version__
 
 RESPONSE_BYTES_MAX: Final = 32 * 1024 * 1024
@@ -37,6 +37,7 @@ _HISTORY_PODS_MAX: Final = 20_000
 def build_explain_route(
     sync_log: SyncLog,
     availability: Availability,
+    now: Callable[[], Now],
     client: RestClient | None = None,
     *,
     bytes_max: int = RESPONSE_BYTES_MAX,
@@ -84,7 +85,7 @@ def build_explain_route(
             return error_response(400, f"invalid query: {error}")
         async with lock:
             if not query.is_empty:
-                return await _serve_history(key, query, detail, sync_log, availability, client)
+                return await _serve_history(key, query, detail, sync_log, availability, client, now())
             syncs, problem = sync_log.get_recent(key, LAST_MAX), availability.check_hpa(key)
             if not syncs:
                 # Clients retry a 503, because the first sync follows soon after a start or a change of leader.
@@ -100,7 +101,13 @@ def build_explain_route(
 
 
 async def _serve_history(
-    key: str, query: HistoryQuery, detail: str, sync_log: SyncLog, availability: Availability, client: RestClient | None
+    key: str,
+    query: HistoryQuery,
+    detail: str,
+    sync_log: SyncLog,
+    availability: Availability,
+    client: RestClient | None,
+    now: Now,
 ) -> web.StreamResponse:
     """Respond with past decisions. An instance that has not synced the HPA still responds with the Events."""
     (namespace, _, name), problem = key.partition("/"), availability.check_hpa(key)
@@ -110,7 +117,7 @@ async def _serve_history(
     def render() -> web.Response:
         if is_unknown and not (history.syncs or history.notable):
             return error_response(404, problem)
-        found, reports = history.query(query), []
+        found, reports = history.query(query, now.wall_ns), []
         if found.selected and (syncs := history.find_sync(found.selected.at_ms)):
             # The pod template may have changed since the sync, so the diagnosis does not read it.
             earlier, search = replay_history(syncs[-LAST_MAX:-1]), detail != DETAIL_CAUSES

@@ -55,6 +55,8 @@ async def check_history(lab: Lab, hidden: Path) -> None:
         text = await read_text(lab.kubeconfig, at)
         assert text.partition("What would change the result")[0].count(rescale["summary"].partition(":")[0]) == 2
         assert "Stabilization and limits" in text
+        # The lab's clock is months away from this machine's, and times are relative to the controller's clock.
+        assert rescale["summary"] in await read_text(lab.kubeconfig, "--since=1d")
 
     async with run_controller(lab) as manager:
         text = await read_text(lab.kubeconfig, at)

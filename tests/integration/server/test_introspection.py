@@ -17,6 +17,7 @@ from controller.api.spec import Settings
 from controller.server.routes.explain import build_explain_route
 from controller.server.routes.record import PATH as RECORD
 from controller.server.routes.record import PENDING_MAX, STREAMS_MAX
+from tests.support.builders import now
 from tests.support.introspection import FakeController, Handler, listen, make_broadcaster, make_hpa, make_sync
 
 DEADLINE_S = 120
@@ -68,7 +69,7 @@ async def test_explain_limits_search_detail_and_size() -> None:
     assert [sync["explained"]["alternativesComplete"] for sync in body["syncs"]] == [False, True]
     assert not any(sync["observation"] for sync in body["syncs"])
     assert "partial" not in body
-    route = build_explain_route(controller.sync_log, controller.state, bytes_max=1)
+    route = build_explain_route(controller.sync_log, controller.state, now, bytes_max=1)
     _, body = await get({EXPLAIN: route}, "/explain/shop/web?last=2")
     assert [sync["desired"] for sync in body["syncs"]] == [6]
     assert body["partial"]

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from controller.algorithm.record import BlockReason, SyncRecord
 from controller.algorithm.result import WriteFailed
+from controller.analysis.diagnosis.reports import decode_event
 from controller.api.events import COMBINED_PREFIX, PostedEvent
 from controller.server.history import HistoryQuery, HpaHistory
 from controller.server.observers.archive import Archive, unpack
@@ -48,7 +49,7 @@ def test_rescale_outlives_routine_syncs_with_its_inputs() -> None:
     assert len(history.syncs) < len(routine)
     [sync] = history.find_sync(to_ms(0))
     assert sync.decode().replay()[1].scaled_to == 5
-    assert "rescales and failures back to 2026-01-31T12:00:00Z" in history.describe_coverage()[0]
+    assert "rescales back to 2026-01-31T12:00:00Z" in history.describe_coverage()[0]
 
 
 def test_summaries_outlive_inputs_and_own_failures() -> None:
@@ -68,8 +69,55 @@ def test_only_changes_of_outcome_are_notable() -> None:
     )
     notable = [(entry.at_ms, entry.kind) for entry in HpaHistory(log, KEY, (), "").notable]
     assert notable == [(to_ms(1), "failure"), (to_ms(3), "steady"), (to_ms(5), "withheld"), (to_ms(7), "withheld")]
+
+
+def test_history_of_deleted_hpa_lasts_until_its_memory_is_needed() -> None:
+    log = make_log(make_sync(HIGH), capacity_bytes=6_000)
     log.on_change(make_hpa(), None)
+    assert [entry.is_event for entry in HpaHistory(log, KEY, [make_event(5, 1, 1)], "").notable] == [False]
+    for at_s in range(300):
+        log(make_sync(HIGH, at_s, "bank/api"))
     assert HpaHistory(log, KEY, (), "").notable == []
+
+
+def test_replicas_set_by_another_client_are_found() -> None:
+    # Every sync finds three replicas, so the first rescale was undone. The failed write may have been applied.
+    log = make_log(make_sync(HIGH), make_sync(at_s=200), make_failure(215), make_sync(at_s=230))
+    report = HpaHistory(log, KEY, (), "").query(HistoryQuery(at=to_ms(180), span=60_000), wall_ns())
+    assert [entry.kind for entry in report.entries] == ["up", "external", "steady", "failure", "steady"]
+    assert report.selected is not None
+    assert report.selected.summary.startswith("Scaled externally from 5 to 3")
+
+
+def test_logged_rescale_wins_over_forged_event() -> None:
+    history = HpaHistory(make_log(make_sync(HIGH, 40)), KEY, [make_event(99, 0, 0)], "")
+    selected = history.query(HistoryQuery(at=to_ms(0), span=60_000), wall_ns()).selected
+    assert (selected and selected.scaled_to) == 5
+
+
+@pytest.mark.parametrize(
+    ("reason", "kind"), [("", "up"), (" schedule: at least 9", "up"), (" All metrics below target", "down")]
+)
+def test_direction_follows_from_reason(reason: str, kind: str) -> None:
+    event = replace(make_event(9, 0, 600), message=f"New size: 9; reason:{reason}")
+    assert [entry.kind for entry in HpaHistory(SyncLog(), KEY, [event], "").notable] == [kind]
+
+
+@settings(max_examples=40)
+@given(
+    st.fixed_dictionaries(
+        dict.fromkeys(("reason", "message"), st.text("a \n\x1b\u202e", max_size=3).map(lambda text: text * 5000))
+        | dict.fromkeys(("firstTimestamp", "lastTimestamp"), st.datetimes().map(lambda at: f"{at.isoformat()}Z"))
+        | {"type": st.just("Warning")}
+    ),
+    st.integers(-(2**31), 2**31),
+)
+def test_forged_event_is_bounded_and_printable(raw: dict[str, str], count: int) -> None:
+    [entry] = HpaHistory(SyncLog(), KEY, [decode_event({**raw, "count": count})], "").notable
+    assert entry.describe().isprintable()
+    assert "(from an Event" in entry.describe()
+    assert len(entry.describe()) < 9000
+    assert (entry.at_ms, 1) <= (entry.last_ms, entry.count)
 
 
 @settings(max_examples=30)
@@ -84,16 +132,18 @@ def test_namespace_within_its_share_loses_nothing(flood: list[tuple[str, int, in
         archive.append((f"{namespace}/hpa-{number}", True), rng.randbytes(size // (number + 1)))
         assert archive.size_bytes <= 9_000
     assert [entry for block in archive.get_blocks(KEY) for entry in unpack(block)] == entries
-    for key in {KEY, *(f"{namespace}/hpa-{number}" for namespace, number, _ in flood)}:
-        archive.remove(key)
-    assert archive.size_bytes == 0
+    for namespace, number, _ in flood:
+        archive.mark_deleted(f"{namespace}/hpa-{number}")
+    archive.append((KEY, False), rng.randbytes(5_000))
+    assert len(archive.get_blocks(KEY)) == 2
 
 
 def test_since_folds_syncs_but_not_rescales() -> None:
     levels = (600, 600, 610, 500, HIGH, HIGH, 600)
     log = make_log(*(make_sync(milli, 15 * index) for index, milli in enumerate(levels)))
-    entries = HpaHistory(log, KEY, (), "").query(HistoryQuery(since=to_ms(15))).entries
-    assert [(entry.kind, entry.count) for entry in entries] == [("steady", 3), ("up", 1), ("up", 1), ("steady", 1)]
+    entries = HpaHistory(log, KEY, (), "").query(HistoryQuery(since=to_ms(15)), wall_ns()).entries
+    folded = [(entry.kind, entry.count) for entry in entries if entry.kind != "external"]
+    assert folded == [("steady", 3), ("up", 1), ("up", 1), ("steady", 1)]
     assert (entries[0].at_ms, entries[0].last_ms) == (to_ms(15), to_ms(45))
 
 
@@ -103,13 +153,13 @@ def test_since_folds_syncs_but_not_rescales() -> None:
 )
 def test_at_prefers_nearby_rescale(at_s: int, span_ms: int, selected_s: int | None) -> None:
     log = make_log(*(make_sync(HIGH if time_s == 150 else 600, time_s) for time_s in range(0, 400, 15)))
-    selected = HpaHistory(log, KEY, (), "").query(HistoryQuery(at=to_ms(at_s), span=span_ms)).selected
+    selected = HpaHistory(log, KEY, (), "").query(HistoryQuery(at=to_ms(at_s), span=span_ms), wall_ns()).selected
     assert (selected and selected.at_ms) == (selected_s and to_ms(selected_s))
 
 
 def test_time_without_decision_lists_neighbors() -> None:
     events = [make_event(size, at_s, at_s) for size, at_s in ((4, 0), (5, 1000), (6, 5000), (7, 6000))]
-    report = HpaHistory(SyncLog(), KEY, events, "").query(HistoryQuery(at=to_ms(3000), span=60_000))
+    report = HpaHistory(SyncLog(), KEY, events, "").query(HistoryQuery(at=to_ms(3000), span=60_000), wall_ns())
     assert (report.selected, [entry.scaled_to for entry in report.entries]) == (None, [5, 6])
 
 
@@ -121,7 +171,7 @@ def test_events_add_only_what_log_lacks() -> None:
         PostedEvent("Normal", "Other", "ignored", 1, wall_ns(), wall_ns()),
     ]
     history = HpaHistory(make_log(make_sync(HIGH)), KEY, events, "")
-    failure, first, combined, logged = history.query(HistoryQuery(since=to_ms(-1000))).entries
+    failure, first, combined, logged = history.query(HistoryQuery(since=to_ms(-1000)), wall_ns()).entries
     assert failure.describe() == "FailedGetScale: not found (from an Event, 7 times until 11:48:20.000Z)"
     assert (first.at_ms, first.summary) == (to_ms(-600), "Scaled to 5: external metric backlog above target.")
     assert (combined.at_ms, combined.scaled_to) == (to_ms(-300), 9)

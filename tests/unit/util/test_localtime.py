@@ -46,8 +46,12 @@ def zone(request: pytest.FixtureRequest) -> Iterator[tzinfo | None]:
         ("14:02 UTC", "01-31T15:00:00", "01-31T14:02:00", 60_000),
         ("2026-01-02 14:02", "07-01T00:00:00", "01-02T13:02:00", 60_000),
         ("2026-01-02T14:02:03.250-0530", "07-01T00:00:00", "01-02T19:32:03.25", 1000),
-        ("2h", "03-29T02:00:00", "03-29T00:00:00", 1000),
-        (" 1h30m ago ", "01-31T15:00:00", "01-31T13:30:00", 1000),
+        ("2h", "03-29T02:00:00", "03-29T00:00:00", 60_000),
+        (" 1h30m ago ", "01-31T15:00:00", "01-31T13:30:00", 60_000),
+        ("90s", "01-31T15:00:00", "01-31T14:58:30", 1000),
+        ("2d", "01-31T15:00:00", "01-29T15:00:00", 60_000),
+        ("yesterday", "01-31T23:30:00", "01-30T23:00:00", 60_000),
+        ("2026-03-29", "07-01T00:00:00", "03-28T23:00:00", 60_000),
         ("1769860800", "07-01T00:00:00", "01-31T12:00:00", 1000),
         ("1769860800001", "07-01T00:00:00", "01-31T12:00:00.001", 1),
     ],
@@ -64,6 +68,7 @@ def test_parse_moment(zone: tzinfo | None, text: str, now: str, start: str, span
         ("today 23:00", "future; the time is now 2026-12-01 13:00:00 CET"),
         ("2027-01-01 00:00", "future"),
         ("-5m", "future"),
+        ("11:00 PST", "PST is not your time zone"),
         *((text, "not a time such as 14:02") for text in ("", "1402", "24:00", "2026-02-30 10:00", "0000-01-01 0:00")),
     ],
 )
@@ -82,6 +87,11 @@ def test_time_read_from_clock_is_found_again_or_called_ambiguous(change: str, of
     except ValueError as error:
         choices = str(error).partition("; use ")[2].split(" or ")
         assert at_ms in [parse_moment(choice, now_ms).start_ms for choice in choices]
+
+
+@pytest.mark.parametrize("at", ["03-29T01:00:00", "10-25T00:30:00", "10-25T01:30:00"])
+def test_printed_time_can_be_copied(zone: tzinfo | None, at: str) -> None:
+    assert parse_moment(format_local(to_ms(at), zone), to_ms("12-01T12:00:00"), zone).start_ms == to_ms(at)
 
 
 def test_localize_uses_each_times_own_offset(zone: tzinfo | None) -> None:

@@ -22,7 +22,7 @@ from controller.cli.flags import add_emulated_version_flag, add_output_flag
 from controller.cli.remote.flags import add_connection_flags, add_hpa_arguments
 from controller.cli.variants import HpaManifest, format_similar_names, parse_variants
 from controller.manager.source_flags import SERVER_FLAGS
-from controller.util.duration import format_duration
+from controller.util.duration import format_duration, parse_long_duration
 from controller.util.flags import Flag, add_all, duration, file_name, number, output_file, positive_duration
 
 DAYS_MAX: Final = 90
@@ -202,8 +202,10 @@ def _parse_label(text: str) -> tuple[str, str]:
 
 def parse_period(text: str) -> int:
     """Parse a Go duration, or days or weeks as in PromQL, into nanoseconds."""
-    days = re.fullmatch("([0-9]{1,9})([dw])", text)
-    period_ns = int(days[1]) * (7 if days[2] == "w" else 1) * DAY_NS if days else positive_duration(text)
+    try:
+        period_ns = parse_long_duration(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
     if not 0 < period_ns <= DAYS_MAX * DAY_NS:
         raise argparse.ArgumentTypeError(f"{text!r} must be more than 0 and at most {DAYS_MAX}d")
     return period_ns

@@ -52,6 +52,9 @@ async function update({ isPoll = false } = {}) {
     if (!region.isEqualNode(fresh) && !(isPoll && isSelected)) region.replaceChildren(...fresh.childNodes);
   }
   if (!focused.isConnected) byId(focused.id)?.focus({ preventScroll: true });
+  // A time such as 90m would select another decision at each poll, and in a shared link.
+  const selected = page.getElementById("figure")?.dataset.selected;
+  if (selected && selected !== getParameter("at")) history.replaceState(null, "", withParameters({ at: selected }));
   if (byId("filters")) byId("namespace").value = getParameter("namespace") ?? "";
   if (chart) await drawTimeline();
 }

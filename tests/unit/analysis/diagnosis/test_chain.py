@@ -223,6 +223,16 @@ def test_reversals_are_a_problem_only_if_demand_rebounds(
     assert [(item.code, item.severity) for item in diagnose(syncs)] == [("flapping", severity)]
 
 
+@pytest.mark.parametrize(("demands", "codes"), [((2, 2, 2, 8), ["flapping"]), ((2,) * 14 + (8,) * 14, [])])
+def test_short_default_window_expects_short_cycles(demands: tuple[int, ...], codes: list[str]) -> None:
+    """The lab's default scenario has a window of 15 s, and loads with cycles of about 80 s."""
+    *earlier, last = (serve(new, old, 3 * step) for step, (old, new) in enumerate(pairwise(demands * 4)))
+    hpa = replace(last.hpa, settings=replace(last.hpa.settings, downscale_stabilization_ns=15 * 10**9))
+    workload = replace(TEMPLATE, rescales=(event(UP, 4, 90, 330), event(DOWN, 3, 130, 290)))
+    findings = diagnose_hpa(Evidence(hpa, status=Status(), workload=workload, sync=last, earlier=earlier))
+    assert [item.code for item in findings] == codes
+
+
 @given(st.lists(st.integers(1, 20), min_size=1, max_size=5))
 def test_workload_that_follows_its_load_has_no_problem(demands: list[int]) -> None:
     syncs, replicas, status = [], 1, Status()
