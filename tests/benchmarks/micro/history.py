@@ -26,8 +26,10 @@ RESCALES = 20
 HPAS = 3000
 
 
-def make_sync(rng: random.Random, key: str, at_s: float, *, rescales: bool, error: str = "") -> SyncRecord:
-    replicas, namespace, name = rng.randint(2, 12), *key.split("/")
+def make_sync(
+    rng: random.Random, key: str, replicas: int, at_s: float, *, rescales: bool, error: str = ""
+) -> SyncRecord:
+    namespace, name = key.split("/")
     autoscaler = builders.hpa(
         builders.cpu(60),
         builders.external_metric(average_milli=30_000),
@@ -35,7 +37,8 @@ def make_sync(rng: random.Random, key: str, at_s: float, *, rescales: bool, erro
         name=name,
         replicas_max=50,
     )
-    level = rng.choice((250, 900)) if rescales and replicas > 2 and not error else 900 if rescales else 600
+    scales_up = bool(error) or replicas <= 2 or (replicas <= 8 and rng.random() < 0.5)
+    level = (900 if scales_up else 250) if rescales else 600
     names = [f"{name}-7d4b9c6f58-{rng.getrandbits(24):06x}" for _ in range(replicas)]
     pods = tuple(builders.pod(pod, started_s=-rng.randint(3600, 90_000)) for pod in sorted(names))
     usage = builders.usage(*(level + rng.randint(-40, 40) for _ in pods))
@@ -79,19 +82,21 @@ def report(label: str, log: SyncLog, keys: list[str]) -> int:
 def main(hpas: int) -> int:
     rng, log, cpu_s = random.Random(1), SyncLog(capacity_bytes=CAPACITY_BYTES * hpas // HPAS), 0.0  # noqa: S311
     keys = [f"team-{number % 100}/service-{number}" for number in range(hpas)]
+    replicas = {key: rng.randint(2, 12) for key in keys}
     for round_number in range(RESCALES):
         for key in keys:
-            sync = make_sync(rng, key, round_number * 600, rescales=True)
+            sync = make_sync(rng, key, replicas[key], round_number * 600, rescales=True)
+            replicas[key] = sync.result.scaled_to or 0
             start_s = time.process_time()
             log(sync)
             cpu_s += time.process_time() - start_s
             if rng.random() < 0.2:
-                log(make_sync(rng, key, round_number * 600 + 15, rescales=False))
+                log(make_sync(rng, key, replicas[key], round_number * 600 + 15, rescales=False))
     sys.stdout.write(f"logging a rescale: {1000 * cpu_s / RESCALES / hpas:.2f} ms of CPU\n")
     report("after the rescales", log, keys)
     for number in range(5 * hpas):
         key, error = f"flood/hpa-{number % (hpas // 3)}", rng.randbytes(450).hex()
-        log(make_sync(rng, key, RESCALES * 600 + number, rescales=True, error=error))
+        log(make_sync(rng, key, rng.randint(2, 12), RESCALES * 600 + number, rescales=True, error=error))
     return int(report(f"after {5 * hpas:,} rescales in another namespace", log, keys) < RESCALES)
 
 
