@@ -1,7 +1,6 @@
 """Merge, fold and search the entries of an HPA's history, which come from syncs and from Events."""
 
 import re
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -84,7 +83,7 @@ def select_decision(moment: Moment, notable: Sequence[HistoryEntry], syncs_ms: S
     """Return the time of the decision that a user means by `moment`, or None if the history does not have it.
 
     Users remember times roughly, so a rescale or failure within or next to the moment's span is preferred. Tenants can
-    forge Events, so a logged entry wins over an Event. Otherwise, the result is the last of the sorted `syncs_ms`
+    forge Events, so a logged entry wins over an Event. Otherwise, the result is the last of `syncs_ms`
     before the span ends. It is never a later sync, or a sync from more than `CONTEXT_MS` before.
     """
     start_ms, end_ms = moment.start_ms, moment.start_ms + moment.span_ms
@@ -99,8 +98,10 @@ def select_decision(moment: Moment, notable: Sequence[HistoryEntry], syncs_ms: S
                 abs(entry.at_ms - start_ms),
             ),
         ).at_ms
-    index = bisect_left(syncs_ms, end_ms)
-    return syncs_ms[index - 1] if index and syncs_ms[index - 1] >= start_ms - CONTEXT_MS else None
+    # A time copied from a log line is a few seconds after its sync, of which only the summary may remain.
+    delay_ms = 1000 * _EVENT_DELAYS_S.stop if moment.span_ms > 1 else 0
+    earlier_ms = [entry.at_ms for entry in notable if start_ms - delay_ms <= entry.at_ms < end_ms]
+    return max((*earlier_ms, *(at_ms for at_ms in syncs_ms if start_ms - CONTEXT_MS <= at_ms < end_ms)), default=None)
 
 
 def describe_coverage(syncs_since_ms: int | None, logged: Sequence[HistoryEntry], events_error: str) -> tuple[str, ...]:

@@ -157,6 +157,13 @@ def test_at_prefers_nearby_rescale(at_s: int, span_ms: int, selected_s: int | No
     assert (selected and selected.at_ms) == (selected_s and to_ms(selected_s))
 
 
+@pytest.mark.parametrize(("span_ms", "expected"), [(1000, to_ms(0)), (1, None)])
+def test_time_of_log_line_finds_its_rescale_but_link_is_exact(span_ms: int, expected: int | None) -> None:
+    history = HpaHistory(SyncLog(), KEY, [make_event(4, 0, 0)], "")
+    selected = history.query(HistoryQuery(at=to_ms(4), span=span_ms), wall_ns()).selected
+    assert (selected and selected.at_ms) == expected
+
+
 def test_time_without_decision_lists_neighbors() -> None:
     events = [make_event(size, at_s, at_s) for size, at_s in ((4, 0), (5, 1000), (6, 5000), (7, 6000))]
     report = HpaHistory(SyncLog(), KEY, events, "").query(HistoryQuery(at=to_ms(3000), span=60_000), wall_ns())
