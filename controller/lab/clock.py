@@ -1,15 +1,10 @@
 """Lab time: an event loop that can run faster than real time, and a wall clock that follows it."""
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 import time
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 DEFAULT_START = datetime(2026, 1, 1, tzinfo=UTC)
 """The default start time. It is fixed so that runs are reproducible."""

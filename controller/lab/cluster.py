@@ -1,7 +1,5 @@
 """The in-process client of the lab's API server, for simulated controllers and tests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 
@@ -26,23 +24,14 @@ class Cluster:
         clock: The source of timestamps. None uses the running event loop.
         seed: The seed for UIDs and generated names.
         history_limit: The number of changes kept per resource. Watches from older revisions get 410.
-        first_revision: The resourceVersion before the first write.
         gates: The Kubernetes version and feature gates to emulate. None means the default version's.
     """
 
     def __init__(
-        self,
-        clock: LabClock | None = None,
-        *,
-        seed: int = 1,
-        history_limit: int = 10_000,
-        first_revision: int = 1,
-        gates: Gates | None = None,
+        self, clock: LabClock | None = None, *, seed: int = 1, history_limit: int = 10_000, gates: Gates | None = None
     ) -> None:
         self.clock = clock or LabClock(asyncio.get_running_loop().time)
-        self.backend = Backend(
-            self.clock, gates or resolve_gates(), seed=seed, history_limit=history_limit, first_revision=first_revision
-        )
+        self.backend = Backend(self.clock, gates or resolve_gates(), seed=seed, history_limit=history_limit)
         self.registry = self.backend.registry
         self.metrics = MetricsFeed()
         for name in SYSTEM_NAMESPACES:
@@ -64,20 +53,8 @@ class Cluster:
         served = self.registry.get(resource)
         return self.backend.get(served, namespace, name).as_object(served)
 
-    def find(self, resource: str, name: str, namespace: str = "default") -> Object | None:
-        """Return a copy of an object, or None."""
-        served = self.registry.get(resource)
-        scope = namespace if served.namespaced else ""
-        stored = self.backend.store.get(served, scope, name)
-        return stored.as_object(served) if stored else None
-
     def list(
-        self,
-        resource: str,
-        namespace: str | None = None,
-        *,
-        label_selector: str = "",
-        field_selector: str = "",
+        self, resource: str, namespace: str | None = None, *, label_selector: str = "", field_selector: str = ""
     ) -> list[Object]:
         """Return copies of the selected objects in a namespace (None for all), sorted by `namespace/name`."""
         served = self.registry.get(resource)
@@ -148,10 +125,6 @@ class Cluster:
             listener(change.type, change.current.as_object(served))
 
         return self.backend.store.get_history(served).subscribe(report)
-
-    def forget_history(self, resource: str = "") -> None:
-        """Compact the history of one resource, or of all. Watches and lists at earlier revisions then get 410."""
-        self.backend.store.forget_history(self.registry.get(resource) if resource else None)
 
     @property
     def revision(self) -> int:

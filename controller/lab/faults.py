@@ -19,13 +19,13 @@ from controller.lab.apiserver.faults import (
     Reorder,
     Silence,
 )
+from controller.lab.metrics import METRICS_GROUPS
 from controller.lab.rng import jitter
 
 if TYPE_CHECKING:
     # `lab --help` lists the faults, and must not wait for aiohttp to load.
     from controller.lab.apiserver.server import LabServer
 
-_METRICS: Final = ("/apis/metrics.k8s.io", "/apis/custom.metrics.k8s.io", "/apis/external.metrics.k8s.io")
 _QUIET_S: Final = 20.0
 _ACTIVE_S: Final = 8.0
 _MOMENT_S: Final = 1.0
@@ -45,7 +45,7 @@ class NamedFault(msgspec.Struct, frozen=True):
 
 
 def _on_metrics(fault: Fault) -> tuple[tuple[Fault, FaultTarget], ...]:
-    return tuple((fault, FaultTarget(path_prefix=prefix)) for prefix in _METRICS)
+    return tuple((fault, FaultTarget(path_prefix=f"/apis/{group}")) for group in METRICS_GROUPS)
 
 
 _WATCHES: Final = FaultTarget(verb="watch")
@@ -156,7 +156,7 @@ class FaultSchedule:
 
     def _end(self, name: str) -> None:
         for injection in self._active.pop(name):
-            injection.remove()
+            self._server.faults.remove(injection)
         self._notify(name, "ends")
 
     def _clear_metrics(self) -> None:

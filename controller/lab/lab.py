@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
-from types import TracebackType
 from typing import Final, Self
 
 import msgspec
@@ -13,7 +12,7 @@ import msgspec
 from controller.api.gates import DEFAULT_VERSION, resolve_gates
 from controller.lab.apiserver.errors import StatusError
 from controller.lab.apiserver.resources import Object
-from controller.lab.apiserver.server import LabServer
+from controller.lab.apiserver.server import LabServer, write_kubeconfig
 from controller.lab.clock import DEFAULT_START, LabClock
 from controller.lab.cluster import Cluster
 from controller.lab.controllers.kubelet import Kubelet, is_ready
@@ -22,12 +21,7 @@ from controller.lab.faults import NAMED_FAULTS, FaultSchedule
 from controller.lab.load import Load, LoadSpec, LoadStats, LocalReference, build_default_load
 from controller.lab.prometheus.series import Collector, SeriesStore
 from controller.lab.prometheus.server import LabPrometheus
-from controller.lab.scenario import (
-    Scenario,
-    ScenarioError,
-    ScenarioObject,
-    TimelineRunner,
-)
+from controller.lab.scenario import Scenario, ScenarioError, ScenarioObject, TimelineRunner
 from controller.lab.traffic import HPAS, Traffic
 from controller.lab.units import parse_duration_s
 
@@ -193,7 +187,7 @@ class Lab:
         """Start the servers and write the kubeconfig. Raise `OSError` if the port is in use."""
         await self.server.start()
         await self.prometheus.start()
-        self.server.write_kubeconfig(self.kubeconfig, self.namespace)
+        write_kubeconfig(self.kubeconfig, self.server.url, self.namespace)
 
     async def stop(self) -> None:
         """End all faults and stop the servers."""
@@ -246,9 +240,7 @@ class Lab:
         await self.start()
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.stop()
 
     def _create(self, manifest: ScenarioObject) -> None:

@@ -1,15 +1,10 @@
 """A restartable HTTP listener on loopback."""
 
-from __future__ import annotations
-
 import socket
-from typing import TYPE_CHECKING, Final
+from abc import ABC, abstractmethod
+from typing import Final, Self
 
 from aiohttp import web
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Awaitable, Callable
 
 _KEEP_ALIVE_S: Final = 3600.0
 """A scaled event loop would reach a normal keep-alive timeout almost immediately."""
@@ -18,26 +13,25 @@ _SHUTDOWN_S: Final = 0.1
 """The grace period for connections accepted during shutdown. aiohttp treats 0 as unlimited."""
 
 
-class Listener:
-    """Serves HTTP on 127.0.0.1, keeping the same port across restarts.
+class LoopbackServer(ABC):
+    """Serves HTTP on 127.0.0.1. Use `async with`, or `start` and `stop`.
 
     Args:
-        handle: The request handler.
-        port: The port; 0 picks a free port on the first start.
-        tls: Returns the TLS context on each start, or None for plain HTTP.
+        port: The port; 0 picks a free port on the first start. Restarts keep the port.
     """
 
-    def __init__(
-        self,
-        handle: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]],
-        port: int = 0,
-        tls: Callable[[], ssl.SSLContext | None] = lambda: None,
-    ) -> None:
-        self._handle = handle
-        self._tls = tls
+    def __init__(self, port: int = 0) -> None:
         self.port = port
-        self._server: web.Server | None = None
         self._runner: web.ServerRunner | None = None
+
+    @property
+    def url(self) -> str:
+        """The base URL, without a trailing slash. Valid after `start`."""
+        return f"http://127.0.0.1:{self.port}"
+
+    @abstractmethod
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Return the response to one request."""
 
     async def start(self) -> None:
         """Start listening. Raise `OSError` if the port is in use, or `RuntimeError` if already started."""
@@ -45,22 +39,26 @@ class Listener:
             raise RuntimeError(f"already listening on 127.0.0.1:{self.port}")
         listener = socket.create_server(("127.0.0.1", self.port))
         self.port = listener.getsockname()[1]
-        self._server = web.Server(
-            self._handle, handler_cancellation=True, keepalive_timeout=_KEEP_ALIVE_S, access_log=None
-        )
-        self._runner = web.ServerRunner(self._server, shutdown_timeout=_SHUTDOWN_S)
+        server = web.Server(self.handle, handler_cancellation=True, keepalive_timeout=_KEEP_ALIVE_S, access_log=None)
+        self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_S)
         await self._runner.setup()
-        await web.SockSite(self._runner, listener, ssl_context=self._tls()).start()
+        await web.SockSite(self._runner, listener).start()
 
     async def stop(self) -> None:
         """Stop listening and reset all connections. Safe to call twice."""
-        runner, server = self._runner, self._server
-        self._runner = self._server = None
-        if runner is None or server is None:
+        runner, self._runner = self._runner, None
+        if runner is None or runner.server is None:
             return
         for site in list(runner.sites):
             await site.stop()
-        for connection in list(server.connections):
+        for connection in list(runner.server.connections):
             if connection.transport is not None:
                 connection.transport.abort()
         await runner.cleanup()
+
+    async def __aenter__(self) -> Self:
+        await self.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop()

@@ -1,17 +1,18 @@
 """The values behind the metrics APIs, written by the load simulation or by a test."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 import msgspec
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 RESOURCE_METRICS = "metrics.k8s.io"
 CUSTOM_METRICS = "custom.metrics.k8s.io"
 EXTERNAL_METRICS = "external.metrics.k8s.io"
+METRICS_GROUPS = {
+    RESOURCE_METRICS: ("v1beta1",),
+    CUSTOM_METRICS: ("v1beta2", "v1beta1"),
+    EXTERNAL_METRICS: ("v1beta1",),
+}
+"""The served versions of each metrics API group, preferred version first."""
 
 
 class FeedUsage(msgspec.Struct, frozen=True):
@@ -20,13 +21,11 @@ class FeedUsage(msgspec.Struct, frozen=True):
     Attributes:
         containers: Quantities by container and resource. A node has a single entry with any name.
         timestamp: RFC 3339, or empty for the time of the request.
-        labels: None uses the stored pod's labels, and hides the sample if the pod does not exist.
     """
 
     containers: Mapping[str, Mapping[str, str]]
     window: str = "30s"
     timestamp: str = ""
-    labels: Mapping[str, str] | None = None
 
 
 class FeedSample(msgspec.Struct, frozen=True):
@@ -67,7 +66,6 @@ class MetricsFeed:
         external: Samples by (namespace, metric name).
         unavailable: API groups that respond with 503.
         absent: API groups that are not installed: they respond with 404 and are missing from discovery.
-        custom_versions: The served versions of custom.metrics.k8s.io, preferred version first.
     """
 
     def __init__(self) -> None:
@@ -77,17 +75,10 @@ class MetricsFeed:
         self.external: dict[tuple[str, str], list[FeedSample]] = {}
         self.unavailable: set[str] = set()
         self.absent: set[str] = set()
-        self.custom_versions: Sequence[str] = ("v1beta2", "v1beta1")
 
     def set_pod(self, namespace: str, name: str, containers: Mapping[str, Mapping[str, str]]) -> None:
         """Set a pod's usage, as quantities by container and resource."""
         self.pods[namespace, name] = FeedUsage(containers)
-
-    def remove_pod(self, namespace: str, name: str) -> None:
-        """Drop a pod's usage and custom metrics, if it has any."""
-        self.pods.pop((namespace, name), None)
-        for described in self.custom.values():
-            described.pop(ObjectKey("pods", namespace, name), None)
 
     def set_custom(self, metric: str, described: ObjectKey, *samples: FeedSample) -> None:
         """Replace an object's samples of a custom metric. With no samples, queries return an empty list."""
@@ -107,9 +98,4 @@ class MetricsFeed:
 
     def groups(self) -> dict[str, tuple[str, ...]]:
         """Return the versions of each installed metrics API group."""
-        versions = {
-            RESOURCE_METRICS: ("v1beta1",),
-            CUSTOM_METRICS: tuple(self.custom_versions),
-            EXTERNAL_METRICS: ("v1beta1",),
-        }
-        return {group: served for group, served in versions.items() if group not in self.absent and served}
+        return {group: versions for group, versions in METRICS_GROUPS.items() if group not in self.absent}

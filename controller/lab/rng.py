@@ -1,7 +1,5 @@
 """Deterministic pseudo-random numbers, derived from keys so that they do not depend on the order of calls."""
 
-from __future__ import annotations
-
 import hashlib
 
 _BITS = 64

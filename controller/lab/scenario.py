@@ -17,11 +17,10 @@ from controller.lab.apiserver.resources import Object, get_nested
 from controller.lab.cluster import Cluster
 from controller.lab.controllers.kubelet import is_terminating
 from controller.lab.load import Load, LoadSpec, LocalReference
-from controller.lab.metrics import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS
+from controller.lab.metrics import METRICS_GROUPS
 from controller.lab.traffic import Traffic
 from controller.lab.units import parse_duration_s
 
-_METRICS_GROUPS: Final = (RESOURCE_METRICS, CUSTOM_METRICS, EXTERNAL_METRICS)
 API_VERSION: Final = "lab.hpa-controller.io/v1alpha1"
 _SERVER_FIELDS: Final = ("resourceVersion", "uid", "managedFields")
 """The fields of `kubectl get` output that are meaningless in another cluster."""
@@ -62,8 +61,8 @@ class SetMetrics(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     available: bool
 
     def __post_init__(self) -> None:
-        if self.group not in _METRICS_GROUPS:
-            raise ValueError(f"invalid group {self.group!r}: expected one of {', '.join(_METRICS_GROUPS)}")
+        if self.group not in METRICS_GROUPS:
+            raise ValueError(f"invalid group {self.group!r}: expected one of {', '.join(METRICS_GROUPS)}")
 
 
 class TimelineStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel"):

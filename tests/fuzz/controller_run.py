@@ -110,7 +110,7 @@ class Run:
     @asynccontextmanager
     async def _run_controller(self, url: str) -> AsyncIterator[Manager]:
         kubeconfig = self._directory / "kubeconfig"
-        write_kubeconfig(kubeconfig, url=url, namespace="default", authority=None, token=None)
+        write_kubeconfig(kubeconfig, url)
         flags = [
             "--leader-elect=false",
             "--metrics-bind-address=0",

@@ -145,7 +145,7 @@ class _IsolationRun:
     async def _run_controller(self) -> AsyncIterator[Manager]:
         with tempfile.TemporaryDirectory(prefix="isolation-") as directory:
             kubeconfig, rules = Path(directory, "kubeconfig"), Path(directory, "rules.yaml")
-            write_kubeconfig(kubeconfig, url=self._cluster.api.url, namespace="default", authority=None, token=None)
+            write_kubeconfig(kubeconfig, self._cluster.api.url)
             rules.write_text(RULES)  # noqa: ASYNC240
             flags = [*_FLAGS, f"--prometheus-url={self._cluster.prometheus.url}", f"--prometheus-rules={rules}"]
             options, config = parse_options(*flags), load(str(kubeconfig), environment={})

@@ -168,17 +168,13 @@ async def start_tenant_cluster() -> AsyncIterator[TenantCluster]:
     """Start the lab's API server and Prometheus, each behind a proxy."""
     # A short history keeps the lab from holding on to the large objects of earlier rounds.
     cluster, series = Cluster(LabClock(asyncio.get_running_loop().time, _START), history_limit=200), SeriesStore()
-    prometheus = LabPrometheus(cluster.clock, series)
-    await prometheus.start()
-    try:
-        async with (
-            LabServer(cluster, request_limit=1) as server,
-            Proxy(server.url) as api_proxy,
-            Proxy(prometheus.url) as prometheus_proxy,
-        ):
-            yield TenantCluster(cluster, api_proxy, prometheus_proxy, series)
-    finally:
-        await prometheus.stop()
+    async with (
+        LabPrometheus(cluster.clock, series) as prometheus,
+        LabServer(cluster) as server,
+        Proxy(server.url) as api_proxy,
+        Proxy(prometheus.url) as prometheus_proxy,
+    ):
+        yield TenantCluster(cluster, api_proxy, prometheus_proxy, series)
 
 
 async def _serve_json(body: Object, _: web.BaseRequest) -> web.Response:

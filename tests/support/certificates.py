@@ -1,12 +1,18 @@
 """Certificates for 127.0.0.1, each issued by a CA of its own."""
 
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import trustme
 from cryptography.hazmat.primitives import serialization
 
-from controller.lab.apiserver.server import ServingCertificate
+
+class ServingCertificate(NamedTuple):
+    """PEM files for serving HTTPS. `authority` is the CA certificate for clients."""
+
+    certificate: Path
+    key: Path
+    authority: Path
 
 
 def make_certificate(directory: Path, common_name: str = "lab", *, encrypted: bool = False) -> ServingCertificate:

@@ -2,7 +2,7 @@
 
 import ssl
 
-from controller.lab.apiserver.server import ServingCertificate
+from tests.support.certificates import ServingCertificate
 
 
 def serving_tls(files: ServingCertificate, clients: ServingCertificate | None = None) -> ssl.SSLContext:

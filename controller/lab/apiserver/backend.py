@@ -38,10 +38,10 @@ class Backend:
     name to record in managedFields; an empty name records nothing.
     """
 
-    def __init__(self, clock: LabClock, gates: Gates, *, seed: int, history_limit: int, first_revision: int) -> None:
+    def __init__(self, clock: LabClock, gates: Gates, *, seed: int, history_limit: int) -> None:
         self.clock = clock
         self.gates = gates
-        self.store = ObjectStore(clock.monotonic_s, first_revision, history_limit)
+        self.store = ObjectStore(clock.monotonic_s, history_limit)
         self.registry = Registry()
         self._rng = random.Random(seed)  # noqa: S311  # seeded for reproducibility
 

@@ -79,8 +79,7 @@ def _build_entry(name: str, kind: str, verbs: list[str], *, namespaced: bool = T
 
 def _list_entries(resource: ServedResource) -> list[Object]:
     """Return the APIResource entries of a resource and its subresources."""
-    verbs = ["create"] if resource is resources.ACCESS_REVIEW else _VERBS
-    entry = _build_entry(resource.plural, resource.kind, verbs, namespaced=resource.namespaced)
+    entry = _build_entry(resource.plural, resource.kind, _VERBS, namespaced=resource.namespaced)
     entries = [entry | {"singularName": resource.singular, "shortNames": resource.short_names}]
     if resource.scale is not None or resource in (resources.POD, resources.HPA):
         entries[0]["categories"] = ["all"]

@@ -33,15 +33,7 @@ class Reject(msgspec.Struct, frozen=True):
 
 
 class Garbage(msgspec.Struct, frozen=True):
-    """Execute the request, then respond 200 with invalid JSON. A watch gets one invalid line."""
-
-    body: bytes = b"<html>upstream connect error</html>\n"
-
-
-class Truncate(msgspec.Struct, frozen=True):
-    """Execute the request, then close the connection partway through the response body."""
-
-    after_bytes: int = 20
+    """Respond 200 with invalid JSON and do not execute the request."""
 
 
 class Silence(msgspec.Struct, frozen=True):
@@ -64,7 +56,7 @@ class Disconnect(msgspec.Struct, frozen=True):
     """Reset the connection of a watch."""
 
 
-RequestFault = Drop | Delay | Reject | Garbage | Truncate
+RequestFault = Drop | Delay | Reject | Garbage
 StreamFault = Silence | Duplicate | Reorder | Expire | Disconnect
 Fault = RequestFault | StreamFault
 
@@ -75,54 +67,26 @@ class FaultTarget(msgspec.Struct, frozen=True):
     Attributes:
         verb: An API verb, such as `list` or `update`.
         resource: A qualified plural, such as `pods` or `deployments.apps`.
-        subresource: `status`, `scale`, or `-` for the main resource.
+        subresource: `status` or `scale`.
     """
 
     verb: str = ""
     resource: str = ""
     subresource: str = ""
-    namespace: str = ""
-    name: str = ""
     path_prefix: str = ""
 
     def matches(self, route: Route) -> bool:
         """Return whether the request matches."""
-        pairs = (
-            (self.verb, route.verb),
-            (self.resource, route.resource_key),
-            (self.subresource, route.subresource or "-"),
-            (self.namespace, route.namespace or ""),
-            (self.name, route.name),
-        )
-        return all(not expected or expected == actual for expected, actual in pairs) and route.path.startswith(
-            self.path_prefix
-        )
+        pairs = ((self.verb, route.verb), (self.resource, route.resource_key), (self.subresource, route.subresource))
+        return route.path.startswith(self.path_prefix) and all(expected in ("", actual) for expected, actual in pairs)
 
 
-class Injection:
-    """An active fault. `hits` counts the affected requests or events."""
+class Injection(msgspec.Struct, frozen=True, eq=False):
+    """An active fault, which affects a fraction of the target's requests from 0 to 1."""
 
-    def __init__(
-        self, owner: FaultInjector, fault: Fault, target: FaultTarget, times: int | None, probability: float
-    ) -> None:
-        self._owner = owner
-        self.fault = fault
-        self.target = target
-        self.remaining = times
-        self.probability = probability
-        self.hits = 0
-
-    def remove(self) -> None:
-        """Deactivate the fault. Safe to call twice."""
-        self._owner.discard(self)
-
-    def record_hit(self) -> None:
-        """Count one hit, and deactivate the fault if it has reached its limit."""
-        self.hits += 1
-        if self.remaining is not None:
-            self.remaining -= 1
-            if self.remaining <= 0:
-                self.remove()
+    fault: Fault
+    target: FaultTarget
+    probability: float
 
 
 class FaultInjector:
@@ -133,53 +97,32 @@ class FaultInjector:
         self._injections: list[Injection] = []
         self._waiting: set[asyncio.Event] = set()
 
-    def inject(
-        self,
-        fault: Fault,
-        target: FaultTarget | None = None,
-        *,
-        times: int | None = None,
-        probability: float = 1.0,
-    ) -> Injection:
-        """Activate a fault.
-
-        Args:
-            fault: The fault.
-            target: The requests to affect, or None for all.
-            times: Deactivate after this many requests (events, for `Duplicate` and `Reorder`). None means no limit.
-            probability: The fraction of matching requests to affect, from 0 to 1.
-        """
-        injection = Injection(self, fault, target or FaultTarget(), times, probability)
+    def inject(self, fault: Fault, target: FaultTarget | None = None, *, probability: float = 1.0) -> Injection:
+        """Activate a fault for the requests of `target`, or for all requests. See `Injection` for `probability`."""
+        injection = Injection(fault, target or FaultTarget(), probability)
         self._injections.append(injection)
         for event in self._waiting:
             event.set()
         return injection
 
-    def clear(self) -> None:
-        """Deactivate all faults. Silenced watches stay silent, like dead connections."""
-        self._injections.clear()
-
-    def discard(self, injection: Injection) -> None:
-        """Deactivate one fault."""
-        if injection in self._injections:
-            self._injections.remove(injection)
+    def remove(self, injection: Injection) -> None:
+        """Deactivate an active fault. Silenced watches stay silent, like dead connections."""
+        self._injections.remove(injection)
 
     def match_request(self, route: Route) -> list[RequestFault]:
-        """Return the faults to apply to a request, and count a hit for each."""
-        faults: list[RequestFault] = []
-        for injection in list(self._injections):
-            fault = injection.fault
-            if isinstance(fault, RequestFault) and self._applies(injection, route):
-                injection.record_hit()
-                faults.append(fault)
-        return faults
-
-    def match_watch(self, route: Route) -> list[Injection]:
-        """Return the faults to apply to an open watch. The caller counts the hits."""
+        """Return the faults to apply to a request."""
         return [
-            injection
-            for injection in self._injections
-            if isinstance(injection.fault, StreamFault) and self._applies(injection, route)
+            item.fault
+            for item in self._injections
+            if isinstance(item.fault, RequestFault) and self._applies(item, route)
+        ]
+
+    def match_watch(self, route: Route) -> list[StreamFault]:
+        """Return the faults to apply to an open watch."""
+        return [
+            item.fault
+            for item in self._injections
+            if isinstance(item.fault, StreamFault) and self._applies(item, route)
         ]
 
     def wake_on_change(self, event: asyncio.Event) -> Callable[[], None]:

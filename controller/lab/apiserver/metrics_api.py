@@ -7,6 +7,7 @@ from controller.api.selectors import parse as parse_label_selector
 from controller.lab.apiserver import errors
 from controller.lab.apiserver.resources import NODE, POD, Object
 from controller.lab.apiserver.routes import Route, parse_selector_param
+from controller.lab.apiserver.store import StoredObject
 from controller.lab.cluster import Cluster
 from controller.lab.metrics import CUSTOM_METRICS, EXTERNAL_METRICS, RESOURCE_METRICS, FeedSample, FeedUsage, ObjectKey
 
@@ -37,12 +38,7 @@ def _read_resource_metrics(cluster: Cluster, route: Route, query: Mapping[str, s
         case _:
             raise errors.UnknownPathError
     if not route.name:
-        return {
-            "kind": f"{kind}List",
-            "apiVersion": "metrics.k8s.io/v1beta1",
-            "metadata": {},
-            "items": items,
-        }
+        return {"kind": f"{kind}List", "apiVersion": "metrics.k8s.io/v1beta1", "metadata": {}, "items": items}
     for item in items:
         if item["metadata"]["name"] == route.name:
             return {"kind": kind, "apiVersion": "metrics.k8s.io/v1beta1", **item}
@@ -56,13 +52,10 @@ def _list_pod_metrics(cluster: Cluster, namespace: str | None, selector: Selecto
         if namespace is not None and pod_namespace != namespace:
             continue
         stored = cluster.backend.store.get(POD, pod_namespace, name)
-        labels: Mapping[str, str] | None = usage.labels
-        if labels is None:
-            labels = stored.labels if stored else None
-        if labels is None or not selector.matches(labels):
+        if stored is None or not selector.matches(stored.labels):
             continue
         containers = [{"name": container, "usage": dict(amounts)} for container, amounts in usage.containers.items()]
-        items.append({**_build_header(cluster, name, usage, labels, namespace=pod_namespace), "containers": containers})
+        items.append({**_build_header(cluster, stored, usage), "containers": containers})
     return items
 
 
@@ -70,25 +63,20 @@ def _list_node_metrics(cluster: Cluster, selector: Selector) -> list[Object]:
     items = []
     for name, usage in sorted(cluster.metrics.nodes.items()):
         stored = cluster.backend.store.get(NODE, "", name)
-        labels = usage.labels if usage.labels is not None else (stored.labels if stored else {})
-        if selector.matches(labels):
-            amounts: dict[str, str] = {}
-            for used in usage.containers.values():
-                amounts.update(used)
-            items.append({**_build_header(cluster, name, usage, labels), "usage": amounts})
+        if stored is not None and selector.matches(stored.labels):
+            (amounts,) = usage.containers.values()
+            items.append({**_build_header(cluster, stored, usage), "usage": dict(amounts)})
     return items
 
 
-def _build_header(
-    cluster: Cluster, name: str, usage: FeedUsage, labels: Mapping[str, str], *, namespace: str = ""
-) -> Object:
-    now = cluster.clock.timestamp()
-    metadata: Object = {"name": name, "namespace": namespace, "creationTimestamp": now}
-    if not namespace:
-        del metadata["namespace"]
-    if labels:
-        metadata["labels"] = dict(labels)
-    return {"metadata": metadata, "timestamp": usage.timestamp or now, "window": usage.window}
+def _build_header(cluster: Cluster, stored: StoredObject, usage: FeedUsage) -> Object:
+    now, fields = cluster.clock.timestamp(), stored.value["metadata"]
+    metadata = {name: fields[name] for name in ("name", "namespace", "labels") if name in fields}
+    return {
+        "metadata": metadata | {"creationTimestamp": now},
+        "timestamp": usage.timestamp or now,
+        "window": usage.window,
+    }
 
 
 def _read_custom_metrics(cluster: Cluster, route: Route, query: Mapping[str, str]) -> Object:

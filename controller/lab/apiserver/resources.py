@@ -5,7 +5,8 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.api.selectors import LabelSelector, LabelSelectorRequirement, Selector, from_object
+from controller.api.codec.schemas import SelectorSchema, convert_selector
+from controller.api.selectors import Selector, from_object
 from controller.lab.apiserver import errors
 
 Object = dict[str, Any]
@@ -81,9 +82,6 @@ LEASE: Final = ServedResource("coordination.k8s.io", "v1", "leases", "Lease")
 CRD: Final = ServedResource(
     "apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", ("crd",), namespaced=False
 )
-ACCESS_REVIEW: Final = ServedResource(
-    "authorization.k8s.io", "v1", "selfsubjectaccessreviews", "SelfSubjectAccessReview", namespaced=False
-)
 
 _BUILT_IN: Final = (
     POD,
@@ -102,7 +100,6 @@ _BUILT_IN: Final = (
     LEASE,
     ServedResource("networking.k8s.io", "v1", "ingresses", "Ingress", ("ing",)),
     CRD,
-    ACCESS_REVIEW,
 )
 
 
@@ -187,13 +184,7 @@ def deep_copy(value: Object) -> Object:
 
 def convert_label_selector(selector: Mapping[str, Any] | None) -> Selector:
     """Convert a metav1.LabelSelector; None gives an empty selector. Raise `ValueError` if it is invalid."""
-    selector = selector or {}
-    labels = sorted((key, str(value)) for key, value in (selector.get("matchLabels") or {}).items())
-    expressions = tuple(
-        LabelSelectorRequirement(item.get("key", ""), item.get("operator", ""), tuple(map(str, item.get("values", ()))))
-        for item in selector.get("matchExpressions") or ()
-    )
-    return from_object(LabelSelector(tuple(labels), expressions))
+    return from_object(convert_selector(msgspec.convert(selector or {}, SelectorSchema)))
 
 
 def convert_label_map(labels: Mapping[str, str] | None) -> Selector:

@@ -8,7 +8,6 @@ import msgspec
 from controller.api import selectors
 from controller.lab.apiserver import errors
 
-_METRICS_GROUPS = ("metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io")
 _VERB_OF_ITEM = {"GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete", "POST": "create"}
 _VERB_OF_COLLECTION = {"GET": "list", "POST": "create", "DELETE": "deletecollection"}
 _SUBRESOURCE_DEPTH = 3
@@ -38,11 +37,6 @@ class Route(msgspec.Struct, frozen=True):
     def resource_key(self) -> str:
         """The group-qualified resource name, or empty for a non-resource URL."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
-
-    @property
-    def serves_metrics(self) -> bool:
-        """Whether the request is for a metrics API."""
-        return self.group in _METRICS_GROUPS
 
 
 def parse_route(method: str, path: str, query: Mapping[str, str]) -> Route:

@@ -74,7 +74,6 @@ class _PodSpecShape(_Shape):
     init_containers: list[_ContainerShape] = []
     resources: _ResourcesShape | None = None
     node_name: str = ""
-    node_selector: dict[str, str] = {}
     termination_grace_period_seconds: _Count = 0
 
 
@@ -98,7 +97,6 @@ class _StatusShape(_Shape):
     phase: str = ""
     conditions: list[_ConditionShape] = []
     container_statuses: list[_ContainerStatusShape] = []
-    init_container_statuses: list[_ContainerStatusShape] = []
 
 
 class _PodShape(_Shape):
@@ -139,7 +137,6 @@ class _ReplicatedSpecShape(_Shape):
 class _WorkloadSpecShape(_ReplicatedSpecShape):
     selector: _SelectorShape | None = None
     strategy: _StrategyShape | None = None
-    revision_history_limit: _Count = 0
     paused: bool = False
 
 

@@ -1,9 +1,10 @@
 """In-memory object storage with a bounded change history, in place of etcd and the watch cache."""
 
-import asyncio
-import bisect
 import heapq
+from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
+from itertools import takewhile
+from operator import attrgetter
 from typing import Literal, Self
 
 import msgspec
@@ -12,6 +13,9 @@ from controller.lab.apiserver import errors
 from controller.lab.apiserver.resources import Object, ServedResource, deep_copy
 
 ChangeType = Literal["ADDED", "MODIFIED", "DELETED"]
+
+_FIRST_REVISION = 1
+"""The revision before the first write."""
 
 
 class StoredObject:
@@ -70,74 +74,33 @@ class Change(msgspec.Struct, frozen=True, eq=False):
 
 
 class ChangeHistory:
-    """The most recent changes to one resource, in revision order.
+    """The last `limit` changes to one resource, in revision order. Reads from before them fail with 410."""
 
-    Args:
-        limit: The number of changes to keep. Reads from before them fail with 410.
-        floor: The oldest revision that can be read from.
-    """
-
-    def __init__(self, limit: int, floor: int) -> None:
+    def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._floor = floor
-        self._changes: list[Change] = []
-        self._dropped = 0
-        self._waiting: set[asyncio.Event] = set()
+        self._oldest_readable = _FIRST_REVISION
+        self._changes: deque[Change] = deque()
         self._listeners: list[Callable[[Change], None]] = []
 
     def append(self, change: Change) -> None:
-        """Record a change and notify watches and subscribers."""
+        """Record a change and notify the subscribers."""
         self._changes.append(change)
-        # Trim in batches, because deleting from the front of a list is O(n).
-        if len(self._changes) > self._limit + self._limit // 4 + 16:
-            self._drop(len(self._changes) - self._limit)
-        for event in self._waiting:
-            event.set()
+        if len(self._changes) > self._limit:
+            self._oldest_readable = self._changes.popleft().revision
         for listener in tuple(self._listeners):
             listener(change)
 
-    def forget(self, revision: int) -> None:
-        """Drop all changes up to `revision`, which must be the current revision."""
-        self._drop(len(self._changes))
-        self._floor = revision
-
-    def find_position_after(self, revision: int) -> int:
-        """Return the position of the first change after `revision`. Raise a 410 `StatusError` if it was dropped."""
-        floor = self._find_floor_within_limit()
-        if revision < floor:
-            raise errors.expired(f"too old resource version: {revision} ({floor})")
-        index = bisect.bisect_right(self._changes, revision, key=lambda change: change.revision)
-        return self._dropped + index
-
-    def read(self, position: int) -> list[Change]:
-        """Return the changes from `position` onward. Raise a 410 `StatusError` if any were dropped."""
-        if position < self._dropped:
-            raise errors.expired("the watch fell behind: changes it had not read were dropped")
-        return self._changes[position - self._dropped :]
-
     def list_after(self, revision: int) -> list[Change]:
         """Return the changes after `revision`, oldest first. Raise a 410 `StatusError` if any were dropped."""
-        return self.read(self.find_position_after(revision))
+        if revision < self._oldest_readable:
+            raise errors.expired(f"too old resource version: {revision} ({self._oldest_readable})")
+        newest_first = takewhile(lambda change: change.revision > revision, reversed(self._changes))
+        return list(newest_first)[::-1]
 
     def subscribe(self, listener: Callable[[Change], None]) -> Callable[[], None]:
         """Call `listener` synchronously on every change. Return a function that unsubscribes."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
-
-    def wake_on_change(self, event: asyncio.Event) -> Callable[[], None]:
-        """Set `event` on every change. Return a function that unsubscribes."""
-        self._waiting.add(event)
-        return lambda: self._waiting.discard(event)
-
-    def _find_floor_within_limit(self) -> int:
-        excess = len(self._changes) - self._limit
-        return self._changes[excess - 1].revision if excess > 0 else self._floor
-
-    def _drop(self, count: int) -> None:
-        if count:
-            self._floor = self._changes[count - 1].revision
-            self._dropped += count
-            del self._changes[:count]
 
 
 class _Table:
@@ -156,34 +119,32 @@ class ObjectStore:
 
     Args:
         now_s: A monotonic clock, for expiring objects.
-        first_revision: The revision before the first write.
         history_limit: The number of changes to keep per resource.
     """
 
-    def __init__(self, now_s: Callable[[], float], first_revision: int = 1, history_limit: int = 10_000) -> None:
-        self.revision = self._floor = first_revision
+    def __init__(self, now_s: Callable[[], float], history_limit: int) -> None:
+        self.revision = _FIRST_REVISION
         self._now_s = now_s
-        self._history_limit = history_limit
-        self._tables: dict[str, _Table] = {}
+        self._tables: dict[str, _Table] = defaultdict(lambda: _Table(ChangeHistory(history_limit)))
         self._expiry: list[tuple[float, int, StoredObject]] = []
         self._owners: dict[str, dict[str, StoredObject]] = {}
 
     def get(self, resource: ServedResource, namespace: str, name: str) -> StoredObject | None:
         """Return an object, or None."""
-        return self._get_table(resource).namespaces.get(namespace, {}).get(name)
+        return self._tables[resource.key].namespaces.get(namespace, {}).get(name)
 
     def items(self, resource: ServedResource, namespace: str | None = None) -> list[StoredObject]:
         """Return the objects in a namespace (None for all), sorted by `namespace/name`."""
         self._expire()
-        table = self._get_table(resource)
+        table = self._tables[resource.key]
         objects = table.list_all() if namespace is None else list(table.namespaces.get(namespace, {}).values())
-        objects.sort(key=_sort_key)
+        objects.sort(key=attrgetter("path"))
         return objects
 
     def put(self, resource: ServedResource, value: Object) -> StoredObject:
         """Create or replace an object, taking ownership of `value` and setting its resourceVersion."""
         self._expire()
-        table = self._get_table(resource)
+        table = self._tables[resource.key]
         self.revision += 1
         value["metadata"]["resourceVersion"] = str(self.revision)
         stored = StoredObject(resource, value, self.revision)
@@ -199,7 +160,7 @@ class ObjectStore:
 
     def remove(self, stored: StoredObject) -> StoredObject:
         """Remove an object and return its final state, at the revision of the removal."""
-        table = self._get_table(stored.resource)
+        table = self._tables[stored.resource.key]
         objects = table.namespaces[stored.namespace]
         del objects[stored.name]
         if not objects:
@@ -220,36 +181,22 @@ class ObjectStore:
 
     def get_history(self, resource: ServedResource) -> ChangeHistory:
         """Return the change log of a resource."""
-        return self._get_table(resource).history
-
-    def forget_history(self, resource: ServedResource | None = None) -> None:
-        """Compact the history of one resource, or of all if None. Reads at earlier revisions then fail with 410."""
-        if resource is None:
-            self._floor = self.revision
-        for key, table in self._tables.items():
-            if resource is None or resource.key == key:
-                table.history.forget(self.revision)
+        return self._tables[resource.key].history
 
     def snapshot(self, resource: ServedResource, revision: int) -> list[StoredObject]:
         """Return the sorted objects at a past revision. Raise a 410 `StatusError` if it has expired."""
         state = {item.path: item for item in self.items(resource)}
-        for change in reversed(self._get_table(resource).history.list_after(revision)):
+        for change in reversed(self._tables[resource.key].history.list_after(revision)):
             if change.previous is None:
                 state.pop(change.current.path, None)
             else:
                 state[change.previous.path] = change.previous
-        return sorted(state.values(), key=_sort_key)
+        return sorted(state.values(), key=attrgetter("path"))
 
     def check_reached(self, revision: int) -> None:
         """Raise a 504 `StatusError` if `revision` is in the future."""
         if revision > self.revision:
             raise errors.too_large_resource_version(revision, self.revision)
-
-    def _get_table(self, resource: ServedResource) -> _Table:
-        table = self._tables.get(resource.key)
-        if table is None:
-            table = self._tables[resource.key] = _Table(ChangeHistory(self._history_limit, self._floor))
-        return table
 
     def _index_owners(self, previous: StoredObject | None, current: StoredObject | None) -> None:
         if previous is not None:
@@ -267,7 +214,3 @@ class ObjectStore:
             # Skip the entry if a later write has renewed the TTL.
             if self.get(stored.resource, stored.namespace, stored.name) is stored:
                 self.remove(stored)
-
-
-def _sort_key(stored: StoredObject) -> str:
-    return stored.path

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from controller.api.codec.schemas import SOURCE_KEYS
 from controller.lab.apiserver import resources
 from controller.lab.apiserver.resources import Object, ServedResource, get_nested
 from controller.lab.apiserver.store import StoredObject
@@ -15,13 +16,6 @@ _META = "meta.k8s.io/v1"
 _NONE = "<none>"
 _METRICS_SHOWN_MAX = 2
 _UNKNOWN = "<unknown>"
-_FIELD_OF_TYPE = {
-    "Object": "object",
-    "Pods": "pods",
-    "Resource": "resource",
-    "ContainerResource": "containerResource",
-    "External": "external",
-}
 
 _MINUTE_S = 60
 _HOUR_S = 3600
@@ -119,16 +113,12 @@ def _print_deployment(obj: Object, now: datetime) -> list[Any]:
 def _print_pod(obj: Object, now: datetime) -> list[Any]:
     """Return a pod's cells, like upstream's `printPod` for the states that the lab's kubelet produces."""
     spec, status = obj["spec"], obj["status"]
-    sidecars = {item["name"] for item in spec.get("initContainers", ()) if item.get("restartPolicy") == "Always"}
-    states = [
-        *status.get("containerStatuses", ()),
-        *(item for item in status.get("initContainerStatuses", ()) if item["name"] in sidecars),
-    ]
+    states = status.get("containerStatuses", ())
     reasons = (state.get("reason") for item in states for state in item.get("state", {}).values())
     reason = next(filter(None, reasons), status.get("phase", ""))
     return [
         obj["metadata"]["name"],
-        f"{sum(item.get('ready', False) for item in states)}/{len(spec['containers']) + len(sidecars)}",
+        f"{sum(item.get('ready', False) for item in states)}/{len(spec['containers'])}",
         "Terminating" if "deletionTimestamp" in obj["metadata"] else reason,
         sum(item.get("restartCount", 0) for item in states),
         _format_age(obj, now),
@@ -166,17 +156,13 @@ def _print_hpa(obj: Object, now: datetime) -> list[Any]:
 
 def format_targets(specs: list[Object], statuses: list[Object]) -> str:
     """Format `current/target` for the first two metrics, followed by a count of the rest."""
-    if not specs:
-        return "<none>"
     texts = [_format_metric(spec, statuses[index] if index < len(statuses) else {}) for index, spec in enumerate(specs)]
     included = ", ".join(texts[:_METRICS_SHOWN_MAX])
     return included if len(texts) <= _METRICS_SHOWN_MAX else f"{included} + {len(texts) - _METRICS_SHOWN_MAX} more..."
 
 
 def _format_metric(spec: Object, status: Object) -> str:
-    field = _FIELD_OF_TYPE.get(spec["type"])
-    if field is None:
-        return "<unknown type>"
+    field = SOURCE_KEYS[spec["type"]]
     spec_target = get_nested(spec, field, "target") or {}
     current = get_nested(status, field, "current")
     if field in ("resource", "containerResource"):

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from controller.lab.apiserver import admission, errors, patches, resources, shapes, tables
+from controller.lab.apiserver import admission, errors, patches, shapes, tables
 from controller.lab.apiserver.backend import Backend, read_scale
 from controller.lab.apiserver.listing import list_objects
 from controller.lab.apiserver.resources import Object, ServedResource
@@ -33,8 +33,6 @@ class ResourceRequest:
         """Execute the request and build its response. Raise `StatusError` on failure."""
         route = self._route
         _reject_unsupported_options(dict(self._request.query))
-        if self._resource is resources.ACCESS_REVIEW and route.verb == "create":
-            return self._respond({**self._read_object(), "status": {"allowed": True}}, 201)
         match route.verb:
             case "list":
                 return self._list()

@@ -6,6 +6,7 @@ import contextlib
 import msgspec
 from aiohttp import web
 
+from controller.api.codec.objects import INITIAL_EVENTS_END
 from controller.lab.apiserver import errors, tables
 from controller.lab.apiserver.faults import Disconnect, Duplicate, Expire, FaultInjector, Reorder, Silence
 from controller.lab.apiserver.listing import parse_selection
@@ -17,48 +18,40 @@ from controller.lab.cluster import Cluster
 _LAST_BOOKMARK_S = 2.0
 """Seconds before its timeout at which a watch sends a final bookmark for the client to resume from."""
 
-INITIAL_EVENTS_END = "k8s.io/initial-events-end"
-
-
-class WatchSettings(msgspec.Struct, frozen=True):
-    """The bookmark interval and default timeout of watches, in seconds of lab time.
-
-    With `expired_as_status`, an expired resourceVersion gets HTTP 410 instead of an ERROR event.
-    """
-
-    bookmark_interval_s: float = 60
-    timeout_s: float = 2700
-    expired_as_status: bool = False
+BOOKMARK_INTERVAL_S = 60.0
+_DEFAULT_TIMEOUT_S = 2700
 
 
 class WatchStream:
     """Streams the change history of a resource to one client. Raises `StatusError` if the request is invalid."""
 
     def __init__(
-        self,
-        cluster: Cluster,
-        faults: FaultInjector,
-        settings: WatchSettings,
-        request: web.BaseRequest,
-        route: Route,
-        resource: ServedResource,
+        self, cluster: Cluster, faults: FaultInjector, request: web.BaseRequest, route: Route, resource: ServedResource
     ) -> None:
         self._cluster = cluster
         self._faults = faults
-        self._settings = settings
         self._request = request
         self._route = route
         self._resource = resource
         self._selection = parse_selection(route.namespace, request.query)
         self._bookmarks = bool(parse_bool_param(request.query, "allowWatchBookmarks"))
-        self._timeout_s = parse_int_param(request.query, "timeoutSeconds") or settings.timeout_s
+        self._timeout_s = parse_int_param(request.query, "timeoutSeconds") or _DEFAULT_TIMEOUT_S
         self._history = cluster.backend.store.get_history(resource)
         self._wake = asyncio.Event()
         self._buffered: bytes | None = None
-        self._after, self._position = 0, 0
+        self._after = 0
 
-    def start(self) -> list[bytes]:
-        """Return the initial events. Raise a 410 `StatusError` if the start revision has expired."""
+    async def serve(self) -> web.StreamResponse:
+        """Stream events until the watch ends. An expired start revision is reported in an ERROR event."""
+        first = self._list_initial_events()
+        response = web.StreamResponse(headers={"Content-Type": "application/json"})
+        response.enable_chunked_encoding()
+        await response.prepare(self._request)
+        await self._run(response, first)
+        return response
+
+    def _list_initial_events(self) -> list[bytes]:
+        """Return the events that precede the changes, and set the revision after which the changes begin."""
         store = self._cluster.backend.store
         revision = parse_int_param(self._request.query, "resourceVersion")
         initial = parse_bool_param(self._request.query, "sendInitialEvents")
@@ -72,15 +65,14 @@ class WatchStream:
                 events.append(self._encode_bookmark({INITIAL_EVENTS_END: "true"}))
         else:
             self._after, events = revision or store.revision, []
-        self._position = self._history.find_position_after(self._after)
         return events
 
-    async def run(self, response: web.StreamResponse, first: list[bytes]) -> None:
+    async def _run(self, response: web.StreamResponse, first: list[bytes]) -> None:
         """Write events until the watch times out, expires or is disconnected."""
-        clock_s, settings = asyncio.get_running_loop().time, self._settings
+        clock_s = asyncio.get_running_loop().time
         end_s = clock_s() + self._timeout_s
-        bookmark_s = clock_s() + settings.bookmark_interval_s
-        stops = (self._history.wake_on_change(self._wake), self._faults.wake_on_change(self._wake))
+        bookmark_s = clock_s() + BOOKMARK_INTERVAL_S
+        stops = (self._history.subscribe(lambda _: self._wake.set()), self._faults.wake_on_change(self._wake))
         try:
             events = first
             while clock_s() < end_s:
@@ -89,7 +81,7 @@ class WatchStream:
                     return
                 events = []
                 if self._bookmarks and clock_s() >= bookmark_s:
-                    bookmark_s = clock_s() + settings.bookmark_interval_s
+                    bookmark_s = clock_s() + BOOKMARK_INTERVAL_S
                     events = [self._encode_bookmark()]
                     continue
                 last_s = end_s - _LAST_BOOKMARK_S
@@ -97,7 +89,7 @@ class WatchStream:
                     bookmark_s = last_s
                 await self._sleep_until(min(bookmark_s, end_s) if self._bookmarks else end_s)
         except errors.StatusError as error:
-            await response.write(encode_line("ERROR", msgspec.json.encode(error.status())))
+            await response.write(_encode_line("ERROR", msgspec.json.encode(error.status())))
         finally:
             for stop in stops:
                 stop()
@@ -108,10 +100,10 @@ class WatchStream:
                 await self._wake.wait()
 
     def _read_pending(self) -> list[bytes]:
-        changes = self._history.read(self._position)
-        self._position += len(changes)
-        events = (self._translate(change) for change in changes if change.revision > self._after)
-        return [event for event in events if event is not None]
+        changes = self._history.list_after(self._after)
+        if changes:
+            self._after = changes[-1].revision
+        return [event for event in map(self._translate, changes) if event is not None]
 
     def _translate(self, change: Change) -> bytes | None:
         """Convert a change to an event. An object that enters or leaves the selection is ADDED or DELETED."""
@@ -127,10 +119,10 @@ class WatchStream:
 
     def _encode_event(self, kind: str, stored: StoredObject) -> bytes:
         if not tables.is_requested(self._request.headers):
-            return encode_line(kind, stored.encode(self._resource))
+            return _encode_line(kind, stored.encode(self._resource))
         table = tables.build_table(self._resource, [stored], self._request.query, self._cluster.clock.now())
         table["metadata"] = {"resourceVersion": str(stored.revision)}
-        return encode_line(kind, msgspec.json.encode(table))
+        return _encode_line(kind, msgspec.json.encode(table))
 
     def _encode_bookmark(self, annotations: dict[str, str] | None = None) -> bytes:
         """Encode a bookmark event at the current revision."""
@@ -138,34 +130,25 @@ class WatchStream:
         if annotations:
             metadata["annotations"] = annotations
         body = {"kind": self._resource.kind, "apiVersion": self._resource.api_version, "metadata": metadata}
-        return encode_line("BOOKMARK", msgspec.json.encode(body))
+        return _encode_line("BOOKMARK", msgspec.json.encode(body))
 
     async def _write(self, response: web.StreamResponse, events: list[bytes]) -> bool:
         """Send events, applying the active faults. Return False if the watch must end."""
-        for injection in self._faults.match_watch(self._route):
-            match injection.fault:
+        for fault in self._faults.match_watch(self._route):
+            match fault:
                 case Silence():
-                    injection.record_hit()
                     # Block until the client disconnects or the server stops.
                     await asyncio.Event().wait()
                 case Disconnect():
-                    injection.record_hit()
                     if self._request.transport is not None:
                         self._request.transport.abort()
                     return False
                 case Expire():
-                    injection.record_hit()
                     raise errors.expired("too old resource version: injected by the lab")
                 case Duplicate():
-                    for _ in events:
-                        injection.record_hit()
                     events = [copy for event in events for copy in (event, event)]
                 case Reorder():
-                    for _ in events:
-                        injection.record_hit()
                     events = self._reorder(events)
-                case _:
-                    continue
         if events:
             await response.write(b"".join(events))
         return True
@@ -178,6 +161,6 @@ class WatchStream:
         return [event for index in range(0, len(queue), 2) for event in (queue[index + 1], queue[index])]
 
 
-def encode_line(kind: str, body: bytes) -> bytes:
+def _encode_line(kind: str, body: bytes) -> bytes:
     """Encode a watch event of the given type around an encoded object."""
     return b'{"type":"' + kind.encode() + b'","object":' + body + b"}\n"

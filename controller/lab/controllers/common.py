@@ -40,7 +40,7 @@ def record_event(
     namespace, now = metadata["namespace"], cluster.clock.timestamp()
     text = "\0".join((metadata["uid"], component, reason, message))
     name = f"{metadata['name'][:_NAME_MAX]}.{hashlib.blake2b(text.encode(), digest_size=8).hexdigest()}"
-    existing = cluster.find("events", name, namespace)
+    existing = cluster.peek("events", name, namespace)
     if existing is not None:
         cluster.update("events", {**existing, "count": existing.get("count", 1) + 1, "lastTimestamp": now})
         return

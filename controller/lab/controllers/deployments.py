@@ -48,13 +48,10 @@ class ReplicaSetState(msgspec.Struct, frozen=True):
 
 
 def resolve_int_or_percent(value: int | str, total: int, *, up: bool) -> int:
-    """Resolve an integer or a percentage of `total`, rounding up or down. Raise `ValueError` if it is neither."""
+    """Resolve an integer or a percentage of `total`, rounding up or down."""
     if isinstance(value, int):
         return value
-    digits = value.removesuffix("%")
-    if not value.endswith("%") or not digits.isdecimal():
-        raise ValueError(f"{value!r} is neither a number nor a percentage")
-    product = total * int(digits)
+    product = total * int(value.removesuffix("%"))
     return -(-product // 100) if up else product // 100
 
 

@@ -155,10 +155,8 @@ class Collector:
                 yield from _collect_gauge(metric, {"namespace": namespace, **sample.series}, sample.value)
 
     def _build_labels(self, key: ObjectKey) -> dict[str, str]:
-        try:
-            singular = self._cluster.registry.get(key.resource).singular
-        except KeyError:
-            singular = key.resource.partition(".")[0].removesuffix("s")
+        resource = self._cluster.registry.find(key.resource)
+        singular = resource.singular if resource else key.resource.partition(".")[0].removesuffix("s")
         labels = {singular: key.name}
         return {"namespace": key.namespace, **labels} if key.namespace else labels
 

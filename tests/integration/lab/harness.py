@@ -67,7 +67,7 @@ async def start_lab(scenario: Scenario, *flags: str, faults: Sequence[str] = ())
             try:
                 yield Harness(lab, activity, logs, recordings)
                 assert not controller.done()
-                assert not lab.server.requests.select(lambda request: request.status == 500), "the lab has a bug"
+                assert not lab.server.responses[500], "the lab has a bug"
             finally:
                 stop.set()
                 simulation.cancel()

@@ -60,7 +60,7 @@ def test_what_if_ignores_foreign_pods_without_a_replica_set_watch() -> None:
         async with start_lab(load_scenario(CASES / "foreign-pods-drive-to-max" / "scenario.yaml")) as harness:
             await harness.wait_for_replicas(web=10)
             await asyncio.sleep(30)
-            assert not harness.lab.server.requests.select(lambda request: "replicasets" in request.path)
+            assert not harness.lab.server.requests["replicasets.apps"]
             (open_source,) = group_recordings(sorted(harness.recordings.rglob("*.jsonl*")))
             frames = open_source().frames((AS_RECORDED, Variant("all", ("safeguards=all",))))
             assert next(frame for frame in frames if frame.syncs[0].decision.rescales).syncs[1].decision.desired == 1

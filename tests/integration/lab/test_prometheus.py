@@ -155,13 +155,8 @@ async def serve(store: SeriesStore) -> AsyncIterator[PrometheusClient]:
     source = ManualClock()
     clock = LabClock(source)
     source.now_s += 60.0
-    prometheus = LabPrometheus(clock, store)
-    await prometheus.start()
-    try:
-        async with aiohttp.ClientSession(prometheus.url) as session:
-            yield PrometheusClient(session)
-    finally:
-        await prometheus.stop()
+    async with LabPrometheus(clock, store) as prometheus, aiohttp.ClientSession(prometheus.url) as session:
+        yield PrometheusClient(session)
 
 
 async def test_queries_over_http() -> None:
@@ -178,7 +173,7 @@ async def test_queries_over_http() -> None:
             assert (await client.get("/api/v1/query", query="0 / 0"))[1]["data"]["result"][1] == "NaN"
 
 
-async def test_series_and_label_endpoints() -> None:
+async def test_series_endpoint() -> None:
     async with serve(build_store(a1=1.0, b1=2.0)) as client:
         match = {"match[]": ['served_total{zone="a"}', "depth"]}
         _, series = await client.get("/api/v1/series", **match)
@@ -187,8 +182,6 @@ async def test_series_and_label_endpoints() -> None:
             {"__name__": "depth", "queue": "a.b"},
         ]
         assert (await client.get("/api/v1/series", start=f"{BEGIN_S + 61}", **match))[1]["data"] == []
-        assert (await client.get("/api/v1/labels"))[1]["data"] == ["__name__", "pod", "queue", "zone"]
-        assert (await client.get("/api/v1/label/zone/values"))[1]["data"] == ["a", "b"]
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from controller.lab.apiserver.server import ServingCertificate
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import build_scenario, external_metric
-from tests.support.certificates import get_common_name, make_certificate
+from tests.support.certificates import ServingCertificate, get_common_name, make_certificate
 from tests.support.fake_prometheus import FakePrometheus, sample
 from tests.support.lab.clock import run_in_virtual_time
 from tests.support.raw_server import Received, http_response, serving

@@ -16,7 +16,7 @@ from controller.kube.config import load
 from controller.kube.errors import ClusterUnreachable
 from controller.kube.rest.config import RestConfig
 from controller.lab.apiserver.faults import FaultTarget, Reject
-from controller.lab.apiserver.server import LabServer
+from controller.lab.apiserver.server import LabServer, write_kubeconfig
 from controller.lab.metrics import FeedSample
 from controller.manager.manager import Manager
 from controller.manager.options import OptionsError
@@ -61,7 +61,7 @@ async def lab() -> AsyncIterator[LabServer]:
 
 def load_config(lab: LabServer, directory: Path) -> RestConfig:
     path = directory / "kubeconfig"
-    lab.write_kubeconfig(path)
+    write_kubeconfig(path, lab.url)
     return load(str(path), environment={})
 
 
@@ -213,7 +213,7 @@ async def test_readiness_waits_for_caches_and_names_missing_resource(lab: LabSer
         )
         assert (await get("/healthz")) == (200, "ok")
         assert not controller.syncs
-        forbidden.remove()
+        lab.faults.remove(forbidden)
         await wait_for_response("/readyz", lambda response: response == (200, "ok"))
         await wait_until(lambda: controller.syncs)
 
@@ -237,9 +237,9 @@ async def test_namespaces_flag_needs_no_cluster_wide_access(lab: LabServer, tmp_
 
 @pytest.mark.parametrize("requests", [0, 1, 3, 6])
 async def test_stops_during_startup(lab: LabServer, tmp_path: Path, requests: int) -> None:
-    before = lab.requests.total
+    before = lab.requests.total()
     async with run_manager(load_config(lab, tmp_path)) as controller:
-        await wait_until(lambda: lab.requests.total - before >= requests)
+        await wait_until(lambda: lab.requests.total() - before >= requests)
         await controller.shut_down()
 
 

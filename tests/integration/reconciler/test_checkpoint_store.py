@@ -11,7 +11,7 @@ from controller.kube.config import load
 from controller.kube.errors import Conflict, NotFound
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
-from controller.lab.apiserver.server import LabServer
+from controller.lab.apiserver.server import LabServer, write_kubeconfig
 from controller.reconciler.checkpoint.store import ConfigMapStore, StoredChunk
 from tests.support.kube_clients import FakeLeadership, LoopClock, Recorder, half
 
@@ -21,7 +21,7 @@ BODY = bytes(range(256))
 @asynccontextmanager
 async def store(lab: LabServer, directory: Path) -> AsyncIterator[ConfigMapStore]:
     path = directory / "kubeconfig"
-    lab.write_kubeconfig(path)
+    write_kubeconfig(path, lab.url)
     connection = Connection(load(str(path), environment={}), LoopClock())
     client = RestClient(
         connection,

@@ -30,7 +30,7 @@ def test_finalizers_delay_deletion(cluster: Cluster, clock: ManualClock) -> None
     cluster.modify("configmaps", "a", lambda obj: obj["metadata"].update(finalizers=["example.com/two"]))
     changes = _record_changes(cluster, "configmaps")
     cluster.modify("configmaps", "a", lambda obj: obj["metadata"].update(finalizers=[]))
-    assert cluster.find("configmaps", "a") is None
+    assert cluster.peek("configmaps", "a") is None
     assert changes == [("DELETED", "a")]
 
 
@@ -95,7 +95,7 @@ def test_scheduled_pod_gets_grace_period(cluster: Cluster, clock: ManualClock) -
 def test_unscheduled_or_finished_pod_is_deleted_immediately(cluster: Cluster, unbound: dict[str, Any]) -> None:
     cluster.create("pods", unbound, with_status=True)
     assert cluster.delete("pods", "a")
-    assert cluster.find("pods", "a") is None
+    assert cluster.peek("pods", "a") is None
 
 
 def test_namespace_deletion_removes_contents(cluster: Cluster) -> None:
@@ -104,7 +104,7 @@ def test_namespace_deletion_removes_contents(cluster: Cluster) -> None:
     cluster.create("pods", pod("b", "team"))
     assert cluster.delete("namespaces", "team")
     assert (names(cluster, "configmaps", "team"), names(cluster, "pods", "team")) == ([], [])
-    assert cluster.find("namespaces", "team") is None
+    assert cluster.peek("namespaces", "team") is None
 
 
 def test_system_namespace_cannot_be_deleted(cluster: Cluster) -> None:

@@ -139,6 +139,13 @@ def test_scalable_custom_resource_gets_pods() -> None:
         {"replicas": "two", "template": workload()["spec"]["template"]},
         {"replicas": 2, "template": workload()["spec"]["template"], "minReadySeconds": "soon"},
         {"replicas": 2, "template": workload()["spec"]["template"], "selector": {"not a key": 1}},
+        {"replicas": 2, "template": workload()["spec"]["template"], "selector": {"matchLabels": "web"}},
+        {"replicas": 2, "template": workload()["spec"]["template"], "selector": {"matchExpressions": ["web"]}},
+        {
+            "replicas": 2,
+            "template": workload()["spec"]["template"],
+            "selector": {"matchExpressions": [{"key": 1, "operator": "Exists"}]},
+        },
     ],
 )
 def test_malformed_custom_resource_is_ignored(spec: dict[str, Any]) -> None:

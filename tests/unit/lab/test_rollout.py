@@ -9,7 +9,6 @@ from controller.lab.controllers.deployments import (
     compute_old_sizes,
     compute_proportional_sizes,
     resolve_bounds,
-    resolve_int_or_percent,
 )
 
 
@@ -30,12 +29,6 @@ from controller.lab.controllers.deployments import (
 )
 def test_bounds(desired: int, surge: int | str, unavailable: int | str, expected: Bounds) -> None:
     assert resolve_bounds(desired, surge, unavailable) == expected
-
-
-@pytest.mark.parametrize("text", ["", "%", "ten", "10", "-5%", "1.5%"])
-def test_invalid_percentage_is_rejected(text: str) -> None:
-    with pytest.raises(ValueError, match="percentage"):
-        resolve_int_or_percent(text, 10, up=True)
 
 
 @pytest.mark.parametrize(

@@ -40,21 +40,6 @@ def test_history_expires_at_limit(clock: ManualClock) -> None:
     assert (caught.value.code, caught.value.reason) == (410, "Expired")
 
 
-def test_compaction_expires_only_earlier_revisions(cluster: Cluster) -> None:
-    resource = cluster.registry.get("configmaps")
-    cluster.create("configmaps", config_map("a"))
-    before = cluster.revision - 1
-    cluster.forget_history()
-    with pytest.raises(StatusError):
-        cluster.backend.store.get_history(resource).list_after(before)
-    after = cluster.revision
-    cluster.create("configmaps", config_map("b"))
-    assert [change.current.name for change in cluster.backend.store.get_history(resource).list_after(after)] == ["b"]
-    never_used = cluster.registry.get("secrets")
-    with pytest.raises(StatusError):
-        cluster.backend.store.get_history(never_used).list_after(before)
-
-
 def test_unused_resource_has_empty_history(cluster: Cluster) -> None:
     first = cluster.revision
     cluster.create("configmaps", config_map("a"))

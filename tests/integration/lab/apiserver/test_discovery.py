@@ -19,11 +19,10 @@ async def test_unavailable_metrics_api_does_not_break_discovery(lab: LabServer, 
     feed = lab.cluster.metrics
     feed.unavailable.add(RESOURCE_METRICS)
     feed.absent.add(EXTERNAL_METRICS)
-    feed.custom_versions = ("v1beta1",)
     groups = {group["name"]: group for group in (await client.get("/apis"))["groups"]}
     assert RESOURCE_METRICS in groups
     assert EXTERNAL_METRICS not in groups
-    assert groups[CUSTOM_METRICS]["preferredVersion"]["version"] == "v1beta1"
+    assert groups[CUSTOM_METRICS]["preferredVersion"]["version"] == "v1beta2"
     assert (await client.request("GET", f"/apis/{RESOURCE_METRICS}/v1beta1")).status == 503
     assert (await client.request("GET", f"/apis/{EXTERNAL_METRICS}/v1beta1")).status == 404
 
@@ -43,12 +42,6 @@ async def test_health_and_version(client: Client) -> None:
     for path in ("/healthz", "/livez", "/readyz"):
         assert (await client.request("GET", path)).body == "ok"
     assert (await client.get("/version"))["gitVersion"] == "v1.37.0"
-
-
-async def test_access_review_is_always_allowed(client: Client) -> None:
-    review = {"spec": {"resourceAttributes": {"verb": "delete", "resource": "nodes"}}}
-    response = await client.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
-    assert (response.status, response.body["status"]) == (201, {"allowed": True})
 
 
 async def test_crd_versions_share_objects_and_prefer_storage_version(lab: LabServer, client: Client) -> None:

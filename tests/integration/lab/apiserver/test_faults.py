@@ -16,7 +16,6 @@ from controller.lab.apiserver.faults import (
     Reject,
     Reorder,
     Silence,
-    Truncate,
 )
 from controller.lab.apiserver.routes import parse_route
 from controller.lab.apiserver.server import LabServer
@@ -26,10 +25,11 @@ from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH
 
 @pytest.mark.parametrize(("code", "reason"), [(409, "Conflict"), (429, "TooManyRequests")])
 async def test_rejected_request_is_not_executed(lab: LabServer, client: Client, code: int, reason: str) -> None:
-    lab.faults.inject(Reject(code, retry_after_s=7), times=1)
+    injection = lab.faults.inject(Reject(code, retry_after_s=7))
     response = await client.request("POST", HPA_PATH, hpa())
     assert (response.status, response.body["reason"], response.headers["Retry-After"]) == (code, reason, "7")
-    assert lab.cluster.find(HPAS, "web") is None
+    assert lab.cluster.peek(HPAS, "web") is None
+    lab.faults.remove(injection)
     assert (await client.request("POST", HPA_PATH, hpa())).status == 201
 
 
@@ -37,28 +37,19 @@ async def test_dropped_request_is_not_executed(lab: LabServer, client: Client) -
     injection = lab.faults.inject(Drop(), FaultTarget(verb="create"))
     with pytest.raises(aiohttp.ClientError):
         await client.request("POST", HPA_PATH, hpa())
-    assert lab.cluster.find(HPAS, "web") is None
-    injection.remove()
+    assert lab.cluster.peek(HPAS, "web") is None
+    lab.faults.remove(injection)
     assert (await client.request("POST", HPA_PATH, hpa())).status == 201
 
 
-async def test_garbage_response_follows_executed_write(lab: LabServer, client: Client) -> None:
-    lab.faults.inject(Garbage(b"<html>"), times=1)
-    async with client.session.post(lab.url + HPA_PATH, json=hpa()) as response:
-        assert (response.status, await response.read()) == (200, b"<html>")
-    assert lab.cluster.find(HPAS, "web") is not None
-
-
-async def test_truncated_response_follows_executed_write(lab: LabServer, client: Client) -> None:
-    lab.faults.inject(Truncate(10), times=1)
-    with pytest.raises(aiohttp.ClientPayloadError):
-        await client.request("POST", HPA_PATH, hpa())
-    assert lab.cluster.find(HPAS, "web") is not None
-    assert (await client.request("GET", HPA_PATH)).status == 200
+async def test_garbage_response_is_not_json(lab: LabServer, client: Client) -> None:
+    lab.faults.inject(Garbage())
+    async with client.session.get(lab.url + HPA_PATH) as response:
+        assert (response.status, (await response.read())[:6]) == (200, b"<html>")
 
 
 async def test_delay_does_not_block_other_requests(lab: LabServer, client: Client) -> None:
-    lab.faults.inject(Delay(60), FaultTarget(name="slow"))
+    lab.faults.inject(Delay(60), FaultTarget(path_prefix=HPA_PATH + "/slow"))
     slow = asyncio.create_task(client.request("GET", HPA_PATH + "/slow"))
     assert (await client.request("GET", HPA_PATH + "/fast")).status == 404
     assert not slow.done()
@@ -76,9 +67,11 @@ async def test_silenced_watch_stays_open(lab: LabServer, client: Client) -> None
     async with client.watch(CONFIG_MAP_PATH) as half_open:
         lab.cluster.create("configmaps", config_map("a"))
         await half_open.next()
-        lab.faults.inject(Silence(), times=1)
+        injection = lab.faults.inject(Silence())
         lab.cluster.create("configmaps", config_map("b"))
         reading = asyncio.create_task(half_open.raw())
+        await client.get(CONFIG_MAP_PATH)  # The watch sees the fault during this request.
+        lab.faults.remove(injection)
         async with client.watch(CONFIG_MAP_PATH) as healthy:
             assert [event["type"] for event in await healthy.take(2)] == ["ADDED", "ADDED"]
         assert not reading.done()
@@ -87,12 +80,11 @@ async def test_silenced_watch_stays_open(lab: LabServer, client: Client) -> None
 
 
 async def test_duplicate_repeats_events(lab: LabServer, client: Client) -> None:
-    injection = lab.faults.inject(Duplicate(), FaultTarget(resource="configmaps"))
+    lab.faults.inject(Duplicate(), FaultTarget(resource="configmaps"))
     async with client.watch(CONFIG_MAP_PATH) as events:
         lab.cluster.create("configmaps", config_map("a"))
         first, second = await events.take(2)
     assert first == second
-    assert injection.hits == 1
 
 
 async def test_reorder_swaps_pairs_and_buffers_unpaired_event(lab: LabServer, client: Client) -> None:
@@ -108,7 +100,7 @@ async def test_reorder_swaps_pairs_and_buffers_unpaired_event(lab: LabServer, cl
 
 async def test_expire_ends_open_watch(lab: LabServer, client: Client) -> None:
     async with client.watch(CONFIG_MAP_PATH) as events:
-        lab.faults.inject(Expire(), times=1)
+        lab.faults.inject(Expire())
         event = await events.next()
         assert await events.next() is None
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
@@ -116,28 +108,14 @@ async def test_expire_ends_open_watch(lab: LabServer, client: Client) -> None:
 
 async def test_disconnect_resets_open_watch(lab: LabServer, client: Client) -> None:
     async with client.watch(CONFIG_MAP_PATH) as events:
-        lab.faults.inject(Disconnect(), times=1)
+        lab.faults.inject(Disconnect())
         with pytest.raises(aiohttp.ClientError):
             await events.next()
 
 
-async def test_garbage_and_truncation_apply_to_watches(lab: LabServer, client: Client) -> None:
-    lab.cluster.create("configmaps", config_map("a"))
-    lab.faults.inject(Garbage(b"not json\n"), FaultTarget(verb="watch"), times=1)
-    async with client.watch(CONFIG_MAP_PATH) as events:
-        assert await events.raw() == b"not json\n"
-        assert (await events.next())["type"] == "ADDED"
-    lab.faults.inject(Truncate(15), FaultTarget(verb="watch"), times=1)
-    async with client.watch(CONFIG_MAP_PATH) as events:
-        with pytest.raises(aiohttp.ClientPayloadError):
-            await events.raw()
-
-
 async def test_fault_affects_only_its_target(lab: LabServer, client: Client) -> None:
     lab.cluster.create("deployments.apps", deployment())
-    lab.faults.inject(
-        Reject(500), FaultTarget(verb="update", resource="deployments.apps", subresource="scale", name="web")
-    )
+    lab.faults.inject(Reject(500), FaultTarget(verb="update", resource="deployments.apps", subresource="scale"))
     scale = await client.get(DEPLOYMENT_PATH + "/web/scale")
     assert (await client.request("PUT", DEPLOYMENT_PATH + "/web/scale", scale)).status == 500
     assert (await client.request("PUT", DEPLOYMENT_PATH + "/web", deployment())).status == 200
@@ -149,9 +127,8 @@ async def test_fault_affects_only_its_target(lab: LabServer, client: Client) -> 
         (FaultTarget(), True),
         (FaultTarget(verb="list"), True),
         (FaultTarget(verb="get"), False),
-        (FaultTarget(resource="pods", namespace="default"), True),
-        (FaultTarget(resource="pods", namespace="other"), False),
-        (FaultTarget(subresource="-"), True),
+        (FaultTarget(resource="pods"), True),
+        (FaultTarget(resource="events"), False),
         (FaultTarget(subresource="status"), False),
         (FaultTarget(path_prefix="/api/v1"), True),
         (FaultTarget(path_prefix="/apis"), False),
@@ -176,12 +153,3 @@ def test_probability_is_reproducible() -> None:
 
     assert hits() == hits()
     assert 30 < sum(hits()) < 90
-
-
-def test_clear_deactivates_all_faults() -> None:
-    faults = FaultInjector(random.Random(1))  # noqa: S311  # seeded for reproducibility
-    route = parse_route("GET", "/api/v1/pods", {})
-    injection = faults.inject(Reject(500))
-    faults.clear()
-    injection.remove()
-    assert faults.match_request(route) == []

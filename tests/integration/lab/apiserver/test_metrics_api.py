@@ -42,10 +42,11 @@ async def test_pod_metrics_include_only_existing_pods(lab: LabServer, client: Cl
     ]
 
 
-async def test_usage_can_override_labels_and_timestamp(lab: LabServer, client: Client) -> None:
-    usage = FeedUsage({"app": {"cpu": "1"}}, window="1m0s", timestamp="2026-01-02T03:04:05Z", labels={"x": "y"})
-    lab.cluster.metrics.pods["default", "free"] = usage
-    result = await client.get(f"{RESOURCE}/pods", labelSelector="x=y")
+@pytest.mark.usefixtures("pods")
+async def test_usage_sets_window_and_timestamp(lab: LabServer, client: Client) -> None:
+    usage = FeedUsage({"app": {"cpu": "1"}}, window="1m0s", timestamp="2026-01-02T03:04:05Z")
+    lab.cluster.metrics.pods["default", "b"] = usage
+    result = await client.get(f"{RESOURCE}/pods", labelSelector="app=db")
     assert (result["items"][0]["timestamp"], result["items"][0]["window"]) == ("2026-01-02T03:04:05Z", "1m0s")
 
 
@@ -54,6 +55,7 @@ async def test_get_pod_metrics_and_list_node_metrics(lab: LabServer, client: Cli
     assert (await client.get(f"{RESOURCE}/namespaces/default/pods/a"))["kind"] == "PodMetrics"
     response = await client.request("GET", f"{RESOURCE}/namespaces/default/pods/gone")
     assert (response.status, response.body["details"]["kind"]) == (404, "podmetrics")
+    lab.cluster.create("nodes", {"metadata": {"name": "n1"}})
     lab.cluster.metrics.nodes["n1"] = FeedUsage({"n1": {"cpu": "2"}})
     nodes = await client.get(f"{RESOURCE}/nodes")
     assert [(item["metadata"]["name"], item["usage"]) for item in nodes["items"]] == [("n1", {"cpu": "2"})]
@@ -107,8 +109,6 @@ async def test_custom_metrics_v1beta1_format(lab: LabServer, client: Client) -> 
             "selector": None,
         }
     ]
-    lab.cluster.metrics.custom_versions = ("v1beta1",)
-    assert (await client.request("GET", f"{CUSTOM}/deployments.apps/web/hits")).status == 404
 
 
 async def test_namespace_metrics(lab: LabServer, client: Client) -> None:
@@ -152,12 +152,3 @@ async def test_metrics_are_read_only(client: Client) -> None:
     assert (await client.request("DELETE", f"{RESOURCE}/namespaces/default/pods/a")).status == 405
     assert (await client.request("GET", f"{RESOURCE}/pods", parameters={"watch": "true"})).status == 405
     assert (await client.request("GET", f"{RESOURCE}/pods", parameters={"labelSelector": "a===b"})).status == 400
-
-
-def test_remove_pod_drops_all_its_metrics(lab: LabServer) -> None:
-    feed = lab.cluster.metrics
-    feed.set_pod("default", "a", {"app": {"cpu": "1"}})
-    feed.set_custom("rps", ObjectKey("pods", "default", "a"), FeedSample("1"))
-    feed.remove_pod("default", "a")
-    feed.remove_pod("default", "a")
-    assert (feed.pods, feed.custom) == ({}, {"rps": {}})

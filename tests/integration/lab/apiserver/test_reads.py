@@ -95,4 +95,4 @@ async def test_namespace_must_match_path(lab: LabServer, client: Client) -> None
     assert (response.status, response.body["reason"]) == (400, "BadRequest")
     node = {"metadata": {"name": "n", "namespace": "default"}}
     assert "namespace" not in (await client.request("POST", "/api/v1/nodes", node)).body["metadata"]
-    assert lab.cluster.find("pods", "a") is None
+    assert lab.cluster.peek("pods", "a") is None

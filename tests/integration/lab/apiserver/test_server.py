@@ -1,6 +1,3 @@
-import asyncio
-import gzip
-import ssl
 import stat
 from pathlib import Path
 
@@ -8,99 +5,29 @@ import aiohttp
 import pytest
 import yaml
 
-from controller.lab.apiserver.server import LabServer
-from tests.integration.lab.apiserver.client import TIMEOUT_S, Client
-from tests.support.certificates import make_certificate
+from controller.lab.apiserver.server import LabServer, write_kubeconfig
+from tests.integration.lab.apiserver.client import Client
 from tests.support.lab.objects import CONFIG_MAP_PATH, HPA_PATH, HPAS, POD_PATH, config_map, hpa, pod
 
 
-async def test_authentication_requires_token() -> None:
-    async with LabServer(authenticate=True) as lab, aiohttp.ClientSession() as session:
-        client = Client(lab.url, session)
-        for headers in ({}, {"Authorization": "Bearer wrong"}, {"Authorization": "Basic x"}):
-            response = await client.request("GET", HPA_PATH, headers=headers)
-            assert (response.status, response.body["reason"]) == (401, "Unauthorized")
-        response = await client.request("GET", HPA_PATH, headers={"Authorization": f"Bearer {lab.token}"})
-        assert response.status == 200
-        assert (await client.request("GET", "/healthz")).status == 200
-
-
-async def test_serves_https(tmp_path: Path) -> None:
-    certificate = make_certificate(tmp_path)
-    trust = ssl.create_default_context(cafile=certificate.authority)
-    async with LabServer(certificate=certificate) as lab, aiohttp.ClientSession() as session:
-        assert lab.url.startswith("https://127.0.0.1:")
-        async with asyncio.timeout(TIMEOUT_S), session.get(lab.url + HPA_PATH, ssl=trust) as response:
-            assert response.status == 200
-        with pytest.raises(aiohttp.ClientConnectorCertificateError):
-            await session.get(lab.url + HPA_PATH)
-
-
-async def test_kubeconfig_has_server_and_credentials(tmp_path: Path) -> None:
+def test_kubeconfig_replaces_file_and_is_private(tmp_path: Path) -> None:
     path = tmp_path / "kubeconfig"
     path.write_text("an older file")
-    certificate = make_certificate(tmp_path)
-    async with LabServer(authenticate=True, certificate=certificate) as lab:
-        lab.write_kubeconfig(path, namespace="team")
-        document = yaml.safe_load(path.read_text())
-        assert stat.S_IMODE(path.stat().st_mode) == 0o600
-        cluster = {"server": lab.url, "certificate-authority": str(certificate.authority)}
-        assert document["clusters"][0]["cluster"] == cluster
-        assert document["users"][0]["user"] == {"token": lab.token}
-        assert document["contexts"][0]["context"]["namespace"] == "team"
-    async with LabServer() as lab:
-        lab.write_kubeconfig(path)
-        document = yaml.safe_load(path.read_text())
-        assert document["clusters"][0]["cluster"] == {"server": lab.url}
-        assert document["users"][0]["user"] == {}
+    write_kubeconfig(path, "http://127.0.0.1:6443", "team")
+    document = yaml.safe_load(path.read_text())
+    assert stat.S_IMODE(path.stat().st_mode) == 0o600
+    assert document["clusters"][0]["cluster"] == {"server": "http://127.0.0.1:6443"}
+    assert document["users"][0]["user"] == {}
+    assert document["contexts"][0]["context"]["namespace"] == "team"
 
 
-async def test_large_responses_are_compressed() -> None:
-    async with (
-        LabServer(gzip_threshold_bytes=2000) as lab,
-        aiohttp.ClientSession(auto_decompress=False) as session,
-    ):
-
-        async def read(path: str, encoding: str) -> tuple[str | None, bytes]:
-            async with session.get(lab.url + path, headers={"Accept-Encoding": encoding}) as response:
-                return response.headers.get("Content-Encoding"), await response.read()
-
-        for index in range(20):
-            lab.cluster.create("configmaps", config_map(f"item-{index}"))
-        encoding, packed = await read(CONFIG_MAP_PATH, "gzip")
-        plain_encoding, plain = await read(CONFIG_MAP_PATH, "identity")
-        assert (encoding, plain_encoding) == ("gzip", None)
-        assert gzip.decompress(packed) == plain
-        assert (await read(CONFIG_MAP_PATH + "/item-1", "gzip"))[0] is None
-
-
-async def test_requests_are_logged_in_order(lab: LabServer, client: Client) -> None:
-    await client.request("POST", HPA_PATH, hpa(), {"User-Agent": "probe/1"})
-    await client.request("GET", HPA_PATH + "/gone", parameters={"resourceVersion": "0"})
+async def test_requests_and_responses_are_counted(lab: LabServer, client: Client) -> None:
+    await client.request("POST", HPA_PATH, hpa())
+    await client.request("GET", CONFIG_MAP_PATH + "/gone")
     async with client.watch(HPA_PATH) as events:
         await events.next()
-        rows = [(item.method, item.verb, item.path, item.query, item.status) for item in lab.requests]
-    assert rows == [
-        ("POST", "create", HPA_PATH, "", 201),
-        ("GET", "get", HPA_PATH + "/gone", "resourceVersion=0", 404),
-        ("GET", "watch", HPA_PATH, "watch=1", 200),
-    ]
-    first = next(iter(lab.requests))
-    assert first.user_agent == "probe/1"
-    assert b"maxReplicas" in first.body
-    writes = lab.requests.select(lambda item: item.method != "GET")
-    assert writes == [first]
-    lab.requests.clear()
-    assert (len(lab.requests), lab.requests.total) == (0, 3)
-
-
-async def test_request_log_is_bounded() -> None:
-    async with LabServer(request_limit=3) as lab, aiohttp.ClientSession() as session:
-        client = Client(lab.url, session)
-        for index in range(5):
-            await client.request("GET", f"{HPA_PATH}/{index}")
-        assert [item.path[-1] for item in lab.requests] == ["2", "3", "4"]
-        assert lab.requests.total == 5
+        assert lab.requests == {HPAS: 2, "configmaps": 1}
+        assert lab.responses == {201: 1, 404: 1}
 
 
 async def test_restart_resets_connections_and_keeps_objects(lab: LabServer, client: Client) -> None:
@@ -117,15 +44,6 @@ async def test_restart_resets_connections_and_keeps_objects(lab: LabServer, clie
     async with client.watch(HPA_PATH, resourceVersion=created["metadata"]["resourceVersion"]) as events:
         lab.cluster.create(HPAS, hpa("more"))
         assert (await events.next())["object"]["metadata"]["name"] == "more"
-
-
-async def test_restart_can_expire_watches(lab: LabServer, client: Client) -> None:
-    created = lab.cluster.create(HPAS, hpa())
-    lab.cluster.create(HPAS, hpa("more"))
-    await lab.restart(forget_history=True)
-    async with client.watch(HPA_PATH, resourceVersion=created["metadata"]["resourceVersion"]) as events:
-        event = await events.next()
-    assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
 
 
 async def test_stopped_server_rejects_connections(lab: LabServer, client: Client) -> None:
@@ -174,7 +92,7 @@ async def test_delete_options_from_body_or_query(lab: LabServer, client: Client)
     response = await client.request("DELETE", POD_PATH + "/a", options)
     assert response.body["metadata"]["deletionGracePeriodSeconds"] == 90
     response = await client.request("DELETE", POD_PATH + "/a", parameters={"gracePeriodSeconds": 0})
-    assert (response.status, lab.cluster.find("pods", "a")) == (200, None)
+    assert (response.status, lab.cluster.peek("pods", "a")) == (200, None)
 
 
 async def test_handler_exception_becomes_500(lab: LabServer, client: Client, caplog: pytest.LogCaptureFixture) -> None:
@@ -184,6 +102,7 @@ async def test_handler_exception_becomes_500(lab: LabServer, client: Client, cap
     accept = {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
     response = await client.request("GET", HPA_PATH, headers=accept)
     assert (response.status, response.body["reason"]) == (500, "InternalError")
+    assert lab.responses[500] == 1
     assert "lab request failed" in caplog.text
 
 

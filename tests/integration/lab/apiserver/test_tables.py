@@ -47,7 +47,6 @@ HITS = _spec("Object", "object", metric={"name": "h"}, target={"type": "Value", 
 @pytest.mark.parametrize(
     ("specs", "statuses", "text"),
     [
-        ([], [], "<none>"),
         ([CPU], [], "cpu: <unknown>/50%"),
         ([CPU], [CPU_NOW], "cpu: 30%/50%"),
         (
@@ -64,7 +63,6 @@ HITS = _spec("Object", "object", metric={"name": "h"}, target={"type": "Value", 
             "memory: <unknown>/1Gi",
         ),
         ([_spec("Resource", "resource", name="cpu", target={})], [], "cpu: <unknown>/<auto>"),
-        ([{"type": "Odd"}], [], "<unknown type>"),
     ],
 )
 def test_hpa_targets_column(specs: list[Any], statuses: list[Any], text: str) -> None:
@@ -82,8 +80,6 @@ def _without_age(row: list[Any]) -> list[Any]:
 async def test_rows_match_columns_for_every_kind(lab: LabServer, client: Client) -> None:
     _fill(lab.cluster)
     for endpoint in lab.cluster.registry:
-        if endpoint.kind == "SelfSubjectAccessReview":
-            continue
         root = f"/apis/{endpoint.api_version}" if endpoint.group else "/api/v1"
         table = await client.get(f"{root}/{endpoint.plural}", TABLE)
         assert table["kind"] == "Table"

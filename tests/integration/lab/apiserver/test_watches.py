@@ -6,22 +6,27 @@ from collections.abc import AsyncIterator
 import aiohttp
 import pytest
 
+from controller.lab.apiserver import watch
 from controller.lab.apiserver.server import LabServer
-from controller.lab.apiserver.watch import WatchSettings
 from controller.lab.cluster import Cluster
 from tests.integration.lab.apiserver.client import TIMEOUT_S, Client
 from tests.support.lab.objects import CONFIG_MAP_PATH, DEPLOYMENT_PATH, HPA_PATH, POD_PATH, config_map, deployment, pod
 
 
 @pytest.fixture
-async def tuned_server() -> AsyncIterator[tuple[LabServer, Client]]:
+async def tuned_server(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[tuple[LabServer, Client]]:
     """A server with frequent bookmarks and a short history."""
-    settings = WatchSettings(bookmark_interval_s=0.02, expired_as_status=True)
+    monkeypatch.setattr(watch, "BOOKMARK_INTERVAL_S", 0.02)
     async with (
-        LabServer(Cluster(history_limit=5), watch=settings) as server,
+        LabServer(Cluster(history_limit=5)) as server,
         aiohttp.ClientSession() as session,
     ):
         yield server, Client(server.url, session)
+
+
+def _overflow_history(server: LabServer) -> None:
+    for index in range(6):
+        server.cluster.create("configmaps", config_map(f"late-{index}"))
 
 
 async def test_bookmarks_carry_latest_revision(
@@ -45,20 +50,21 @@ async def test_bookmarks_are_opt_in(tuned_server: tuple[LabServer, Client]) -> N
         assert await events.next() is None
 
 
-async def test_expired_version_as_http_status(tuned_server: tuple[LabServer, Client]) -> None:
+async def test_expired_version_ends_watch_with_410(tuned_server: tuple[LabServer, Client]) -> None:
     server, client = tuned_server
-    for index in range(20):
-        server.cluster.create("configmaps", config_map(f"item-{index}"))
-    response = await client.request("GET", CONFIG_MAP_PATH, parameters={"watch": "1", "resourceVersion": "2"})
-    assert (response.status, response.body["reason"]) == (410, "Expired")
+    _overflow_history(server)
+    async with client.watch(CONFIG_MAP_PATH, resourceVersion="2") as events:
+        event = await events.next()
+        assert await events.next() is None
+    assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
 
 
-async def test_continue_token_expires(lab: LabServer, client: Client) -> None:
+async def test_continue_token_expires(tuned_server: tuple[LabServer, Client]) -> None:
+    lab, client = tuned_server
     for index in range(5):
         lab.cluster.create("configmaps", config_map(f"item-{index}"))
     first = await client.get(CONFIG_MAP_PATH, limit=2)
-    lab.cluster.create("configmaps", config_map("item-3-late"))
-    lab.cluster.forget_history()
+    _overflow_history(lab)
     response = await client.request(
         "GET", CONFIG_MAP_PATH, parameters={"limit": 2, "continue": first["metadata"]["continue"]}
     )
@@ -71,13 +77,13 @@ async def test_malformed_continue_token_is_bad_request(client: Client, token: st
     assert (response.status, response.body["reason"]) == (400, "BadRequest")
 
 
-async def test_lagging_watch_ends_with_410(lab: LabServer, client: Client) -> None:
+async def test_lagging_watch_ends_with_410(tuned_server: tuple[LabServer, Client]) -> None:
+    lab, client = tuned_server
     lab.cluster.create("configmaps", config_map("a"))
     async with client.watch(CONFIG_MAP_PATH) as events:
         await events.next()
-        # Compact the change before the watch has a chance to read it.
-        lab.cluster.create("configmaps", config_map("b"))
-        lab.cluster.forget_history()
+        # The first change is dropped before the watch has a chance to read it.
+        _overflow_history(lab)
         event = await events.next()
     assert (event["type"], event["object"]["code"]) == ("ERROR", 410)
 
@@ -110,7 +116,7 @@ async def test_disconnected_watch_is_unsubscribed(lab: LabServer, client: Client
     async with client.watch(CONFIG_MAP_PATH) as events:
         lab.cluster.create("configmaps", config_map("a"))
         await events.next()
-        assert len(history._waiting) == 1
+        assert len(history._listeners) == 1
     async with asyncio.timeout(TIMEOUT_S):
-        while history._waiting:  # noqa: ASYNC110 - the server notices when the connection closes
+        while history._listeners:  # noqa: ASYNC110 - the server notices when the connection closes
             await asyncio.sleep(0.01)
