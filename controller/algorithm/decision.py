@@ -27,9 +27,9 @@ from controller.algorithm.result import (
     WriteFailed,
     direction,
 )
-from controller.api import conditions, events, selectors
+from controller.api import conditions, selectors
 from controller.api.conditions import ConditionUpdate, set_conditions
-from controller.api.events import ABOVE_MAX, BELOW_MIN
+from controller.api.events import ABOVE_MAX, BELOW_MIN, Event
 from controller.api.observed import Observation, Scale, ScaleFailure
 from controller.api.spec import Autoscaler, tolerances_for_hpa
 from controller.api.status import MetricStatus, Status
@@ -57,7 +57,7 @@ def _decide(autoscaler: Autoscaler, observation: Observation, history: History, 
             desired=None,
             conditions=set_conditions(status.conditions, [conditions.failed_get_scale(scale.message)], now.wall_ns),
             history=history,
-            events=(events.failed_get_scale(scale.message),),
+            events=(Event("Warning", "FailedGetScale", scale.message),),
             metrics=status.metrics,
             error=scale.message,
             cause=scale.cause,
@@ -96,13 +96,14 @@ def conclude(autoscaler: Autoscaler, previous: Status, decision: Decision, write
     sync_events, cause, error = decision.events, decision.cause, decision.error
     updates, scaled_to = [], None
     if write is not None and current is not None and desired is not None:
+        summary = f"New size: {desired}; reason: {decision.rescale_reason}"
         if isinstance(write, WriteFailed):
             updates = [conditions.failed_update_scale(write.message)]
-            sync_events += (events.failed_rescale(desired, decision.rescale_reason, write.message),)
+            sync_events += (Event("Warning", "FailedRescale", f"{summary}; error: {write.message}"),)
             desired, cause, error = None, "internal", f"failed to rescale: {write.message}"
         else:
             updates = [conditions.succeeded_rescale(desired), zero.update_after_rescale(autoscaler, previous, desired)]
-            sync_events += (events.successful_rescale(desired, decision.rescale_reason),)
+            sync_events += (Event("Normal", "SuccessfulRescale", summary),)
             history = store_scale_event(autoscaler, history, desired - current, now.monotonic_ns)
             scaled_to = desired
 
@@ -175,17 +176,21 @@ def store_scale_event(autoscaler: Autoscaler, history: History, change: int, mon
 def validate_selector(scale: Scale, overlapping: tuple[str, ...]) -> SelectorProblem | None:
     """Check for a missing, invalid or ambiguous pod selector, like upstream's `validateAndParseSelector`."""
     if not scale.selector:
-        event = events.selector_required()
+        event = Event("Warning", "SelectorRequired", "selector is required")
         return SelectorProblem(event.message, conditions.SELECTOR_MISSING, event)
     try:
         selectors.parse(scale.selector)
     except selectors.SelectorError as error:
         message = f"invalid selector in the target's scale: {error}"
-        return SelectorProblem(message, conditions.invalid_selector(message), events.invalid_selector(message))
+        return SelectorProblem(
+            message, conditions.invalid_selector(message), Event("Warning", "InvalidSelector", message)
+        )
     if len(overlapping) > 1:
         keys = " ".join(overlapping)
         message = f"pods matching selector {scale.selector!r} are controlled by multiple HPAs, including [{keys}]"
-        return SelectorProblem(message, conditions.ambiguous_selector(message), events.ambiguous_selector(message))
+        return SelectorProblem(
+            message, conditions.ambiguous_selector(message), Event("Warning", "AmbiguousSelector", message)
+        )
     return None
 
 
@@ -219,7 +224,7 @@ def _decide_from_metrics(
     failures = [result for result in results if isinstance(result, MetricFailure)]
     decision = replace(
         decision,
-        events=tuple(events.failed_get_metric(failure.reason, failure.error) for failure in failures),
+        events=tuple(Event("Warning", failure.reason, failure.error) for failure in failures),
         metrics=tuple(result.status if isinstance(result, Proposal) else MetricStatus() for result in results),
         evaluation=evaluation,
         error=evaluation.error,
@@ -253,7 +258,7 @@ def _decide_from_metrics(
 
 
 def _fail(decision: Decision, error: str) -> Decision:
-    event = events.failed_compute_metrics_replicas(error)
+    event = Event("Warning", "FailedComputeMetricsReplicas", error)
     return replace(decision, events_after_status=(event,), error=error, cause="internal")
 
 

@@ -1,6 +1,7 @@
 """Records of completed syncs and of writes by other controllers, as passed to observers."""
 
-from typing import Literal, Protocol
+from collections.abc import Callable
+from typing import Literal
 
 import msgspec
 
@@ -86,12 +87,8 @@ class SyncRecord(msgspec.Struct, frozen=True):
         return SyncInputs(autoscaler, self.observation, self.history, self.now)
 
 
-class SyncObserver(Protocol):
-    """A callback for completed syncs. It must not block. Its exceptions are logged."""
-
-    def __call__(self, sync: SyncRecord, /) -> None:
-        """Handle a sync, before its status is written."""
-        ...
+SyncObserver = Callable[[SyncRecord], None]
+"""A callback for a completed sync, before its status is written. It must not block. Its exceptions are logged."""
 
 
 class ForeignWrite(msgspec.Struct, frozen=True):

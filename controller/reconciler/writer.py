@@ -11,7 +11,8 @@ from controller.algorithm import zero
 from controller.algorithm.decision import conclude
 from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import Decision, Write, WriteFailed, Written
-from controller.api import conditions, events
+from controller.api import conditions
+from controller.api.events import Event
 from controller.api.legacy_annotations import with_status_annotation
 from controller.api.objects import EventSink, HorizontalPodAutoscaler, ScaleInterface, ScaleReading, StatusWriter
 from controller.api.observed import Scale, ScaleFailure
@@ -115,7 +116,7 @@ class Writer:
         old, update = sync.hpa.status, conditions.limit_exceeded(sync.hpa.problem or "")
         status = replace(old, metrics=(), conditions=conditions.set_conditions(old.conditions, [update], wall_ns))
         if status != old and self._gate.block_reason(sync) is None:
-            self._emit(sync, events.Event("Warning", update.reason, update.message))
+            self._emit(sync, Event("Warning", update.reason, update.message))
             await self._write_status(sync, status)
 
     async def _announce_zero(self, sync: Sync, decision: Decision, now: Now) -> str | None:
@@ -163,14 +164,14 @@ class Writer:
             return None
         except (ApiError, NotLeading) as error:
             if isinstance(error, ApiError):
-                self._emit(sync, events.failed_update_status(str(error)))
+                self._emit(sync, Event("Warning", "FailedUpdateStatus", str(error)))
             return f"failed to update status for {sync.hpa.name}: {error}"
         self._gate.after_status_write(sync, version)
         if self._throttle:
             self._throttle.record_write(sync.key)
         return None
 
-    def _emit(self, sync: Sync, *batch: events.Event) -> None:
+    def _emit(self, sync: Sync, *batch: Event) -> None:
         for event in batch:
             self._event_recorder.emit(sync.hpa, event)
 

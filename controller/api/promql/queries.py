@@ -11,7 +11,6 @@ from datetime import timedelta
 from typing import Final
 
 import msgspec
-import promql_parser
 import promql_parser as parsed
 
 from controller.api.parse_cache import cache_by_size
@@ -227,15 +226,14 @@ def restrict_to_namespace(query: str, namespace: str) -> Query:
     """
     if len(query) > QUERY_MAX:
         raise PromqlError(f"query too long: {len(query)} characters, the limit is {QUERY_MAX}")
-    return _normalize(query, ((NAMESPACE, namespace),) if namespace else ())
+    return parse_query(query, ((NAMESPACE, namespace),) if namespace else ())
 
 
 def parse_query(query: str, labels: Forced = ()) -> Query:
-    """Parse a trusted query and add `labels` to every selector. Raises `PromqlError` if it cannot be parsed."""
-    return _normalize(query, labels)
+    """Parse a query and add `labels` to every selector. Raises `PromqlError` if it cannot be parsed.
 
-
-def _normalize(query: str, labels: Forced) -> Query:
+    Use `restrict_to_namespace` for an untrusted query.
+    """
     result = _try_normalize(query, labels)
     if isinstance(result, str):
         raise PromqlError(result)
@@ -261,8 +259,8 @@ def _try_normalize(query: str, labels: Forced) -> Query | str:
     return Query(text, None if renderer.shifted else tuple(dict.fromkeys(renderer.selectors)))
 
 
-def _parse(masked: Masked) -> promql_parser.Expr:
+def _parse(masked: Masked) -> parsed.Expr:
     try:
-        return promql_parser.parse(masked.text)
+        return parsed.parse(masked.text)
     except ValueError as error:
         raise PromqlError(f"invalid PromQL: {error}") from error
