@@ -183,13 +183,14 @@ class Lab:
         self._events: Counter[str] = Counter()
         self.cluster.subscribe("events", self._on_event)
 
-    async def start(self) -> None:
+    async def __aenter__(self) -> Self:
         """Start the servers and write the kubeconfig. Raise `OSError` if the port is in use."""
         await self.server.start()
         await self.prometheus.start()
         write_kubeconfig(self.kubeconfig, self.server.url, self.namespace)
+        return self
 
-    async def stop(self) -> None:
+    async def __aexit__(self, *_: object) -> None:
         """End all faults and stop the servers."""
         self._faults.stop()
         if self._restarting is not None:
@@ -235,13 +236,6 @@ class Lab:
     def summary(self) -> RunSummary:
         """Return the statistics of the run so far."""
         return RunSummary(self.elapsed_s, dict(self._stats), Counter(self._events))
-
-    async def __aenter__(self) -> Self:
-        await self.start()
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.stop()
 
     def _create(self, manifest: ScenarioObject) -> None:
         obj = manifest.value

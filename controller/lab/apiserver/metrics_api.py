@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 
 from controller.api.selectors import Selector
-from controller.api.selectors import parse as parse_label_selector
 from controller.lab.apiserver import errors
 from controller.lab.apiserver.resources import NODE, POD, Object
 from controller.lab.apiserver.routes import Route, parse_selector_param
@@ -109,14 +108,11 @@ def _build_value_list(
     labels, series = parse_selector_param(query, "labelSelector"), parse_selector_param(query, "metricLabelSelector")
     items = []
     for described, samples in sorted(objects.items(), key=lambda pair: pair[0].name):
-        if (is_wildcard and not _is_selected(cluster, described, labels)) or (
-            not is_wildcard and described != requested
-        ):
+        if not (_is_selected(cluster, described, labels) if is_wildcard else described == requested):
             continue
         candidate = next((sample for sample in samples if series.matches(sample.series)), None)
         if candidate is not None:
-            selector = query.get("metricLabelSelector", "")
-            items.append(_build_custom_item(cluster, route.version, (metric, selector), described, candidate))
+            items.append(_build_custom_item(cluster, route.version, metric, described, candidate))
     version = f"{CUSTOM_METRICS}/{route.version}"
     return {"kind": "MetricValueList", "apiVersion": version, "metadata": {}, "items": items}
 
@@ -129,9 +125,7 @@ def _is_selected(cluster: Cluster, described: ObjectKey, selector: Selector) -> 
     return stored is not None and selector.matches(stored.labels)
 
 
-def _build_custom_item(
-    cluster: Cluster, version: str, metric: tuple[str, str], described: ObjectKey, sample: FeedSample
-) -> Object:
+def _build_custom_item(cluster: Cluster, version: str, metric: str, described: ObjectKey, sample: FeedSample) -> Object:
     plural, _, group = described.resource.partition(".")
     resource = cluster.registry.find(described.resource)
     subject: Object = {
@@ -142,27 +136,11 @@ def _build_custom_item(
     }
     if not described.namespace:
         del subject["namespace"]
-    name, selector = metric
-    parsed = _to_label_selector(selector)
-    item: Object = {"describedObject": subject}
-    if version == "v1beta1":
-        item["metricName"] = name
-    else:
-        item["metric"] = {"name": name, "selector": parsed}
-    item["timestamp"] = sample.timestamp or cluster.clock.timestamp()
+    item: Object = {"describedObject": subject, "timestamp": sample.timestamp or cluster.clock.timestamp()}
+    item |= {"metricName": metric} if version == "v1beta1" else {"metric": {"name": metric}}
     if sample.window_s is not None:
         item["window" if version == "v1beta1" else "windowSeconds"] = sample.window_s
-    item["value"] = sample.value
-    if version == "v1beta1":
-        item["selector"] = parsed
-    return item
-
-
-def _to_label_selector(text: str) -> Object | None:
-    """Convert the equality requirements of a selector string to the LabelSelector in the response."""
-    requirements = parse_label_selector(text).requirements
-    labels = {item.key: item.values[0] for item in requirements if item.operator == "="}
-    return {"matchLabels": labels} if labels else None
+    return {**item, "value": sample.value}
 
 
 def _read_external_metrics(cluster: Cluster, route: Route, query: Mapping[str, str]) -> Object:

@@ -83,9 +83,7 @@ async def test_custom_pod_metrics(lab: LabServer, client: Client) -> None:
     }
     assert [item.get("windowSeconds") for item in everything["items"]] == [None, 30]
     selected = await client.get(f"{CUSTOM}/pods/*/rps", labelSelector="app=web", metricLabelSelector="path=y")
-    assert [(item["value"], item["metric"]) for item in selected["items"]] == [
-        ("20", {"name": "rps", "selector": {"matchLabels": {"path": "y"}}})
-    ]
+    assert [(item["value"], item["metric"]) for item in selected["items"]] == [("20", {"name": "rps"})]
     assert (await client.get(f"{CUSTOM}/pods/*/rps", labelSelector="app=none"))["items"] == []
     assert (await client.get(f"{CUSTOM}/pods/%2A/rps"))["items"] == everything["items"]
 
@@ -106,7 +104,6 @@ async def test_custom_metrics_v1beta1_format(lab: LabServer, client: Client) -> 
             "timestamp": "2026-01-02T03:04:05Z",
             "window": 10,
             "value": "5",
-            "selector": None,
         }
     ]
 
