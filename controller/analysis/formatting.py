@@ -12,6 +12,7 @@ from controller.api.spec import (
     PodsMetric,
     ResourceMetric,
     UnknownMetric,
+    get_source_name,
 )
 from controller.api.status import MetricStatus
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339
@@ -114,11 +115,8 @@ def strip_selector(description: str) -> str:
 
 def load_key(metric: MetricSpec) -> str:
     """Return the metric's name in flags and in `WorkloadModel.loads`, such as `cpu` or `app/cpu` for a container."""
-    if isinstance(metric, ResourceMetric):
-        return metric.name
-    if isinstance(metric, ContainerResourceMetric):
-        return f"{metric.container}/{metric.name}"
-    return "" if isinstance(metric, UnknownMetric) else metric.metric.name
+    name = get_source_name(metric)
+    return f"{metric.container}/{name}" if isinstance(metric, ContainerResourceMetric) else name
 
 
 def format_metric_statuses(metrics: Sequence[MetricStatus]) -> str:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
 from controller.analysis.diagnosis import reports
+from controller.analysis.diagnosis.reports import get_field
 from controller.analysis.diagnosis.snapshot import (
     ApiProvider,
     SelectedPod,
@@ -57,32 +58,6 @@ _Subject = tuple[str, tuple[str, str]]
 """The namespace of an object, and its kind and name."""
 
 
-class _ApiServiceCondition(msgspec.Struct, frozen=True):
-    type: str = ""
-    status: str = ""
-    reason: str = ""
-    message: str = ""
-
-
-class _ApiServiceStatus(msgspec.Struct, frozen=True):
-    conditions: tuple[_ApiServiceCondition, ...] | None = None
-
-
-class _ServiceReference(msgspec.Struct, frozen=True):
-    namespace: str = ""
-    name: str = ""
-
-
-class _ApiServiceSpec(msgspec.Struct, frozen=True):
-    service: _ServiceReference | None = None
-
-
-class _ApiService(msgspec.Struct):
-    metadata: dict[str, Any] = {}
-    spec: _ApiServiceSpec = _ApiServiceSpec()
-    status: _ApiServiceStatus = _ApiServiceStatus()
-
-
 class ClusterReader:
     """Reads one namespace, or all if `namespace` is empty. Use each reader for one diagnosis.
 
@@ -101,13 +76,17 @@ class ClusterReader:
         self._scale_paths: dict[ApiResource, asyncio.Future[dict[str, str]]] = {}
         self._limit = asyncio.Semaphore(_CONCURRENCY)
 
-    async def read_snapshot(self) -> Snapshot:
-        """Read the HPAs, their targets and the targets' pods. Raises ApiError if the HPAs cannot be listed."""
+    async def read_hpas(self, name: str = "") -> list[HorizontalPodAutoscaler]:
+        """List the HPAs, or only those called `name`. Raises ApiError."""
+        bodies = self._list("horizontalpodautoscalers", field_selector=name and f"metadata.name={name}")
         try:
-            hpas = [decode_watched_autoscaler(body)[0] async for body in self._list("horizontalpodautoscalers")]
+            return [decode_watched_autoscaler(body)[0] async for body in bodies]
         except DecodeError as error:
             raise ServerFailure(f"cannot decode the HPA list: {error}", HTTPStatus.OK) from error
-        return await self.read_targets(hpas)
+
+    async def read_snapshot(self) -> Snapshot:
+        """Read the HPAs, their targets and the targets' pods. Raises ApiError if the HPAs cannot be listed."""
+        return await self.read_targets(await self.read_hpas())
 
     async def read_targets(self, hpas: Sequence[HorizontalPodAutoscaler]) -> Snapshot:
         """Read the targets of the HPAs and the targets' pods."""
@@ -134,10 +113,7 @@ class ClusterReader:
                         workload = replace(workload, exists=True, scale=scale, selector=parse_selector(scale))
                     if isinstance(scale, Scale) and inputs.observation.pods:
                         workload = (await self._add_pods({key: workload}, label_selector=scale.selector))[key]
-                    named = self._list(
-                        "horizontalpodautoscalers", field_selector=f"metadata.name={inputs.autoscaler.name}"
-                    )
-                    hpas = [decode_watched_autoscaler(body)[0] async for body in named]
+                    hpas = await self.read_hpas(inputs.autoscaler.name)
                     workload = (await self.add_reports(Snapshot(hpas, workloads={key: workload}))).workloads[key]
             except TimeoutError:
                 self._skip("skipped some checks of the target and its pods: a request timed out")
@@ -199,12 +175,11 @@ class ClusterReader:
         for api in METRICS_APIS:
             for version in api.versions if any(api.is_used_by(hpa.spec.metrics) for hpa in hpas) else ():
                 found = await self._read_api_service(version)
-                if service := found.spec.service:
-                    release = (found.metadata.get("annotations") or {}).get(HELM.source_keys[0], "")
-                    providers[version] = ApiProvider(service.namespace, service.name, release)
-                for condition in found.status.conditions or ():
-                    if condition.type == "Available" and condition.status != "True":
-                        unavailable[version] = f"{condition.reason}: {condition.message}"
+                if provider := _decode_provider(found):
+                    providers[version] = provider
+                for item in get_field(found, "status.conditions", list):
+                    if get_field(item, "type", str) == "Available" and item.get("status") != "True":
+                        unavailable[version] = f"{item.get('reason', '')}: {item.get('message', '')}"
                 if version in served and version not in unavailable:
                     # A client error, such as Forbidden, does not mean that the backend is down.
                     with suppress(ApiError):
@@ -222,8 +197,8 @@ class ClusterReader:
         except ApiError:
             return None
         for raw in items:
-            kind, name = (reports.get_field(raw, f"involvedObject.{key}", str) for key in ("kind", "name"))
-            events[reports.get_field(raw, "metadata.namespace", str), (kind, name)].append(reports.decode_event(raw))
+            kind, name = (get_field(raw, f"involvedObject.{key}", str) for key in ("kind", "name"))
+            events[get_field(raw, "metadata.namespace", str), (kind, name)].append(reports.decode_event(raw))
         return {subject: sorted(found, key=lambda event: event.last_ns) for subject, found in events.items()}
 
     async def _list_autoscalers(self) -> defaultdict[_Subject, list[reports.OtherAutoscaler]]:
@@ -234,7 +209,7 @@ class ClusterReader:
                 continue
             try:
                 for raw in await self._list_reports(("apis", group, version), plural):
-                    namespace, name = (reports.get_field(raw, f"metadata.{key}", str) for key in ("namespace", "name"))
+                    namespace, name = (get_field(raw, f"metadata.{key}", str) for key in ("namespace", "name"))
                     workload, autoscaler = reports.decode_autoscaler(raw, kind, name)
                     found[namespace, workload].append(autoscaler)
             except NotFound:
@@ -287,9 +262,9 @@ class ClusterReader:
         with suppress(ApiError):  # Users of one namespace cannot read CRDs.
             name = f"{resource.plural}.{resource.group}"
             crd = await self._get(path_of("apis", "apiextensions.k8s.io", "v1", "customresourcedefinitions", name))
-            for version in reports.get_field(crd, "spec.versions", list):
+            for version in get_field(crd, "spec.versions", list):
                 if version.get("name") == resource.version:
-                    return reports.get_field(version, "subresources.scale", dict)
+                    return get_field(version, "subresources.scale", dict)
         return {}
 
     async def _get(self, path: str) -> dict[str, Any]:
@@ -365,19 +340,18 @@ class ClusterReader:
             for key, workload in workloads.items()
         }
 
-    async def _read_api_service(self, version: str) -> _ApiService:
+    async def _read_api_service(self, version: str) -> dict[str, Any]:
         """Return the APIService of a group/version, or an empty one if it cannot be read."""
         if self._is_controller:
-            return _ApiService()
+            return {}
         group, _, number = version.partition("/")
-        path = path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}")
         try:
-            return decode_response(await self.client.get(path, RequestClass.DISCOVERY), _ApiService, "an APIService")
+            return await self._get(path_of("apis", "apiregistration.k8s.io", "v1", "apiservices", f"{number}.{group}"))
         except (NotFound, AuthError):  # Users of one namespace cannot read APIServices, but they can call the API.
             pass
         except ApiError as error:
             self._skip(f"cannot get the APIServices of the metrics APIs: {error}")
-        return _ApiService()
+        return {}
 
     async def _list_metrics(self, version: str) -> frozenset[str]:
         """Return the names that a metrics API lists, without the resource in `pods/requests`. Raises ApiError."""
@@ -398,6 +372,12 @@ def _decode_items(items: Iterable[msgspec.Raw]) -> Iterator[Any]:
             yield msgspec.json.decode(item)
 
 
+def _decode_provider(api_service: dict[str, Any]) -> ApiProvider | None:
+    namespace, name = (get_field(api_service, f"spec.service.{key}", str) for key in ("namespace", "name"))
+    release = get_field(api_service, "metadata.annotations", dict).get(HELM.source_keys[0], "")
+    return ApiProvider(namespace, name, release) if name else None
+
+
 def _decode_target(body: bytes, kind: str) -> Workload:
     try:
         raw = msgspec.json.decode(body)
@@ -408,7 +388,7 @@ def _decode_target(body: bytes, kind: str) -> Workload:
 
 def _add_object(workload: Workload, raw: dict[str, Any]) -> Workload:
     """Add what a target's metadata and conditions show."""
-    metadata = reports.get_field(raw, "metadata", dict)
+    metadata = get_field(raw, "metadata", dict)
     applier = reports.find_applied_replicas(metadata)
     writer, written_ns = reports.find_replicas_writer(
         raw, workload.scale_paths.get("specReplicasPath", ".spec.replicas")

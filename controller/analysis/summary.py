@@ -1,7 +1,7 @@
 """Summaries of syncs, shared by `top`, the dashboard, charts and the lab."""
 
 import math
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, Literal
 
 import msgspec
@@ -9,22 +9,24 @@ from msgspec.structs import replace
 
 from controller.algorithm.details import PerPodDetails
 from controller.algorithm.record import SyncInputs, SyncRecord
-from controller.algorithm.replica_calculator.pods import get_ready_pods_count
+from controller.algorithm.replica_calculator.pods import get_pod_metrics, get_ready_pods_count
 from controller.algorithm.result import Decision, MetricFailure, Path, Proposal, Write, WriteFailed, Written
 from controller.analysis.formatting import format_amount, metric_name, resource_name
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import (
+    ExternalReading,
+    ObjectReading,
     Pod,
     PodsReading,
     Reading,
     ResourceReading,
+    Sample,
     known_sample_times,
 )
 from controller.api.spec import (
-    ContainerResourceMetric,
+    Autoscaler,
     Gates,
     MetricSpec,
-    ResourceMetric,
     Spec,
     Tolerance,
     clamp_tolerance,
@@ -305,6 +307,18 @@ def limited_by(decision: Decision) -> Limit:
     return ""
 
 
+def find_disabled_direction(hpa: Autoscaler, decision: Decision) -> Literal["scaleUp", "scaleDown"] | None:
+    """Return the direction whose `selectPolicy: Disabled` limited the count, or None."""
+    behavior, limit = hpa.spec.behavior, decision.limit
+    if behavior is None or limit is None or hpa.is_legacy:
+        return None
+    if limit.reason == "ScaleUpLimit" and behavior.scale_up.select == "Disabled":
+        return "scaleUp"
+    if limit.reason == "ScaleDownLimit" and behavior.scale_down.select == "Disabled":
+        return "scaleDown"
+    return None
+
+
 def build_rows(
     snapshot: Iterable[tuple[HorizontalPodAutoscaler, SyncSummary | None]],
     wall_ns: int,
@@ -368,7 +382,7 @@ def get_used_samples(inputs: SyncInputs, decision: Decision, index: int) -> dict
     if not isinstance(result, Proposal) or not isinstance(result.details, PerPodDetails):
         return {}
     grouping = result.details.grouping
-    values = values_milli(reading, inputs.autoscaler.metrics[index])
+    values = get_values_milli(reading, inputs.autoscaler.metrics[index])
     unusable = {*grouping.unready, *grouping.ignored}
     if result.details.usage.requested_milli is not None or "owned-pods" in inputs.autoscaler.safeguards:
         # Utilization uses only known pods, while a raw average includes every sample.
@@ -376,18 +390,17 @@ def get_used_samples(inputs: SyncInputs, decision: Decision, index: int) -> dict
     return {pod: milli for pod, milli in values.items() if pod not in unusable}
 
 
-def values_milli(reading: Reading, metric: MetricSpec) -> dict[str, int]:
-    """Return each pod's value in milli-units, skipping pods with incomplete samples."""
-    match reading:
-        case PodsReading(samples=samples):
-            return {pod: sample.value_milli for pod, sample in samples.items()}
-        case ResourceReading(items=items) if isinstance(metric, ResourceMetric | ContainerResourceMetric):
-            container = metric.container if isinstance(metric, ContainerResourceMetric) else ""
-            values: dict[str, int] = {}
-            for item in items:
-                used = [entry for entry in item.containers if not container or entry.name == container]
-                if used and all(metric.name in entry.usage_milli for entry in used):
-                    values[item.pod] = sum(entry.usage_milli[metric.name] for entry in used)
-            return values
-        case _:
-            return {}
+def get_pod_samples(reading: Reading, metric: MetricSpec) -> Mapping[str, Sample]:
+    """Return the samples of a per-pod metric by pod, as the algorithm reads them. Empty for other metrics."""
+    if isinstance(reading, ResourceReading):
+        return get_pod_metrics(reading.items, resource_name(metric), getattr(metric, "container", ""))
+    return reading.samples if isinstance(reading, PodsReading) else {}
+
+
+def get_values_milli(reading: Reading, metric: MetricSpec) -> dict[str, int]:
+    """Return a metric's values in milli-units by pod. The total of an Object or External metric has the key ""."""
+    if isinstance(reading, ObjectReading):
+        return {"": reading.value_milli}
+    if isinstance(reading, ExternalReading) and reading.values_milli:
+        return {"": sum(reading.values_milli)}
+    return {pod: sample.value_milli for pod, sample in get_pod_samples(reading, metric).items()}

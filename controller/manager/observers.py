@@ -7,8 +7,8 @@ from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncObserver, SyncRecord
 from controller.analysis.explain.response import PATH as EXPLAIN_PATH
-from controller.analysis.explain.shadow import PATH as SHADOW_PATH
 from controller.analysis.recording.format_v2 import RecordingEncoder
+from controller.analysis.shadow import PATH as SHADOW_PATH
 from controller.analysis.summary import PATH as TOP_PATH
 from controller.analysis.summary import SummaryStore
 from controller.api.spec import Settings

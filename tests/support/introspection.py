@@ -9,7 +9,8 @@ from aiohttp import web
 from controller.algorithm.decision import conclude, decide
 from controller.algorithm.record import BlockReason, SyncRecord
 from controller.algorithm.result import Written
-from controller.analysis.explain import response, shadow
+from controller.analysis import shadow
+from controller.analysis.explain import response
 from controller.analysis.recording.format_v2 import RecordingEncoder
 from controller.analysis.summary import PATH as TOP_PATH
 from controller.analysis.summary import SummaryStore

@@ -12,8 +12,7 @@ from controller.analysis.diagnosis.finding import (
     format_target,
     suggest_safeguard,
 )
-from controller.analysis.diagnosis.metrics_apis import explain_api_error
-from controller.analysis.diagnosis.remedies import UNAVAILABLE
+from controller.analysis.diagnosis.metrics_apis import UNAVAILABLE, explain_api_error
 from controller.analysis.diagnosis.snapshot import ServedApis, TargetKey, Workload, get_target_key
 from controller.analysis.formatting import format_duration, plural, resource_name
 from controller.analysis.summary import DUPLICATE_CONTROLLER_FIX, Row

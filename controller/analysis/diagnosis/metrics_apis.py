@@ -1,4 +1,4 @@
-"""Rules about the Kubernetes metrics APIs and the programs that serve them."""
+"""Rules about the Kubernetes metrics APIs and the programs that serve them, and fixes for the errors of a metric."""
 
 import difflib
 import json
@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from controller.analysis.diagnosis.finding import Finding, format_count
-from controller.analysis.diagnosis.remedies import UNAVAILABLE, suggest_fix
 from controller.analysis.diagnosis.snapshot import ApiProvider, ServedApis
 from controller.analysis.diagnosis.tools import KEDA, METRICS_SERVER, find_tool
 from controller.api.annotations import get_queries
@@ -15,6 +14,39 @@ from controller.api.conditions import SCALING_ACTIVE
 from controller.api.metrics_apis import METRICS_APIS, MetricsApi
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.spec import MetricSpec, get_source_name
+
+UNAVAILABLE: Final = ("the server is currently unable to handle the request", "service unavailable")
+"""Errors that the API server returns when an aggregated API's backend is down."""
+
+NOT_INSTALLED: Final = ("could not find the requested resource", "404 page not found")
+"""Errors that the API server returns for an API without an APIService."""
+
+_API_FIXES: Final = {
+    "no metrics returned from resource metrics API|no metrics returned matched known pods": (
+        "check `kubectl top pods`; new pods take about a minute to report metrics, and if `kubectl top nodes` "
+        "shows <unknown>, metrics-server cannot scrape that node"
+    ),
+    "scaledObject name is not specified|exactly one ScaledObject should match": (
+        "KEDA serves {api.group} only to its own HPAs; use a ScaledObject or an Object metric instead"
+    ),
+    "when getting metric values|rpc error|no matching metrics found": (
+        "KEDA's scaler fails; read the events in `kubectl describe scaledobject` and keda-operator's log"
+    ),
+    "is forbidden": "allow the user in the message to get and list all resources of the API group {api.group}",
+    "|".join(UNAVAILABLE): "find the Service for {api.group} with `kubectl get apiservices` and check its pods",
+    "|".join(NOT_INSTALLED): "{api.group} is not installed: {api.provider}",
+    "could not find the metric|no metrics returned from|Internal error occurred": (
+        "list the available metrics with `kubectl get --raw /apis/{version}`; with prometheus-adapter, "
+        "`kubectl hpa rules HPA --prometheus-url URL --prometheus-rules FILE` tests its ConfigMap or Helm values and "
+        "prints the cause"
+    ),
+}
+"""The fix for each pattern in the error of a Kubernetes metrics API. The first match wins."""
+
+_EMPTY_RESULT: Final = "no metrics returned"
+"""Upstream's error for an empty result. It mentions a metrics API even if the source was different."""
+
+_NO_MATCHING_PODS: Final = "no metrics returned matched known pods"
 
 _INSECURE_TLS: Final = "--kubelet-insecure-tls"
 _FROM_RULE: Final = re.compile("Prometheus at|the rule at line|no metrics returned from (custom|external)")
@@ -84,8 +116,7 @@ def _fix_unavailable(version: str, reason: str, provider: ApiProvider | None) ->
 def explain_api_error(metrics: Sequence[MetricSpec], error: str, apis: ServedApis) -> tuple[str, str]:
     """Return what is known about the API behind an HPA's error, as the end of a sentence, and a remedy or ""."""
     for metric in metrics:
-        name = get_source_name(metric)
-        api = next((api for api in METRICS_APIS if api.is_used_by((metric,))), None)
+        name, api = get_source_name(metric), _find_api(metric)
         version = next((version for version in api.versions if version in apis.versions), None) if api else None
         if api is None or version is None or name not in error:
             continue
@@ -104,3 +135,30 @@ def explain_api_error(metrics: Sequence[MetricSpec], error: str, apis: ServedApi
             remedy += f"; `{provider.logs_command}` shows the errors of the API's server"
         return evidence if remedy else "", remedy
     return "", ""
+
+
+def suggest_fix(metric: MetricSpec, error: str, origin: str = "") -> str:
+    """Return a fix for a metric's error, or "" if none is known. `origin` is as in `MetricExplanation`."""
+    if (api := _find_api(metric)) is None:
+        return ""
+    if "no pods returned by selector of the scale target" in error:
+        return "check the target's events for pod creation errors, and check its selector"
+    if origin:
+        return _fix_empty_result(origin, error) if _EMPTY_RESULT in error else ""
+    fix = next((fix for pattern, fix in _API_FIXES.items() if re.search(pattern, error)), "")
+    return fix.format(api=api, version=api.versions[-1])
+
+
+def _find_api(metric: MetricSpec) -> MetricsApi | None:
+    return next((api for api in METRICS_APIS if api.is_used_by((metric,))), None)
+
+
+def _fix_empty_result(origin: str, error: str) -> str:
+    result = "no samples for the target's pods" if _NO_MATCHING_PODS in error else "no samples"
+    match origin:
+        case "annotation":
+            return f"the query in the HPA's annotation returned {result}; test it in Prometheus"
+        case "prometheus":
+            return f"the query in the metric's rule returned {result}; test it in Prometheus"
+        case _:
+            return f"check the metrics source {origin}, which returned {result}"

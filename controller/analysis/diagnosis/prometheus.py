@@ -1,34 +1,30 @@
-"""Rules about the queries of an HPA, and about missing or wrong values from Prometheus."""
+"""Rules about the queries of an HPA and about missing or wrong values from Prometheus, with corrected rules."""
 
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+import yaml
 from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.pods import get_ready_pods_count
 from controller.algorithm.result import Proposal
 from controller.analysis.diagnosis.finding import Finding
-from controller.analysis.diagnosis.remedies import NOT_INSTALLED
-from controller.analysis.diagnosis.rule_fixes import (
-    Fix,
-    change_rule,
-    get_query,
-    relabel,
-    rewrite_query,
-    rewrite_selector,
-)
+from controller.analysis.diagnosis.metrics_apis import NOT_INSTALLED
 from controller.analysis.diagnosis.snapshot import DecidedSync
 from controller.analysis.diagnosis.spec import ANNOTATIONS_PATH, get_annotations
 from controller.analysis.formatting import describe_source, format_replicas, metric_name
 from controller.api.annotations import ANNOTATION, read_queries
 from controller.api.observed import UNMAPPED, PodsReading, QueryProbe, QueryTrace, ReadFailure, Reading, Sample, Scale
-from controller.api.promql.literals import PromqlError, quote_string
+from controller.api.promql.literals import STRING, PromqlError, quote_string
 from controller.api.promql.queries import restrict_to_namespace
 from controller.api.selectors import LabelSelector
 from controller.api.spec import Autoscaler, ExternalMetric, MetricSpec, ObjectMetric, PodsMetric
 from controller.util.timestamps import NANOSECONDS
+
+Fix = tuple[str, str]
+"""A remedy, and the corrected YAML of a rule. The YAML is empty without a rule, such as for a query annotation."""
 
 _FIRST_SAMPLE_NS: Final = 300 * NANOSECONDS
 """The time that Prometheus gets to discover and scrape a new pod."""
@@ -36,6 +32,7 @@ _LOOKUP_FAILURE: Final = re.compile(
     r"(no rule for Prometheus|cannot look up the|Prometheus at \S+ no longer has) .*?(?=; api: |$)"
 )
 _OTHER_TYPE: Final = re.compile(r" \(it exists only as [^)]*\)")
+_BRACES: Final = rf"(?:\s*\{{(?:<<.*?>>|{STRING}|[^}}])*+\}})?"
 _NO_PROBE: Final = QueryProbe()
 _TEST_RULES: Final = "`kubectl hpa rules` without an HPA"
 
@@ -164,7 +161,7 @@ def _describe_empty(metric: MetricSpec, probe: QueryProbe) -> str:
 
 def _fix_empty(metric: MetricSpec, trace: QueryTrace, probe: QueryProbe) -> Fix:
     role, matcher = probe.unmatched or ("", "")
-    is_external, query = isinstance(metric, ExternalMetric), get_query(probe)
+    is_external, query = isinstance(metric, ExternalMetric), _get_query(probe)
     rate = "rate() needs two scrapes within its range, and a comparison or join drops series"
     scope = "annotations can read only the HPA's namespace, " if trace.rule_line is None else ""
     scrape = "check on Prometheus's Targets page that it scrapes the workload, and that the series has its labels"
@@ -180,22 +177,22 @@ def _fix_empty(metric: MetricSpec, trace: QueryTrace, probe: QueryProbe) -> Fix:
         return relabel(probe, "map the labels that the series has")
     if role == "range":
         advice = "use a range of at least four scrape intervals"
-        return rewrite_query(probe, advice, query.replace(matcher, "[5m]"))
+        return _rewrite_query(probe, advice, query.replace(matcher, "[5m]"))
     if role == "namespace" and is_external:
         advice = (
             "if the series should exist in this namespace, check its exporter, or add `or vector(0)` if it is absent "
             "when idle. Otherwise, set `namespaced: false`, which lets the HPAs of every namespace read it"
         )
-        return change_rule(probe, advice, {"resources": {"namespaced": False}, "seriesQuery": probe.series})
+        return _change_rule(probe, advice, {"resources": {"namespaced": False}, "seriesQuery": probe.series})
     if role == "fixed" and probe.is_undiscovered:
-        return change_rule(probe, f"{advice} in seriesQuery", {"seriesQuery": probe.series})
+        return _change_rule(probe, f"{advice} in seriesQuery", {"seriesQuery": probe.series})
     if role in ("series", "selector", "fixed", "expression") and is_external:
         advice += (
             ". If the series is absent when idle, add `or vector(0)`; an outage of the exporter then also reads as no "
             "load and scales down"
         )
         if role in ("series", "expression"):  # For the other roles, the fallback would more likely hide a typo.
-            return rewrite_query(probe, advice, f"{query} or vector(0)")
+            return _rewrite_query(probe, advice, f"{query} or vector(0)")
     return advice, ""
 
 
@@ -246,3 +243,61 @@ def _propose(inputs: SyncInputs, index: int) -> int | None:
     evaluation = inputs.decide().evaluation
     result = evaluation.results[index] if evaluation else None
     return result.replicas if isinstance(result, Proposal) else None
+
+
+# --- corrected rules ------------------------------------------------------------------------------
+
+
+def rewrite_selector(probe: QueryProbe, advice: str, replacement: str, matcher: str = "") -> Fix:
+    """Add `matcher` to the rule's series selector, and put the selector into the `{}` of `replacement`."""
+
+    def rewrite(found: re.Match[str]) -> str:
+        name, _, rest = found[0].partition("{")
+        matchers = ",".join(filter(None, (rest.removesuffix("}").strip(" ,"), matcher)))
+        return replacement.format(f"{name}{{{matchers}}}" if matchers else name)
+
+    name = rf"<<\s*\.Series\s*>>|(?<![\w:\"']){re.escape(probe.series)}(?![\w:])"
+    return _rewrite_query(probe, advice, re.sub(f"(?:{name}){_BRACES}", rewrite, _get_query(probe)))
+
+
+def _rewrite_query(probe: QueryProbe, advice: str, query: str) -> Fix:
+    """Replace the rule's query template."""
+    return _change_rule(probe, advice, {_get_query_field(probe): query})
+
+
+def relabel(probe: QueryProbe, advice: str) -> Fix:
+    """Map the labels in `probe.relabeled`, also where the query spells out the old labels."""
+    resources, query = dict(probe.rule.get("resources") or {}), _get_query(probe)
+    overrides = dict(resources.get("overrides") or {})
+    for resource, (old, new) in probe.relabeled.items():
+        overrides[new] = overrides.pop(old, {"resource": resource})
+        query = re.sub(rf"(?<![\w.]){re.escape(old)}\b", new, query)
+    changes = {"resources": resources | {"overrides": overrides}, _get_query_field(probe): query}
+    if probe.is_undiscovered or any(old in probe.rule.get("seriesQuery", "") for old, _ in probe.relabeled.values()):
+        changes["seriesQuery"] = probe.series
+    return _change_rule(probe, advice, changes)
+
+
+def _change_rule(probe: QueryProbe, advice: str, changes: dict[str, Any]) -> Fix:
+    """Return the whole rule with `changes`. A rule that provides other metrics too is left as it is."""
+    rule = {**probe.rule, **changes}
+    if not probe.rule or rule == probe.rule:
+        return advice, ""
+    action = f"replace the rule {probe.location} with this one"
+    if probe.is_shared:
+        # If two rules provide a metric, the later rule wins.
+        rule |= {"seriesQuery": probe.series, "name": {"as": probe.metric}}
+        rule.pop("seriesFilters", None)
+        action = f"add this rule after all others, so that it overrides the rule {probe.location}"
+    restart = "run helm upgrade" if "Helm value" in probe.location else "restart the controller"
+    document = [rule] if "seriesQuery" in rule else rule
+    return f"{advice}; {action}, and {restart}", yaml.safe_dump(document, sort_keys=False, width=10_000).rstrip()
+
+
+def _get_query(probe: QueryProbe) -> str:
+    """Return the rule's query template, or ""."""
+    return str(probe.rule.get(_get_query_field(probe), "")).strip()
+
+
+def _get_query_field(probe: QueryProbe) -> str:
+    return "containerQuery" if "containerQuery" in probe.rule else "metricsQuery"

@@ -27,8 +27,6 @@ from controller.analysis.diagnosis import (
     spec,
     symptoms,
     syncs,
-    target,
-    values,
     workload,
     writes,
 )
@@ -63,10 +61,10 @@ CLUSTER_RULES: Final = (
 """Rules about a set of HPAs. They run first. `hpas` holds the HPAs that were decoded, and `rejected` the others."""
 
 HPA_RULES: Final = (
-    DiagnosisRule(target.check_target, target="target-not-scalable target-missing"),
+    DiagnosisRule(workload.check_target, target="target-not-scalable target-missing"),
     DiagnosisRule(syncs.check_overlap, target="selectors-overlap"),
-    DiagnosisRule(target.check_paused_at_zero, target="paused-at-zero"),
-    DiagnosisRule(target.check_selector, target="selector-missing selector-matches-nothing pods-per-replica"),
+    DiagnosisRule(workload.check_paused_at_zero, target="paused-at-zero"),
+    DiagnosisRule(workload.check_selector, target="selector-missing selector-matches-nothing pods-per-replica"),
     DiagnosisRule(spec.check_replicas, "replicas-fixed zero-without-signal"),
     DiagnosisRule(
         spec.check_metrics,
@@ -93,7 +91,7 @@ HPA_RULES: Final = (
         value="vpa-conflict",
         write="replicas-set",
     ),
-    DiagnosisRule(target.check_other_adapters, metric="other-adapter"),
+    DiagnosisRule(workload.check_other_adapters, metric="other-adapter"),
     DiagnosisRule(pods.check_samples, metric="samples-missing"),
     DiagnosisRule(writes.check_synced, write="never-synced"),
     DiagnosisRule(writes.check_rejected, write="write-rejected"),
@@ -102,7 +100,6 @@ HPA_RULES: Final = (
     DiagnosisRule(pods.check_ready_pods, pods="no-ready-pods"),
     DiagnosisRule(pods.check_pod_states, pods="pods-not-ready resize-pending"),
     DiagnosisRule(syncs.check_outage, metric="metrics-outage"),
-    DiagnosisRule(syncs.check_negative_series, value="negative-metric"),
     DiagnosisRule(syncs.check_injected_usage, value="injected-container"),
     DiagnosisRule(
         prometheus.check_readings,
@@ -111,7 +108,7 @@ HPA_RULES: Final = (
         value="prometheus-selector-ignored prometheus-fallback-only prometheus-not-examined",
     ),
     DiagnosisRule(
-        values.check_values,
+        syncs.check_values,
         value="negative-metric metric-counted-twice prometheus-raw-counter metric-only-growing metric-constant",
     ),
     DiagnosisRule(syncs.check_inflation, response="startup-usage rollout-surge metric-not-falling"),

@@ -284,19 +284,11 @@ class _PodSpec(msgspec.Struct, rename="camel"):
         return [*(self.containers or ()), *(self.init_containers or ())]
 
 
-class _Metadata(msgspec.Struct):
-    labels: dict[str, str] | None = None
-
-
 class _Template(msgspec.Struct):
     """A pod or a pod template."""
 
-    metadata: _Metadata | None = None
+    metadata: dict[str, Any] | None = None
     spec: _PodSpec | None = None
-
-
-class _PodState(msgspec.Struct):
-    metadata: Any = None
     status: Any = None
 
 
@@ -304,15 +296,14 @@ class _PodState(msgspec.Struct):
 def decode_selected_pod(body: bytes) -> tuple[str, SelectedPod]:
     """Return a pod's namespace and the pod. Raises `DecodeError` if it is malformed."""
     namespace, pod, _ = decode_pod(body)
-    spec = msgspec.json.decode(body, type=_Template).spec or _PodSpec()
+    raw = msgspec.json.decode(body, type=_Template)
     limits = {
         item.name: {name: quantity.parse(str(value)).nano() for name, value in item.resources.limits.items()}
-        for item in spec.all_containers
+        for item in (raw.spec or _PodSpec()).all_containers
         if item.resources and item.resources.limits
     }
-    raw = msgspec.json.decode(body, type=_PodState)
-    state = {"status": raw.status}
-    return namespace, SelectedPod(pod, limits, find_pod_fault(state), get_time_ns(raw.metadata, "creationTimestamp"))
+    fault = find_pod_fault({"status": raw.status})
+    return namespace, SelectedPod(pod, limits, fault, get_time_ns(raw.metadata, "creationTimestamp"))
 
 
 def decode_template(body: bytes, template: Any, kind: str) -> Workload:
@@ -333,7 +324,8 @@ def decode_template(body: bytes, template: Any, kind: str) -> Workload:
         decoded = msgspec.convert(template, _Template)
         if decoded.spec is None or decoded.spec.containers is None:
             return workload
-        workload = replace(workload, labels=(decoded.metadata or _Metadata()).labels or {})
+        labels = (decoded.metadata or {}).get("labels")
+        workload = replace(workload, labels=msgspec.convert(labels or {}, dict[str, str]))
         for resources in (decoded.spec.resources, *(item.resources for item in decoded.spec.all_containers)):
             # The API server defaults requests to limits in pods, but not in templates.
             if resources and resources.limits:

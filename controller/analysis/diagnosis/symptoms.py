@@ -9,7 +9,7 @@ from controller.analysis.diagnosis.snapshot import UNKNOWN_WORKLOAD, DecidedSync
 from controller.analysis.diagnosis.workload import list_own_pods
 from controller.analysis.diagnosis.writes import get_event_direction, is_repeating
 from controller.analysis.formatting import format_duration, metric_name
-from controller.analysis.summary import limited_by
+from controller.analysis.summary import find_disabled_direction, limited_by
 from controller.api.conditions import SCALING_LIMITED
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
@@ -52,16 +52,9 @@ def check_progress(sync: DecidedSync, earlier: Sequence[DecidedSync], findings: 
         since_ns = min(since_ns, max(limited.changed_ns, status.last_scale_ns or 0))
     window_ns = 0 if windows is None else (windows.up_window_ns or 0) if direction > 0 else windows.down_window_ns
     reason, remedy = _HOLDS.get(limit, ("", "see the calculation and any missing pods in `kubectl hpa explain`"))
-    behavior, name = sync.hpa.spec.behavior, "scaleUp" if direction > 0 else "scaleDown"
-    if (
-        limit == "rate"
-        and behavior
-        and (behavior.scale_up if direction > 0 else behavior.scale_down).select == "Disabled"
-    ):
-        reason, remedy = (
-            f"behavior.{name}.selectPolicy is Disabled",
-            f"to allow scaling, remove behavior.{name}.selectPolicy",
-        )
+    if limit == "rate" and (disabled := find_disabled_direction(sync.hpa, sync.decision)):
+        field = f"behavior.{disabled}.selectPolicy"
+        reason, remedy = f"{field} is Disabled", f"to allow scaling, remove {field}"
     elif sync.at_ns - since_ns < _GRACE_PERIOD_NS + window_ns:  # Waiting changes nothing for a disabled direction.
         return
     if inferred := next((item for item in findings if item.code in INFLATING_CODES), None):
@@ -153,6 +146,9 @@ def list_unchecked(snapshot: Snapshot, hpa: HorizontalPodAutoscaler) -> dict[Lin
         unchecked["pods"] = "not all pods are ready yet; run doctor again in a few minutes"
     if row is None or not row.metric:
         reason = "no sync could be examined" if row is None else "the last sync did not evaluate the metrics"
+        unchecked["metric"] = unchecked["value"] = unchecked["response"] = reason
+    elif hpa.key not in snapshot.reported and hpa.key not in snapshot.syncs:  # The rules need more than the row.
+        reason = "the recent syncs were not examined; run doctor with the name of one HPA"
         unchecked["metric"] = unchecked["value"] = unchecked["response"] = reason
     elif (
         (row.ratio or 0) >= _FAR_FACTOR

@@ -166,40 +166,6 @@ def with_total(inputs: SyncInputs, index: int, total_milli: int, shares: Mapping
     return replace(inputs, observation=observation)
 
 
-# --- spec and target -----------------------------------------------------------------------------
-
-
-def _with_replicas(inputs: SyncInputs, replicas: int) -> SyncInputs:
-    scale = inputs.observation.scale
-    if not isinstance(scale, Scale) or scale.replicas == replicas:
-        return inputs
-    previous = inputs.decide().history
-    history = store_scale_event(inputs.autoscaler, previous, replicas - scale.replicas, inputs.now.monotonic_ns)
-    # Assume status.replicas catches up by the next sync: AverageValue targets divide by it.
-    observation = replace(inputs.observation, scale=replace(scale, replicas=replicas, status_replicas=replicas))
-    return _with_last_scale(replace(inputs, observation=observation, history=history), inputs.now.wall_ns)
-
-
-def _with_spec(inputs: SyncInputs, **fields: object) -> SyncInputs:
-    autoscaler = inputs.autoscaler
-    return replace(inputs, autoscaler=replace(autoscaler, spec=replace(autoscaler.spec, **fields)))
-
-
-def _with_tolerance(inputs: SyncInputs, change: SetTolerance) -> SyncInputs:
-    if change.direction:
-        return _with_rules(inputs, change.direction, tolerance=change.tolerance)
-    settings = replace(inputs.autoscaler.settings, tolerance=change.tolerance)
-    return replace(inputs, autoscaler=replace(inputs.autoscaler, settings=settings))
-
-
-def _with_rules(inputs: SyncInputs, direction: Literal["scaleUp", "scaleDown"], **fields: object) -> SyncInputs:
-    behavior = inputs.autoscaler.spec.behavior
-    if behavior is None:
-        return inputs
-    side = "scale_up" if direction == "scaleUp" else "scale_down"
-    return _with_spec(inputs, behavior=replace(behavior, **{side: replace(getattr(behavior, side), **fields)}))
-
-
 def with_reading_total(reading: Reading, metric: MetricSpec, total_milli: int, shares: Mapping[str, int]) -> Reading:
     """Set a reading's total, distributed over pods in proportion to `shares`. A failed reading is unchanged."""
     match reading:
@@ -254,6 +220,42 @@ def _with_usage(item: PodUsage, resource: str, container: str, milli: int) -> Po
         placed = True
     return replace(item, containers=tuple(containers))
 
+
+# --- spec and target -----------------------------------------------------------------------------
+
+
+def _with_replicas(inputs: SyncInputs, replicas: int) -> SyncInputs:
+    scale = inputs.observation.scale
+    if not isinstance(scale, Scale) or scale.replicas == replicas:
+        return inputs
+    previous = inputs.decide().history
+    history = store_scale_event(inputs.autoscaler, previous, replicas - scale.replicas, inputs.now.monotonic_ns)
+    # Assume status.replicas catches up by the next sync: AverageValue targets divide by it.
+    observation = replace(inputs.observation, scale=replace(scale, replicas=replicas, status_replicas=replicas))
+    return _with_last_scale(replace(inputs, observation=observation, history=history), inputs.now.wall_ns)
+
+
+def _with_spec(inputs: SyncInputs, **fields: object) -> SyncInputs:
+    autoscaler = inputs.autoscaler
+    return replace(inputs, autoscaler=replace(autoscaler, spec=replace(autoscaler.spec, **fields)))
+
+
+def _with_tolerance(inputs: SyncInputs, change: SetTolerance) -> SyncInputs:
+    if change.direction:
+        return _with_rules(inputs, change.direction, tolerance=change.tolerance)
+    settings = replace(inputs.autoscaler.settings, tolerance=change.tolerance)
+    return replace(inputs, autoscaler=replace(inputs.autoscaler, settings=settings))
+
+
+def _with_rules(inputs: SyncInputs, direction: Literal["scaleUp", "scaleDown"], **fields: object) -> SyncInputs:
+    behavior = inputs.autoscaler.spec.behavior
+    if behavior is None:
+        return inputs
+    side = "scale_up" if direction == "scaleUp" else "scale_down"
+    return _with_spec(inputs, behavior=replace(behavior, **{side: replace(getattr(behavior, side), **fields)}))
+
+
+# --- metric levels ---------------------------------------------------------------------------------
 
 _PERCENT = 100
 

@@ -1,13 +1,13 @@
 """Describe how stabilization windows, scaling policies and replica bounds affected a decision."""
 
 from collections.abc import Callable, Iterator
-from typing import Literal
 
 from controller.algorithm.details import Limit, PolicyLimit, Stabilization
 from controller.algorithm.history import History, Recommendation, ScaleEvent
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision
 from controller.analysis.formatting import format_duration, format_time, to_wall_ns
+from controller.analysis.summary import find_disabled_direction
 from controller.api.spec import Policy
 from controller.util.timestamps import NANOSECONDS
 
@@ -70,8 +70,7 @@ def describe_limit(inputs: SyncInputs, decision: Decision) -> str:
     limit = decision.limit
     if limit is None or limit.reason == "DesiredWithinRange":
         return ""
-    direction = find_disabled_direction(inputs, limit)
-    if direction is not None:
+    if direction := find_disabled_direction(inputs.autoscaler, decision):
         return f"held at {limit.limited} because {direction}.selectPolicy is Disabled"
     clauses = {
         "TooManyReplicas": f"limited to {limit.limited} by maxReplicas",
@@ -82,18 +81,6 @@ def describe_limit(inputs: SyncInputs, decision: Decision) -> str:
     return clauses.get(limit.reason, f"{limit.reason} at {limit.limited}")
 
 
-def find_disabled_direction(inputs: SyncInputs, limit: Limit) -> Literal["scaleUp", "scaleDown"] | None:
-    """Return the direction whose `selectPolicy: Disabled` caused the limit, or None."""
-    behavior = inputs.autoscaler.spec.behavior
-    if behavior is None or inputs.autoscaler.is_legacy:
-        return None
-    if limit.reason == "ScaleUpLimit" and behavior.scale_up.select == "Disabled":
-        return "scaleUp"
-    if limit.reason == "ScaleDownLimit" and behavior.scale_down.select == "Disabled":
-        return "scaleDown"
-    return None
-
-
 def _find_newest(decision: Decision, matches: Callable[[int], bool]) -> Recommendation | None:
     """Return the newest recommendation whose replica count matches the predicate."""
     matching = (entry for entry in decision.history.recommendations or () if matches(entry.replicas))
@@ -102,26 +89,19 @@ def _find_newest(decision: Decision, matches: Callable[[int], bool]) -> Recommen
 
 def _describe_windows(inputs: SyncInputs, decision: Decision, stabilization: Stabilization) -> Iterator[str]:
     """Describe both stabilization windows. The scale-up window exists only with `spec.behavior`."""
-    proposed, highest, lowest = stabilization.desired, stabilization.highest, stabilization.lowest
-    down_ns, up_ns = stabilization.down_window_ns, stabilization.up_window_ns
-    down = f"scale-down window {format_duration(down_ns)}"
-    entry = highest and _find_newest(decision, lambda past: past == highest.replicas)
-    if entry is None:
-        yield f"{down}: no recommendation above {proposed}"
-    else:
-        at, until = _format_interval(inputs, entry.at_ns, down_ns)
-        yield f"{down}: highest recommendation {entry.replicas} at {at}, expires at {until}"
-    if up_ns is None:
-        return
-    up = f"scale-up window {format_duration(up_ns)}"
-    entry = lowest and _find_newest(decision, lambda past: past == lowest.replicas)
-    if up_ns == 0:
-        yield "scale-up window: none"
-    elif entry is None:
-        yield f"{up}: no recommendation below {proposed}"
-    else:
-        at, until = _format_interval(inputs, entry.at_ns, up_ns)
-        yield f"{up}: lowest recommendation {entry.replicas} at {at}, expires at {until}"
+
+    def describe(direction: str, window_ns: int, extreme: Recommendation | None) -> str:
+        window = f"scale-{direction} window {format_duration(window_ns)}"
+        side, adjective = ("above", "highest") if direction == "down" else ("below", "lowest")
+        entry = extreme and _find_newest(decision, lambda past: past == extreme.replicas)
+        if entry is None:
+            return f"{window}: no recommendation {side} {stabilization.desired}"
+        at, until = _format_interval(inputs, entry.at_ns, window_ns)
+        return f"{window}: {adjective} recommendation {entry.replicas} at {at}, expires at {until}"
+
+    yield describe("down", stabilization.down_window_ns, stabilization.highest)
+    if (up_ns := stabilization.up_window_ns) is not None:
+        yield describe("up", up_ns, stabilization.lowest) if up_ns else "scale-up window: none"
 
 
 def _describe_policies(inputs: SyncInputs, decision: Decision, limit: Limit) -> Iterator[str]:

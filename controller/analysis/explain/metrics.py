@@ -19,7 +19,7 @@ from controller.algorithm.details import (
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.replica_calculator.arithmetic import REPLICAS_MAX, ieee_divide
 from controller.algorithm.result import Decision, MetricFailure
-from controller.analysis.diagnosis.remedies import suggest_fix
+from controller.analysis.diagnosis.metrics_apis import suggest_fix
 from controller.analysis.explain.changes import format_level, get_level
 from controller.analysis.explain.response import MetricExplanation, PodExplanation, QueryExplanation
 from controller.analysis.formatting import (

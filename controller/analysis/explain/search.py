@@ -28,8 +28,8 @@ from controller.analysis.explain.changes import (
     get_level,
     store_recommendation,
 )
-from controller.analysis.explain.limits import find_disabled_direction
 from controller.analysis.formatting import format_duration, format_replicas, format_time_ceil, metric_name
+from controller.analysis.summary import find_disabled_direction
 from controller.api.spec import Tolerance, tolerances_for_hpa
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
@@ -195,7 +195,7 @@ class _Search:
             self._try(SetMaxReplicas(limit.stabilized), f"with maxReplicas {limit.stabilized} (currently {maximum})")
         elif limit.reason == "TooFewReplicas" and limit.stabilized > 0:
             self._try(SetMinReplicas(limit.stabilized), f"with minReplicas {limit.stabilized} (currently {minimum})")
-        elif (direction := find_disabled_direction(inputs, limit)) is not None:
+        elif direction := find_disabled_direction(inputs.autoscaler, decision):
             self._try(EnableDirection(direction), f"with selectPolicy Max for {direction} (currently Disabled)")
 
     def try_tolerance(self) -> None:

@@ -9,9 +9,8 @@ from typing import Final
 
 import msgspec
 
-from controller.analysis.compare import has_replica_difference
-from controller.analysis.explain.shadow import PATH, Difference, Differences, ShadowResponse
 from controller.analysis.formatting import format_metric_statuses
+from controller.analysis.shadow import PATH, Difference, Differences, ShadowResponse, has_replica_difference
 from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError
 from controller.cli.flags import add_no_headers_flag, add_output_flag

@@ -13,8 +13,8 @@ import msgspec
 from msgspec.structs import replace
 from yarl import URL
 
-from controller.analysis.explain import shadow
-from controller.analysis.explain.shadow import Differences, ShadowResponse
+from controller.analysis import shadow
+from controller.analysis.shadow import Differences, ShadowResponse
 from controller.analysis.summary import PATH as TOP_PATH
 from controller.analysis.summary import TopResponse
 from controller.api.codec.errors import UNDECODABLE

@@ -32,7 +32,6 @@ from controller.cli.errors import UsageError
 from controller.cli.remote.client import ControllerClient
 from controller.informer.pods import PodStore
 from controller.kube.discovery import ServerInfoReader
-from controller.kube.list_watch import Collection, list_objects
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.connection import Connection
 from controller.metrics.options import SourceSettings
@@ -115,8 +114,7 @@ class LocalClient(ControllerClient):
         """Answer from the Events alone, which the built-in controller also writes."""
         reader, key = ClusterReader(self._client, namespace), f"{namespace}/{name}"
         history = HpaHistory(SyncLog(), key, *await reader.read_events(name))
-        hpas = Collection("horizontalpodautoscalers", namespace)
-        found = [body async for body in list_objects(self._client, hpas, field_selector=f"metadata.name={name}")]
+        found = await reader.read_hpas(name)
         if not (found or history.notable):
             return ErrorResponse(f"HPA {key} not found")
         report, problem = history.query(query, SystemClock().now().wall_ns), "" if found else f"HPA {key} not found"

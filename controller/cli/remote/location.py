@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from controller.api.codec.objects import ConfigMap
 from controller.api.sharding import Shard
 from controller.cli.errors import UnreachableError
 from controller.cli.remote.flags import ControllerLocation
@@ -52,10 +53,6 @@ class _ControllerContainer(msgspec.Struct, rename="camel", frozen=True):
 class _Volume(msgspec.Struct, rename="camel", frozen=True):
     name: str = ""
     config_map: _NamedMetadata | None = None
-
-
-class _ConfigMap(msgspec.Struct):
-    data: dict[str, str] = {}
 
 
 class _ControllerPodSpec(msgspec.Struct, rename="camel", frozen=True):
@@ -140,8 +137,8 @@ async def read_installed_rules(client: RestClient, location: ControllerLocation)
         for volume in pod.spec.volumes:
             if found and volume.name == found[1] and volume.config_map:
                 path = path_of("api", "v1", "namespaces", namespace, "configmaps", volume.config_map.name)
-                config_map = decode_response(await client.get(path, RequestClass.DISCOVERY), _ConfigMap, RESPONSE)
-                return config_map.data.get(found[2], ""), f"ConfigMap {namespace}/{volume.config_map.name}"
+                config_map = decode_response(await client.get(path, RequestClass.DISCOVERY), ConfigMap, RESPONSE)
+                return (config_map.data or {}).get(found[2], ""), f"ConfigMap {namespace}/{volume.config_map.name}"
     return None
 
 

@@ -4,11 +4,12 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from http import HTTPStatus
-from typing import Final, Protocol, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
-from controller.analysis.explain.response import ErrorResponse
+from controller.analysis.explain.response import ErrorResponse, ExplainResponse
+from controller.analysis.summary import TopResponse
 from controller.api.codec.errors import UNDECODABLE
 from controller.cli.errors import ResponseError, UnreachableError
 from controller.cli.output import EXIT_UNREACHABLE, print_error
@@ -16,18 +17,9 @@ from controller.cli.remote.client import ControllerClient, connect_cluster, conn
 from controller.cli.remote.flags import ControllerLocation
 from controller.kube.errors import ConfigurationError
 
-
-class PartialResponse(Protocol):
-    """A response that may be incomplete, for example because it came from a standby replica."""
-
-    @property
-    def partial(self) -> str:
-        """The reason the response is incomplete, or ""."""
-        ...
-
-
 T = TypeVar("T")
-P = TypeVar("P", bound=PartialResponse)
+P = TypeVar("P", bound=TopResponse | ExplainResponse)
+"""A response that may be partial, for example because it came from a standby replica."""
 WATCH_PERIOD_S: Final = 2.0
 STARTUP_RETRIES: Final = 20
 """The number of retries for a controller that is not syncing yet. They cover a Lease expiry and a sync period."""

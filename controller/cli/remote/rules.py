@@ -8,17 +8,17 @@ import msgspec
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.analysis.diagnosis.prometheus import check_queries
-from controller.analysis.diagnosis.snapshot import DecidedSync
-from controller.analysis.diagnosis.values import check_value
+from controller.analysis.diagnosis.snapshot import DecidedSync, parse_selector
+from controller.analysis.diagnosis.syncs import check_value
 from controller.analysis.explain.metrics import explain_queries
 from controller.analysis.explain.response import CauseExplanation, QueryExplanation
 from controller.analysis.formatting import metric_name
-from controller.analysis.summary import values_milli
+from controller.analysis.summary import get_values_milli
 from controller.api import selectors
 from controller.api.annotations import get_queries
 from controller.api.codec.watched import decode_watched_pod
 from controller.api.objects import HorizontalPodAutoscaler
-from controller.api.observed import ExternalReading, ObjectReading, Observation, Pod, ReadFailure, Scale
+from controller.api.observed import Observation, Pod, ReadFailure, Scale
 from controller.api.spec import Autoscaler, metric_type
 from controller.cli.errors import UnreachableError
 from controller.cli.remote.client import connect_cluster
@@ -174,7 +174,9 @@ async def evaluate_hpa(
     discovery, clock = Discovery(client, asyncio.get_running_loop().time), SystemClock()
     scale = await ScaleClient(client, discovery).get(hpa.namespace, hpa.spec.target)
     result = EvaluatedHPA(hpa.key, [], [] if isinstance(scale, Scale) else [f"cannot find pods: {scale.message}"])
-    selector = selectors.parse(scale.selector if isinstance(scale, Scale) else "")
+    selector = (parse_selector(scale) if isinstance(scale, Scale) else None) or selectors.parse("")
+    if isinstance(scale, Scale) and not selector.requirements:
+        result.notes.append("cannot find pods: the target's selector is missing or invalid")
     pods: tuple[Pod, ...] = ()
     if selector.requirements:
         bodies = list_objects(client, Collection("pods", hpa.namespace))
@@ -201,23 +203,15 @@ async def evaluate_hpa(
 
 def _summarize(inputs: SyncInputs, index: int, rules: AdapterRules) -> EvaluatedMetric:
     metric, reading = inputs.autoscaler.metrics[index], inputs.observation.readings[index]
-    values = values_milli(reading, metric)
-    if isinstance(reading, ObjectReading):
-        values = {"value": reading.value_milli}
-    elif isinstance(reading, ExternalReading) and reading.values_milli:
-        values = {"value": sum(reading.values_milli)}
     lines = {trace.rule_line for trace in reading.queries}
     templates = [rule.template.text for rule in (*rules.custom, *rules.external) if rule.line in lines]
+    findings = (*check_queries(inputs, index), *check_value(DecidedSync(inputs), index))
     return EvaluatedMetric(
         metric_name(metric),
         metric_type(metric),
         templates[0] if len(templates) == 1 else "",  # The default rules share one line.
         explain_queries(reading),
-        {name: milli / 1000 for name, milli in values.items()},
+        {pod or "value": milli / 1000 for pod, milli in get_values_milli(reading, metric).items()},
         reading.message if isinstance(reading, ReadFailure) else "",
-        list(
-            map(
-                CauseExplanation.from_finding, [*check_queries(inputs, index), *check_value(DecidedSync(inputs), index)]
-            )
-        ),
+        [CauseExplanation.from_finding(finding) for finding in findings],
     )

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from controller.algorithm.history import History
 from controller.algorithm.record import ForeignWrite, SyncInputs, SyncRecord
-from controller.analysis.compare import (
+from controller.analysis.recording.timeline import format_reasons
+from controller.analysis.shadow import (
     Kind,
     StatusComparison,
     compare_status,
@@ -18,7 +19,6 @@ from controller.analysis.compare import (
     get_lookback_ns,
     have_same_inputs,
 )
-from controller.analysis.recording.timeline import format_reasons
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
 from controller.util.timestamps import NANOSECONDS

@@ -9,8 +9,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 from prometheus_client.core import Metric
 
-from controller.analysis.compare import Kind
-from controller.analysis.explain.shadow import ComparisonCounts, Difference, Differences, ShadowResponse
+from controller.analysis.shadow import ComparisonCounts, Difference, Differences, Kind, ShadowResponse
 from controller.server.observers.shadow import Disagreement, ShadowComparator
 from controller.server.routes.common import json_response
 from controller.telemetry.families import counter, gauge

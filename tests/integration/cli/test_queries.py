@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from controller.algorithm.record import BlockReason
-from controller.analysis.compare import FieldDifference, Kind, StatusComparison
+from controller.analysis.shadow import FieldDifference, Kind, StatusComparison
 from controller.server.observers.shadow import Disagreement
 from controller.util.localtime import TIME_OF_DAY, format_local
 from tests.integration.cli.fakes import FakeCluster

@@ -135,3 +135,20 @@ def test_unwatched_namespace_is_computed_locally(tmp_path: Path) -> None:
             assert "computed locally" not in (await run(harness, "explain", "default/api")).output
 
     run_in_virtual_time(main)
+
+
+def test_hpa_beyond_the_history_limit_is_not_healthy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    objects = (CASES / "scale-selector-matches-no-pods" / "objects.yaml").read_text().partition("---\n")[2]
+    scenario = tmp_path / "scenario.yaml"
+    scenario.write_text(objects.replace("cases.example.com/v1, kind: Plane", "apps/v1, kind: Deployment"))
+
+    async def main() -> None:
+        async with start_lab(load_scenario(scenario)) as harness:
+            await asyncio.sleep(62)
+            assert (await run_json(harness, "doctor"))["healthy"] == ["default/app"]
+            monkeypatch.setattr("controller.cli.remote.snapshot._EXPLAINED_MAX", 0)
+            report = await run_json(harness, "doctor")
+            assert report["healthy"] == []
+            assert [gap["links"] for gap in report["unchecked"]] == [["metric", "value", "response"]]
+
+    run_in_virtual_time(main)

@@ -4,8 +4,15 @@ import pytest
 from msgspec.structs import replace
 
 from controller.algorithm.record import ForeignWrite
-from controller.analysis.compare import FieldDifference, Kind, diff_statuses
-from controller.analysis.explain.shadow import ComparisonCounts, Difference, Differences, ShadowResponse
+from controller.analysis.shadow import (
+    ComparisonCounts,
+    Difference,
+    Differences,
+    FieldDifference,
+    Kind,
+    ShadowResponse,
+    diff_statuses,
+)
 from controller.api.quantity import parse
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier, Reference

@@ -17,7 +17,7 @@ from controller.algorithm.details import GroupReason
 from controller.algorithm.history import History
 from controller.algorithm.replica_calculator import arithmetic, pods
 from controller.algorithm.result import MetricFailure, Proposal
-from controller.analysis import compare
+from controller.analysis import shadow
 from controller.api.spec import Tolerance
 from controller.kube import scale
 from controller.reconciler import controller
@@ -197,5 +197,5 @@ def install() -> None:
     switch = _Switch()
     for build in BUILDS:
         setattr(build.module, build.function, switch.broken(build, getattr(build.module, build.function)))
-    for module, name in itertools.product((controller, compare), ("decide", "conclude")):
+    for module, name in itertools.product((controller, shadow), ("decide", "conclude")):
         setattr(module, name, switch.track_namespace(getattr(module, name)))

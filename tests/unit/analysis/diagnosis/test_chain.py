@@ -168,6 +168,15 @@ def test_disabled_direction_is_named_at_once(demand: int, name: str, severity: s
     assert [item.severity for item in findings if f"{name}.selectPolicy is Disabled" in item.text] == [severity]
 
 
+def test_disabled_direction_is_not_blamed_under_the_legacy_algorithm() -> None:
+    inputs, rules = serve(18, 3).inputs, b.rules(select="Disabled")
+    spec = replace(inputs.autoscaler.spec, behavior=Behavior(rules, rules))
+    hpa = replace(inputs.autoscaler, spec=spec, settings=replace(b.DEFAULTS, algorithm="legacy"))
+    legacy = DecidedSync(replace(inputs, autoscaler=hpa))
+    assert legacy.decision.desired == 6
+    assert not [item for item in diagnose([legacy]) if "selectPolicy is Disabled" in item.text]
+
+
 def test_unready_pod_prevents_a_guess_about_the_metric() -> None:
     def list_guesses(ready_since_s: int) -> list[str]:
         unready = b.pod("sick", ready="False", ready_since_s=ready_since_s)
@@ -195,7 +204,8 @@ def test_origin_is_bounded_and_escaped() -> None:
 def test_hpa_far_from_its_target_is_not_healthy(ratio: float, *, is_unchecked: bool) -> None:
     hpa = decode_watched_autoscaler(msgspec.json.encode(v2({"metadata.namespace": "shop"})))[0]
     row = Row(hpa.namespace, hpa.name, replicas=3, desired=3, metric="CPU", ratio=ratio, min_replicas=1)
-    assert ("response" in list_unchecked(Snapshot([hpa], rows={hpa.key: row}), hpa)) == is_unchecked
+    snapshot = Snapshot([hpa], rows={hpa.key: row}, reported={hpa.key: ()})
+    assert ("response" in list_unchecked(snapshot, hpa)) == is_unchecked
 
 
 def test_fact_comes_before_inference_and_suggests_a_request() -> None:

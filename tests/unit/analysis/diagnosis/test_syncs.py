@@ -155,6 +155,14 @@ def test_negative_series_is_named_instead_of_overflow() -> None:
     assert not any("maxReplicas" in item.description for item in explained.alternatives)
 
 
+def test_negative_series_is_reported_for_every_metric() -> None:
+    names, negative = ("mail", "print"), b.series(-1000, 41_000)
+    hpa = b.hpa(*(b.external_metric(average_milli=10_000, name=name) for name in names))
+    observation = b.observation(b.scale(4, status=4), negative, negative, pods=b.pods(4))
+    found = diagnose(DecidedSync(SyncInputs(hpa, observation, b.history((1, -1000)), b.now())))
+    assert all(f"external {name} has a negative value" in found for name in names)
+
+
 @pytest.mark.parametrize(("values_milli", "safeguards"), [((410, -10), ()), ((-10, 410), ("outage",))])
 def test_summed_negative_series_is_healthy(values_milli: tuple[int, ...], safeguards: tuple[str, ...]) -> None:
     assert diagnose(sync(AVERAGE, b.series(*values_milli), b.pods(4), safeguards=safeguards)) == ""

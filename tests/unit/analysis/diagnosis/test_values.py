@@ -5,9 +5,9 @@ import yaml
 from msgspec.structs import replace
 
 from controller.analysis.diagnosis.metrics_apis import check_metrics_apis, explain_api_error
-from controller.analysis.diagnosis.rule_fixes import relabel, rewrite_selector
+from controller.analysis.diagnosis.prometheus import relabel, rewrite_selector
 from controller.analysis.diagnosis.snapshot import ApiProvider, DecidedSync, ServedApis
-from controller.analysis.diagnosis.values import check_values
+from controller.analysis.diagnosis.syncs import check_values
 from controller.api.observed import QueryProbe, QueryTrace
 from controller.api.selectors import LabelSelector
 from controller.api.spec import MetricIdentifier

@@ -9,7 +9,7 @@ from controller.algorithm.decision import conclude, decide
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Written
-from controller.analysis.compare import (
+from controller.analysis.shadow import (
     StatusComparison,
     compare_status,
     diff_statuses,
