@@ -1,8 +1,8 @@
 """Dispatch the command line to a command.
 
 A command is a module with `USAGE`, `add_flags(parser)` and `run(args) -> exit code`. `run` may be a coroutine function,
-and may raise `CommandError`. A command is imported on demand, and it imports the HTTP libraries and NumPy inside its
-functions, to keep help and completion fast.
+and may raise `CommandError` or `InputError`. A command is imported on demand, and it imports the HTTP libraries and
+NumPy inside its functions, to keep help and completion fast.
 """
 
 import argparse
@@ -16,6 +16,7 @@ from typing import Any, Final, NoReturn, cast
 
 from controller.cli.errors import CommandError, ResponseError
 from controller.cli.flags import check_output_files
+from controller.cli.hints import qualify_commands
 from controller.cli.output import (
     EXIT_BROKEN_PIPE,
     EXIT_INTERRUPTED,
@@ -31,6 +32,7 @@ from controller.cli.output import (
 )
 from controller.cli.remote.flags import is_workload
 from controller.kube.errors import ClusterUnreachable, ConfigurationError
+from controller.util.errors import InputError
 from controller.util.files import describe_error
 from controller.util.version import __version__
 
@@ -248,11 +250,14 @@ def _run_command(command: ModuleType, args: argparse.Namespace) -> int:
         return _run_with_lookups(command, args)
     except ConfigurationError as error:
         hint = "; or use --introspection-address HOST:PORT" if "introspection_address" in args else ""
-        return print_error(f"{error}{hint}", EXIT_USAGE)
+        message, code = f"{error}{hint}", EXIT_USAGE
+    except InputError as error:
+        message, code = str(error), EXIT_USAGE
     except ClusterUnreachable as error:
-        return print_error(str(error), EXIT_UNREACHABLE)
+        message, code = str(error), EXIT_UNREACHABLE
     except CommandError as error:
-        return print_error(str(error), error.code)
+        message, code = str(error), error.code
+    return print_error(qualify_commands(message, args), code)
 
 
 def _run_with_lookups(command: ModuleType, args: argparse.Namespace) -> int:

@@ -3,6 +3,7 @@
 import errno
 import io
 import os
+import shutil
 import sys
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -71,13 +72,18 @@ def print_lines(*lines: str) -> None:
         sys.stdout.write(f"{line}\n")
 
 
-def wrap_line(text: str, width: int, indent: str = "") -> list[str]:
-    """Wrap a line with a hanging indentation. Long words, such as names and URLs, are not split."""
+def get_width() -> int:
+    """Return the width of the terminal in columns, or 100 if there is no terminal."""
+    return shutil.get_terminal_size((100, 40)).columns
+
+
+def wrap_line(text: str, width: int, indent: str = "", hanging: int = 2) -> list[str]:
+    """Wrap a line and indent its later parts by `hanging` more spaces. Long words, such as URLs, are not split."""
     return textwrap.wrap(
         text,
         width,
         initial_indent=indent,
-        subsequent_indent=f"{indent}  ",
+        subsequent_indent=indent + " " * hanging,
         break_long_words=False,
         break_on_hyphens=False,
     )

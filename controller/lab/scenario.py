@@ -20,6 +20,7 @@ from controller.lab.load import Load, LoadSpec, LocalReference
 from controller.lab.metrics import METRICS_GROUPS
 from controller.lab.traffic import Traffic
 from controller.lab.units import parse_duration_s
+from controller.util.errors import InputError
 
 API_VERSION: Final = "lab.hpa-controller.io/v1alpha1"
 _SERVER_FIELDS: Final = ("resourceVersion", "uid", "managedFields")
@@ -29,7 +30,7 @@ T = TypeVar("T")
 _WARM_UP_MAX_S = 600
 
 
-class ScenarioError(ValueError):
+class ScenarioError(InputError):
     """A scenario is invalid. The message includes the file and line."""
 
 

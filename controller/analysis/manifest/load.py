@@ -11,6 +11,7 @@ import msgspec
 from controller.analysis.manifest import json_reader, yaml_reader
 from controller.analysis.manifest.schema import AUTOSCALERS, KIND
 from controller.analysis.manifest.tree import Node, ParseError, describe, find, get_string
+from controller.util.errors import InputError
 from controller.util.files import describe_error
 
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -92,7 +93,7 @@ class Undecodable(msgspec.Struct, frozen=True):
 Loaded = Document | Undecodable
 
 
-class LoadError(ValueError):
+class LoadError(InputError):
     """A manifest file cannot be used. The message starts with the file name."""
 
 

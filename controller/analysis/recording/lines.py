@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from controller.util.errors import InputError
 from controller.util.files import describe_error, is_directory
 from controller.util.text import printable
 
@@ -20,7 +21,7 @@ _GZIP: Final = b"\x1f\x8b"
 _NO_RECORDING: Final = f'not a recording: expected a header line such as {{"format":"{FORMATS[-1]}", …}}'
 
 
-class RecordingError(ValueError):
+class RecordingError(InputError):
     """A recording is unreadable or malformed. The message starts with the file name and, if known, the line."""
 
 

@@ -18,6 +18,7 @@ from controller.api.extensions import NO_EXTENSIONS, Extensions, parse_algorithm
 from controller.api.gates import GATES
 from controller.api.spec import Gates, MetricSpec, Settings, Spec, get_effective_target
 from controller.util.duration import parse_duration
+from controller.util.errors import InputError
 from controller.util.timestamps import NANOSECONDS
 
 _DURATIONS: Final = {
@@ -40,7 +41,7 @@ NAMES: Final = (*_FIELDS, "predictive", *_SETTINGS)
 _PREDICTIVE_MODES: Final = {"observe": "observe", "enforce": "enforce", "off": None}
 
 
-class VariantError(ValueError):
+class VariantError(InputError):
     """A `NAME=VALUE` override is invalid."""
 
 

@@ -31,6 +31,7 @@ from controller.api.spec import (
     has_value_target,
     tolerances_for_hpa,
 )
+from controller.util.errors import InputError
 
 Objective = Literal["service", "cost"]
 
@@ -64,7 +65,7 @@ _BACKLOG_OR_DELAY: Final = re.compile(r"queue|backlog|pending|depth|latency|dura
 _RATE: Final = re.compile(r"per.?sec|(?<![a-z])(rate|rps|qps)(?![a-z])")
 
 
-class TuningError(ValueError):
+class TuningError(InputError):
     """The HPA or its history is unsuitable for tuning."""
 
 

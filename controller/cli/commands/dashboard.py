@@ -10,15 +10,15 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from controller.analysis.recording.lines import RecordingError
-from controller.cli.errors import UnreachableError
-from controller.cli.output import EXIT_OK, EXIT_USAGE, print_error, print_lines
+from controller.cli.errors import UnreachableError, UsageError
+from controller.cli.hints import qualify_commands
+from controller.cli.output import EXIT_OK, print_error, print_lines
 from controller.cli.remote.flags import add_connection_flags, build_location
 from controller.util.flags import file_path, int_between, namespace
 
 if TYPE_CHECKING:
     from controller.manager.manager import Manager
-    from controller.server.dashboard.model import DataSource
+    from controller.server.dashboard.model import DataSource, Detail, DetailQuery, Overview, OverviewQuery
 
 USAGE: Final = "[RECORDING...] [-n NAMESPACE] [--port PORT] [FLAGS]"
 
@@ -58,8 +58,8 @@ def run(args: argparse.Namespace) -> int:
         recordings = load_recordings(args.paths) if args.paths else None
         log.configure("error", "console")
         asyncio.run(_serve(args, recordings))
-    except (BindError, RecordingError) as error:
-        return print_error(str(error), EXIT_USAGE)
+    except BindError as error:
+        raise UsageError(str(error)) from error
     return EXIT_OK
 
 
@@ -78,6 +78,7 @@ async def _serve(args: argparse.Namespace, source: "DataSource | None") -> None:
     async with AsyncExitStack() as stack:
         if source is None:
             source, shadow = await _connect(args, stack)
+            source = _QualifiedSource(source, args)
         listener = HttpListener(f"127.0.0.1:{args.port}", protect_routes(build_dashboard_routes(source)), flag="--port")
         await listener.start()
         stack.push_async_callback(listener.stop)
@@ -114,3 +115,16 @@ async def _connect(args: argparse.Namespace, stack: AsyncExitStack) -> "tuple[Da
         manager = build_manager(options, cluster[0].config)
         return manager.observers.dashboard, manager
     return remote, None
+
+
+class _QualifiedSource:
+    """A `DataSource` whose suggested commands have the user's connection flags."""
+
+    def __init__(self, source: "DataSource", args: argparse.Namespace) -> None:
+        self._source, self._args = source, args
+
+    async def get_overview(self, query: "OverviewQuery") -> "Overview":
+        return qualify_commands(await self._source.get_overview(query), self._args)
+
+    async def get_detail(self, key: str, query: "DetailQuery") -> "Detail":
+        return qualify_commands(await self._source.get_detail(key, query), self._args)

@@ -1,7 +1,6 @@
 """`hpa-controller doctor`: check a cluster's HPAs for problems and suggest fixes."""
 
 import argparse
-import shutil
 from collections import defaultdict
 from typing import Final
 
@@ -12,16 +11,10 @@ from controller.analysis.diagnosis.rules import diagnose
 from controller.analysis.diagnosis.snapshot import Snapshot
 from controller.analysis.diagnosis.symptoms import list_unchecked
 from controller.analysis.formatting import plural
+from controller.cli.errors import UsageError
 from controller.cli.flags import add_output_flag
-from controller.cli.output import (
-    EXIT_FAILED,
-    EXIT_OK,
-    EXIT_USAGE,
-    print_error,
-    print_lines,
-    print_object,
-    wrap_line,
-)
+from controller.cli.hints import qualify_commands
+from controller.cli.output import EXIT_FAILED, EXIT_OK, get_width, print_lines, print_object, wrap_line
 from controller.cli.remote.flags import add_builtin_flags, add_connection_flags, add_hpa_arguments, build_location
 from controller.kube.errors import ConfigurationError
 from controller.util.text import printable
@@ -83,19 +76,19 @@ async def run(args: argparse.Namespace) -> int:
 
     namespace, _, name = (args.hpa or "").rpartition("/")
     if args.all_namespaces and (name or args.namespace):
-        return print_error("-A cannot be combined with an HPA's name or with --namespace", EXIT_USAGE)
+        raise UsageError("-A cannot be combined with an HPA's name or with --namespace")
     try:
         snapshot = await collect_snapshot(
             build_location(args), namespace or args.namespace, name, all_namespaces=args.all_namespaces
         )
     except ConfigurationError as error:
         hint = "; doctor needs a kubeconfig even with --introspection-address"
-        return print_error(f"{error}{hint if args.introspection_address else ''}", EXIT_USAGE)
-    report = build_report(snapshot, name)
+        raise UsageError(f"{error}{hint if args.introspection_address else ''}") from error
+    report = qualify_commands(build_report(snapshot, name), args)
     if args.output != "text":
         print_object(report, args.output)
     else:
-        print_lines(*format_report(report, shutil.get_terminal_size((100, 40)).columns))
+        print_lines(*format_report(report, args, get_width()))
     return EXIT_FAILED if any(finding.severity == "problem" for finding in report.findings) else EXIT_OK
 
 
@@ -128,7 +121,7 @@ def build_report(snapshot: Snapshot, name: str = "") -> DoctorReport:
     )
 
 
-def format_report(report: DoctorReport, width: int = 100) -> list[str]:
+def format_report(report: DoctorReport, args: argparse.Namespace, width: int) -> list[str]:
     """Return a block for each finding, then the skipped checks and a summary, wrapped to `width` columns."""
 
     def wrap(text: str, indent: str = "") -> list[str]:
@@ -145,7 +138,7 @@ def format_report(report: DoctorReport, width: int = 100) -> list[str]:
         links = f"{plural('link', len(gap.links))} {', '.join(gap.links)}"
         output += wrap(f"not checked: {links} of {format_count('HPA', gap.hpas)}: {gap.reason}")
     if report.healthy:
-        hint = "`kubectl hpa explain NAME` shows the reason for a replica count"
+        hint = qualify_commands("`kubectl hpa explain NAME` shows the reason for a replica count", args)
         output += wrap(f"healthy: every link holds for {format_count('HPA', report.healthy)}; {hint}")
     if report.kubernetes_version:
         output += wrap(f"Checked with the rules of Kubernetes {report.kubernetes_version}.")

@@ -1,9 +1,7 @@
 """`hpa-controller explain`: show the reasons for an HPA's recent scaling decisions."""
 
 import argparse
-import shutil
 import sys
-import textwrap
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -11,6 +9,7 @@ from itertools import groupby
 from typing import Final
 from urllib.parse import quote
 
+import msgspec
 from rich.text import Text
 
 from controller.analysis.explain.history import fold
@@ -30,7 +29,8 @@ from controller.analysis.explain.response import (
 from controller.analysis.formatting import plural
 from controller.cli.errors import ResponseError, UsageError
 from controller.cli.flags import add_output_flag
-from controller.cli.output import EXIT_OK, print_object, print_styled
+from controller.cli.hints import qualify_commands
+from controller.cli.output import EXIT_OK, get_width, print_object, print_styled, wrap_line
 from controller.cli.remote.flags import (
     add_builtin_flags,
     add_connection_flags,
@@ -125,12 +125,12 @@ async def run(args: argparse.Namespace) -> int:
         latest = response.syncs[-1].time if response.syncs else "", response.partial
         if latest != shown:
             if args.output != "text":
-                print_object(body, args.output, stream=args.watch)
+                print_object(qualify_commands(msgspec.json.decode(body), args), args.output, stream=args.watch)
             else:
                 if shown is not None:
                     sys.stdout.write("\n")
-                width = shutil.get_terminal_size((100, 40)).columns
-                print_styled(render_explanation(response, width, moment, is_period=not args.at))
+                qualified = qualify_commands(response, args)
+                print_styled(render_explanation(qualified, get_width(), moment, is_period=not args.at))
             shown = latest
     return EXIT_OK
 
@@ -282,14 +282,7 @@ def _wrap(text: str, width: int, *, indent: int = 2, style: str = "") -> Iterato
     # Errors from API servers and adapters may contain terminal control sequences.
     plain = printable(" ".join(text.splitlines()), _TEXT_MAX)
     lead = len(plain) - len(plain.lstrip())
-    for part in textwrap.wrap(
-        plain.strip(),
-        width,
-        initial_indent=" " * lead,
-        subsequent_indent=" " * indent,
-        break_long_words=False,
-        break_on_hyphens=False,
-    ):
+    for part in wrap_line(plain.strip(), width, " " * lead, indent - lead):
         yield Text(part, style=style)
 
 

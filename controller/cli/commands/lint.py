@@ -2,24 +2,15 @@
 
 import argparse
 import difflib
-import shutil
 import sys
 
 from msgspec.structs import replace
 
 from controller.analysis import lint
-from controller.analysis.manifest.load import LoadError
 from controller.api.gates import GateError, parse_gates
+from controller.cli.errors import UsageError
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import (
-    EXIT_FAILED,
-    EXIT_OK,
-    EXIT_USAGE,
-    format_json_lines,
-    print_error,
-    print_lines,
-    wrap_line,
-)
+from controller.cli.output import EXIT_FAILED, EXIT_OK, format_json_lines, get_width, print_lines, wrap_line
 
 USAGE = "[-f] FILE... [FLAGS]"
 
@@ -70,20 +61,17 @@ def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there are errors, or warnings with `--strict`."""
     paths = [*args.files, *args.filename]
     if not paths:
-        return print_error("lint: specify a file, a directory, or - for standard input", EXIT_USAGE)
+        raise UsageError("lint: specify a file, a directory, or - for standard input")
     try:
         gates = parse_gates(args.feature_gates, args.emulated_version)
-        results = lint.lint_files(paths, sys.stdin.buffer, gates, recursive=args.recursive)
     except GateError as error:
-        return print_error(f"--feature-gates: {error}", EXIT_USAGE)
-    except LoadError as error:
-        return print_error(str(error), EXIT_USAGE)
+        raise UsageError(f"--feature-gates: {error}") from error
     results = [
         replace(result, warnings=tuple(item for item in result.warnings if item.kind not in args.ignore))
-        for result in results
+        for result in lint.lint_files(paths, sys.stdin.buffer, gates, recursive=args.recursive)
     ]
     if args.output == "text":
-        width = shutil.get_terminal_size((100, 40)).columns
+        width = get_width()
         # Editors and CI annotations expect one line per finding, so only a terminal gets wrapped lines.
         for line in lint.format_text(results):
             print_lines(*(wrap_line(line, width) if sys.stdout.isatty() and not args.wide else [line]))

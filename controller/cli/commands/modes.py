@@ -3,15 +3,10 @@
 import argparse
 from typing import TYPE_CHECKING, Final
 
+from controller.cli.errors import UsageError
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.output import (
-    EXIT_FAILED,
-    EXIT_OK,
-    EXIT_USAGE,
-    print_error,
-    print_lines,
-    print_object,
-)
+from controller.cli.hints import qualify_command
+from controller.cli.output import EXIT_FAILED, EXIT_OK, print_error, print_lines, print_object, program_name
 from controller.cli.remote.flags import add_connection_flags, build_location
 from controller.util.flags import namespace
 from controller.util.text import printable
@@ -58,14 +53,14 @@ async def run(args: argparse.Namespace) -> int:
 
     namespaces, action = [*args.namespaces, *args.namespace], getattr(args, "set", None) or args.command
     if namespaces and args.all:
-        return print_error(f"{args.command}: specify namespaces or --all, not both", EXIT_USAGE)
+        raise UsageError(f"{args.command}: specify namespaces or --all, not both")
     if action != "modes" and not namespaces and not args.all:
-        return print_error(f"{args.command}: specify namespaces or --all", EXIT_USAGE)
+        raise UsageError(f"{args.command}: specify namespaces or --all")
     result = await run_command(build_location(args), args.modes_configmap, action, namespaces, dry_run=args.dry_run)
     _print_modes(args, result, namespaces if action == "modes" else [])
     if args.dry_run:
         print_error("dry run: nothing was changed", EXIT_OK)
-    return _report_problems(action, result, namespaces)
+    return _report_problems(args, action, result, namespaces)
 
 
 def _print_modes(args: argparse.Namespace, result: "ModesResult", namespaces: list[str]) -> None:
@@ -88,7 +83,7 @@ def _print_modes(args: argparse.Namespace, result: "ModesResult", namespaces: li
         print_lines(f"{row['namespace']:<24} {row['mode']}{suffix}")
 
 
-def _report_problems(command: str, result: "ModesResult", namespaces: list[str]) -> int:
+def _report_problems(args: argparse.Namespace, command: str, result: "ModesResult", namespaces: list[str]) -> int:
     """Print the reasons why the command may not have its intended effect, and return the exit code."""
     modes, code = result.modes, EXIT_OK
     for problem in modes.problems.values():
@@ -96,10 +91,10 @@ def _report_problems(command: str, result: "ModesResult", namespaces: list[str])
     for name in result.unverified:
         print_error(f"warning: you lack permission to check that namespace {name} exists", EXIT_OK)
     if command not in ("modes", "freeze") and namespaces and modes.default == "freeze":
-        message = "all namespaces are still frozen; run `unfreeze --all` to end the global freeze"
+        message = f"all namespaces are still frozen; run `{_format_unfreeze(args, '--all')}` to end the global freeze"
         code = print_error(message, EXIT_FAILED if command == "unfreeze" else EXIT_OK)
     elif command == "unfreeze" and not namespaces and modes.frozen:
-        message = f"still frozen: {', '.join(modes.frozen)}; run `unfreeze NAMESPACE` for each"
+        message = f"still frozen: {', '.join(modes.frozen)}; run `{_format_unfreeze(args, 'NAMESPACE')}` for each"
         code = print_error(message, EXIT_OK if result.has_changed else EXIT_FAILED)
     if not result.is_watched:
         # Modes may be prepared before an installation, but a freeze must never falsely appear to work.
@@ -109,3 +104,8 @@ def _report_problems(command: str, result: "ModesResult", namespaces: list[str])
             EXIT_FAILED if command == "freeze" else code,
         )
     return code
+
+
+def _format_unfreeze(args: argparse.Namespace, scope: str) -> str:
+    config_map = f" --modes-configmap={args.modes_configmap}" if args.modes_configmap else ""
+    return qualify_command(f"{program_name()} unfreeze {scope}{config_map}", args)

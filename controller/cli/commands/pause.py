@@ -12,11 +12,7 @@ from controller.api.codec.errors import DecodeError
 from controller.api.extensions import PREFIX, Pause
 from controller.cli.errors import CommandError, ResponseError, UnreachableError
 from controller.cli.flags import add_output_flag
-from controller.cli.output import (
-    EXIT_OK,
-    print_lines,
-    print_object,
-)
+from controller.cli.output import EXIT_OK, print_lines, print_object, program_name
 from controller.cli.remote.flags import add_connection_flags, add_hpa_arguments, build_location, resolve_hpa
 from controller.kube.errors import NotFound
 from controller.util.flags import positive_duration
@@ -74,7 +70,8 @@ async def run(args: argparse.Namespace) -> int:
     if pause is not None and manager != PROGRAM:
         raise CommandError(
             f"the pause of {namespace}/{name} has no effect while {manager} manages this HPA, because only {PROGRAM} "
-            "honors it; run `resume` to remove it, and set minReplicas and maxReplicas to the same value instead"
+            f"honors it; run `{program_name()} resume {namespace}/{name}` to remove it, and set minReplicas and "
+            "maxReplicas to the same value instead"
         )
     if args.output != "text":
         print_object(response, args.output)

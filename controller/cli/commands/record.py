@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import gzip
 import os
+import shlex
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -95,7 +96,7 @@ def run(args: argparse.Namespace) -> int:
         print_error(f"{failure}; partial: {_format_count(writer.syncs)}", failure.code)
     if writer.name != "-":
         summary = f"Saved {writer.syncs} {plural('sync', writer.syncs)} of {writer.header.hpa} to {writer.name}"
-        summary += f"; view with `hpa-controller replay {writer.name}`"
+        summary += f"; view with `hpa-controller replay {shlex.quote(writer.name)}`"
         if args.output == "text":
             print_lines(summary)
         else:

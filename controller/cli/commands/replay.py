@@ -9,7 +9,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from controller.analysis.manifest.load import LoadError
 from controller.analysis.recording import timeline
 from controller.analysis.recording.lines import RecordingError, find
 from controller.analysis.recording.replay import Frame, ReplaySource, check_source, group_recordings
@@ -21,12 +20,7 @@ from controller.analysis.recording.report import (
     compare_variants,
     format_count,
 )
-from controller.analysis.recording.variants import (
-    AS_RECORDED,
-    Variant,
-    VariantError,
-    matches_name,
-)
+from controller.analysis.recording.variants import AS_RECORDED, Variant, VariantError, matches_name
 from controller.cli.errors import UsageError
 from controller.cli.flags import add_output_flag, strip_resource_type
 from controller.cli.output import (
@@ -46,6 +40,7 @@ from controller.cli.variants import (
     format_similar_names,
     parse_variants,
 )
+from controller.util.errors import InputError
 from controller.util.flags import file_name, file_path, output_file
 from controller.util.text import escape_controls, printable
 
@@ -87,14 +82,10 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Replay every recording, continuing past any that cannot be read."""
-    try:
-        requests = _parse_variants(args)
-        paths = find(args.paths)
-    except (RecordingError, VariantError, LoadError) as error:
-        return print_error(str(error), EXIT_USAGE)
+    requests, paths = _parse_variants(args), find(args.paths)
     if args.check:
         if args.name or args.report is not None or args.output != "text":
-            return print_error("--check cannot be combined with --name, --report or --output", EXIT_USAGE)
+            raise UsageError("--check cannot be combined with --name, --report or --output")
         return _check(paths, requests)
     return _replay(args, group_recordings(paths), requests)
 
@@ -121,7 +112,7 @@ def _replay(
             frames = _select_frames(replayed, args.name, seen, report)
             for line in _format_output(args.output, source, frames, variants, key):
                 print_lines(line)
-        except (RecordingError, UsageError, VariantError) as error:
+        except (InputError, UsageError) as error:
             sys.stdout.flush()
             code = print_error(str(error), EXIT_USAGE)
         sys.stdout.flush()
@@ -131,7 +122,7 @@ def _replay(
                 report.add_warning(note)
     if args.name and not any(matches_name(key, args.name) for key in seen) and code == EXIT_OK:
         others = f"; found {format_similar_names(seen, args.name)}" if seen else ""
-        return print_error(f"--name: the recordings have no sync of {args.name}{others}", EXIT_USAGE)
+        raise UsageError(f"--name: the recordings have no sync of {args.name}{others}")
     if report is not None:
         code = max(code, _write(args.report, report, args.paths))
     return code
@@ -186,7 +177,7 @@ def _check(paths: list[Path], requests: tuple[VariantRequest, ...]) -> int:
             [open_source] = group_recordings([path])
             source = open_source()
             result = check_source(source, request.resolve(source, "", "use --name instead of --check"))
-        except (RecordingError, UsageError, VariantError) as error:
+        except (InputError, UsageError) as error:
             code = print_error(str(error), EXIT_USAGE)
             continue
         for note in result.notes:

@@ -7,18 +7,10 @@ from typing import TYPE_CHECKING, Final
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.selectors import SelectorError
-from controller.cli.errors import ResponseError
+from controller.cli.errors import CommandError, ResponseError, UnreachableError, UsageError
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.output import (
-    EXIT_FAILED,
-    EXIT_OK,
-    EXIT_UNREACHABLE,
-    EXIT_USAGE,
-    format_table,
-    print_error,
-    print_lines,
-    print_object,
-)
+from controller.cli.hints import qualify_commands
+from controller.cli.output import EXIT_FAILED, EXIT_OK, format_table, print_error, print_lines, print_object
 from controller.cli.remote.flags import add_connection_flags, add_hpa_arguments, build_location, resolve_hpa
 from controller.kube.errors import NotFound
 from controller.manager.source_flags import PROMETHEUS_FLAGS, build_server_settings
@@ -48,21 +40,21 @@ async def run(args: argparse.Namespace) -> int:
     try:
         server = build_server_settings(args)
     except ValueError as error:
-        return print_error(str(error), EXIT_USAGE)
+        raise UsageError(str(error)) from error
     if server is None or not args.prometheus_rules:
-        return print_error("--prometheus-rules and --prometheus-url are required", EXIT_USAGE)
+        raise UsageError("--prometheus-rules and --prometheus-url are required")
     try:
         return await (_evaluate if args.hpa else _list)(args, read_rules(args.prometheus_rules), server)
     except SelectorError as error:
-        return print_error(f"invalid selector in the target's scale: {error}", EXIT_FAILED)
+        raise CommandError(f"invalid selector in the target's scale: {error}") from error
     except (DecodeError, PrometheusError) as error:
-        return print_error(str(error), EXIT_UNREACHABLE)
+        raise UnreachableError(str(error)) from error
 
 
 async def _list(args: argparse.Namespace, rules: AdapterRules, server: ServerSettings) -> int:
     from controller.cli.remote.rules import list_metrics
 
-    listing = await list_metrics(rules, server, args.metrics_max_age, build_location(args))
+    listing = qualify_commands(await list_metrics(rules, server, args.metrics_max_age, build_location(args)), args)
     _print(args, listing, _format_table(listing, has_header=not args.no_headers))
     for problem in listing.problems:
         print_error(problem, EXIT_FAILED)
@@ -93,8 +85,8 @@ async def _evaluate(args: argparse.Namespace, rules: AdapterRules, server: Serve
             raise ResponseError(f"HPA {namespace}/{name} not found; check the name and --namespace") from None
         hpa, _ = decode_watched_autoscaler(body)
         if hpa.problem:
-            return print_error(f"cannot decode HPA {hpa.key}: {hpa.problem}", EXIT_FAILED)
-        result = await evaluate_hpa(client, hpa, rules, settings)
+            raise CommandError(f"cannot decode HPA {hpa.key}: {hpa.problem}")
+        result = qualify_commands(await evaluate_hpa(client, hpa, rules, settings), args)
     _print(args, result, _format_evaluation(result))
     has_problem = any(cause.severity == "problem" for metric in result.metrics for cause in metric.causes)
     return EXIT_FAILED if has_problem or not all(metric.values for metric in result.metrics) else EXIT_OK

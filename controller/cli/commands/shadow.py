@@ -1,7 +1,6 @@
 """`hpa-controller shadow`: compare the decisions of hpa-controller and another HPA controller."""
 
 import argparse
-import shutil
 import sys
 import textwrap
 from collections.abc import Iterator
@@ -14,7 +13,7 @@ from controller.analysis.shadow import PATH, Difference, Differences, ShadowResp
 from controller.api.codec.autoscalers import parse_status
 from controller.api.codec.errors import DecodeError
 from controller.cli.flags import add_no_headers_flag, add_output_flag
-from controller.cli.output import EXIT_OK, print_lines, print_object
+from controller.cli.output import EXIT_OK, get_width, print_lines, print_object
 from controller.cli.remote.flags import add_connection_flags, add_hpa_arguments, build_location, resolve_hpa
 from controller.util.flags import int_between
 from controller.util.text import escape_controls, printable
@@ -59,7 +58,7 @@ async def run(args: argparse.Namespace) -> int:
     elif args.no_headers:
         print_lines(*list(_format_table(_filter(comparison, hpa, 0)))[1:])
     else:
-        width = shutil.get_terminal_size((100, 40)).columns if sys.stdout.isatty() else 120
+        width = get_width() if sys.stdout.isatty() else 120
         print_lines(*format_comparison(comparison, hpa, LAST_DEFAULT if args.last is None else args.last, width))
     return EXIT_OK
 

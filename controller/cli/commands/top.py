@@ -17,6 +17,7 @@ from rich.text import Text
 from controller.analysis.summary import PATH, Row, TopResponse
 from controller.cli.errors import ResponseError
 from controller.cli.flags import add_no_headers_flag, add_output_flag
+from controller.cli.hints import qualify_commands
 from controller.cli.output import EXIT_OK, print_error, print_object, print_styled
 from controller.cli.remote.flags import (
     add_builtin_flags,
@@ -122,7 +123,7 @@ async def run(args: argparse.Namespace) -> int:
         rows = sort_rows([row for row in response.rows if name in ("", row.name)], args.sort_by)
         if name and not rows and not response.partial:
             raise ResponseError(f"HPA {name} not found {_describe_scope(namespace, args.selector)}")
-        return body, replace(response, rows=tuple(rows))
+        return body, qualify_commands(replace(response, rows=tuple(rows)), args)
 
     def show_stale(reason: str) -> None:
         _show(args, latest, namespace, warning=f"stale data; retrying: {reason}")

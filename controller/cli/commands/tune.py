@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import os
+import shlex
 import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -12,18 +13,12 @@ from msgspec.structs import replace
 from controller.analysis.diagnosis.tools import find_origin
 from controller.analysis.recording.variants import override_settings
 from controller.cli.commands.simulate.inputs import build_model, load_subject, uses_prometheus
-from controller.cli.commands.simulate.options import (
-    INPUT_ERRORS,
-    PODS_MAX,
-    add_shared_flags,
-    build_configurations,
-    duration_ns,
-)
+from controller.cli.commands.simulate.options import PODS_MAX, add_shared_flags, build_configurations, duration_ns
 from controller.cli.errors import CommandError, UsageError
+from controller.cli.hints import qualify_command, qualify_commands
 from controller.cli.output import (
     EXIT_FAILED,
     EXIT_OK,
-    EXIT_USAGE,
     format_table,
     print_error,
     print_lines,
@@ -32,6 +27,7 @@ from controller.cli.output import (
 )
 from controller.cli.remote.flags import add_selection_flags
 from controller.kube.errors import ConfigurationError
+from controller.util.errors import InputError
 from controller.util.flags import Flag, int_between
 from controller.util.text import escape_controls
 
@@ -70,18 +66,13 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print a patch, or the reason to keep the current settings. Both return 0."""
-    from controller.analysis.simulation.tuning import TuningError
-
     if not args.load:
         args.prometheus_url = args.prometheus_url or os.environ.get("HPA_CONTROLLER_PROMETHEUS_URL", "")
         if not uses_prometheus(args):
-            return print_error("tune needs history: use --prometheus-url URL or --load @FILE", EXIT_USAGE)
+            raise UsageError("tune needs history: use --prometheus-url URL or --load @FILE")
     if args.all_namespaces or args.selector:
         return _tune_all(args)
-    try:
-        report = _tune(args, lambda stage: sys.stderr.write(f"{stage}...\n"))
-    except (*INPUT_ERRORS, TuningError) as error:
-        return print_error(str(error), EXIT_USAGE)
+    report = _tune(args, lambda stage: sys.stderr.write(f"{stage}...\n"))
     if args.output == "text":
         print_lines(*map(escape_controls, report.format_lines()))
     else:
@@ -105,7 +96,9 @@ def _tune(args: argparse.Namespace, on_stage: Callable[[str], object]) -> "Tunin
     tuning = tune(current, model, duration_ns(None, model), Goal(args.objective, args.min_replicas), on_stage)
     spec = subject.manifest.spec(subject.key, baseline.settings.gates)
     origin = find_origin(subject.manifest.metadata(subject.key))
-    return TuningReport(current, spec, origin, tuning, args.objective, notes)
+    name, namespace = map(shlex.quote, (current.name, current.namespace))
+    command = qualify_command(f"kubectl patch hpa {name} -n {namespace} --type merge --patch-file patch.yaml", args)
+    return TuningReport(current, spec, origin, tuning, args.objective, notes, command)
 
 
 def _tune_all(args: argparse.Namespace) -> int:
@@ -133,8 +126,8 @@ def _tune_all(args: argparse.Namespace) -> int:
             reports[key] = _tune(argparse.Namespace(**vars(args) | {"hpa": key}), lambda _: None)
         except TuningError as error:
             problems[key] = f"skipped: {error}"
-        except (*INPUT_ERRORS, CommandError, ConfigurationError) as error:
-            problems[key], code = f"failed: {error}", EXIT_FAILED
+        except (InputError, CommandError, ConfigurationError) as error:
+            problems[key], code = qualify_commands(f"failed: {error}", args), EXIT_FAILED
     ranked = sorted(reports.items(), key=lambda item: -item[1].gain)
     if args.output == "text":
         rows = [(key, *report.format_row()) for key, report in ranked]

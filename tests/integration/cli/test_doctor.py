@@ -153,3 +153,12 @@ def test_hpa_list_is_paginated(cluster: FakeCluster, servers: Servers) -> None:
 
     cluster.url = servers.start(serving(handle)).url
     assert run_cli("doctor", cluster.flag("shop")).lines[-1].startswith("3 HPAs checked")
+
+
+def test_suggested_commands_select_the_same_cluster(cluster: FakeCluster, controller: FakeController) -> None:
+    controller.duplicates.add("shop/web")
+    diagnose(cluster, {})
+    flags = cluster.flag("shop"), "--context=fake"
+    for command in ("doctor", "doctor -ojson", "doctor nope", "top -ojson deployment/nope"):
+        result = run_cli(*command.split(), *flags)
+        assert f" -A {' '.join(flags)}`" in " ".join((result.output + result.errors).split()), command

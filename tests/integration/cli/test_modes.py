@@ -73,7 +73,9 @@ def test_missing_controller_is_reported(cluster: FakeCluster, command: str, code
 @pytest.mark.parametrize(("frozen", "unfrozen"), [("--all", "shop"), ("shop", "--all")])
 def test_ineffective_unfreeze_fails(cluster: FakeCluster, frozen: str, unfrozen: str) -> None:
     run_cli("freeze", frozen, cluster.flag())
-    run_cli("unfreeze", unfrozen, cluster.flag()).assert_error(1, "still frozen")
+    result = run_cli("unfreeze", unfrozen, cluster.flag())
+    result.assert_error(1, "still frozen")
+    assert f" {cluster.flag()}`" in result.errors
 
 
 def test_pause_fails_under_the_built_in_controller(cluster: FakeCluster) -> None:
@@ -82,4 +84,5 @@ def test_pause_fails_under_the_built_in_controller(cluster: FakeCluster) -> None
     cluster.responses["/horizontalpodautoscalers/web"] = v2() | {"metadata": metadata}
     result = run_cli("pause", "shop/web", cluster.flag())
     result.assert_error(1, "no effect while kube-controller-manager manages")
+    assert f"resume shop/web {cluster.flag()}`" in result.errors
     assert not result.output

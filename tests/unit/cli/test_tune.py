@@ -77,9 +77,9 @@ def test_target_is_not_raised_above_load_that_pods_have_shown() -> None:
 def test_min_replicas_is_lowered_only_on_request() -> None:
     Path("web.yaml").write_text(HPA.replace("maxReplicas", "minReplicas: 5\n  maxReplicas"))
     assert "keep the current settings" in tune(QUIET_NIGHT * 5, "--objective=cost").output
-    output = tune(QUIET_NIGHT * 5, "--objective=cost", "--min-replicas=3").output
+    output = tune(QUIET_NIGHT * 5, "--objective=cost", "--min-replicas=3", "--context=prod").output
     assert "minReplicas: 5 → 3" in output
-    assert "kubectl patch hpa web" in output
+    assert "kubectl patch hpa web -n default --type merge --patch-file patch.yaml --context=prod\n" in output
     # Five pods at 20% do not show that three pods can run at 33%.
     assert "keep the current settings" in tune([1] * 360, "--objective=cost", "--min-replicas=3").output
 

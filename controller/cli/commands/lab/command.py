@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, TextIO
 
+from controller.cli.errors import UsageError
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import EXIT_OK, EXIT_USAGE, is_storage_error, print_error
+from controller.cli.output import EXIT_OK, is_storage_error
 from controller.lab.faults import NAMED_FAULTS
 from controller.lab.units import parse_duration_s
 from controller.util.files import describe_error
@@ -76,7 +77,6 @@ def run(args: argparse.Namespace) -> int:
     """Run the lab until the duration elapses or a signal arrives. Return the exit code."""
     from controller.cli.commands.lab.runner import run_lab
     from controller.lab.clock import ScaledLoop
-    from controller.lab.scenario import ScenarioError
     from controller.telemetry import log
 
     with tempfile.TemporaryDirectory(prefix="hpa-lab-") as directory:
@@ -85,13 +85,11 @@ def run(args: argparse.Namespace) -> int:
                 log.configure("info", "json", stream)
                 with asyncio.Runner(loop_factory=lambda: ScaledLoop(args.speed)) as runner:
                     runner.run(run_lab(args, Path(directory)))
-        except ScenarioError as error:
-            return print_error(str(error), EXIT_USAGE)
         except OSError as error:
             if isinstance(error, BrokenPipeError) or is_storage_error(error):
                 raise  # main() reports errors on standard output
             where = error.filename or f"127.0.0.1:{args.port}"
-            return print_error(f"{where}: {describe_error(error)}", EXIT_USAGE)
+            raise UsageError(f"{where}: {describe_error(error)}") from error
     return EXIT_OK
 
 

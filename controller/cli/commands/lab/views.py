@@ -108,7 +108,7 @@ class LineView(View):
 
     def start(self) -> None:
         """Print the connection details and subscribe to syncs and events."""
-        self._write(f"kubectl --kubeconfig {self._lab.kubeconfig} get hpa --watch")
+        self._write(f"kubectl --kubeconfig {shlex.quote(str(self._lab.kubeconfig))} get hpa --watch")
         for note in filter(None, (self._activity.sources, *self._lab.notes)):
             self._write(note)
         self._activity.subscribe(self._on_update)
@@ -117,7 +117,7 @@ class LineView(View):
         """Print the `explain` hint and the dashboard's URL once the controller is listening."""
         hint = "" if self._hint_printed else explain_command(self._lab.snapshot(), self._activity)
         if hint:
-            self._write(f"{hint} --kubeconfig {self._lab.kubeconfig}")
+            self._write(f"{hint} --kubeconfig {shlex.quote(str(self._lab.kubeconfig))}")
             self._write(f"Dashboard: http://{self._activity.introspection_address()}/")
             self._hint_printed = True
 
@@ -189,7 +189,7 @@ class LiveView(View):
         text = Text(overflow="fold")
         text.append(f" {_format_elapsed(self._lab.elapsed_s)} ", style="reverse")
         text.append(f" ×{self._speed:g}  sync every {format_duration_s(self._activity.period_s)}  Ctrl-C to quit\n")
-        text.append(f" export KUBECONFIG={self._lab.kubeconfig}; kubectl get hpa\n", style="cyan")
+        text.append(f" export KUBECONFIG={shlex.quote(str(self._lab.kubeconfig))}; kubectl get hpa\n", style="cyan")
         if address := self._activity.introspection_address():
             text.append(f" Dashboard: http://{address}/\n", style="bold cyan")
         if explain:

@@ -17,7 +17,6 @@ from controller.analysis.simulation.model import START_NS, WorkloadModel
 from controller.api.spec import Autoscaler, has_value_target
 from controller.cli.commands.simulate.inputs import build_model, load_subject, uses_prometheus
 from controller.cli.commands.simulate.options import (
-    INPUT_ERRORS,
     PODS_MAX,
     add_shared_flags,
     build_configurations,
@@ -35,21 +34,10 @@ from controller.cli.commands.simulate.views import (
     summary_lines,
     timeline_lines,
 )
-from controller.cli.output import (
-    EXIT_OK,
-    EXIT_USAGE,
-    format_object,
-    print_error,
-    print_lines,
-    write_report,
-)
+from controller.cli.output import EXIT_OK, format_object, print_lines, write_report
 from controller.cli.variants import add_variant_flags
 from controller.util.duration import format_duration
-from controller.util.flags import (
-    Flag,
-    count,
-    fraction,
-)
+from controller.util.flags import Flag, count, fraction
 from controller.util.text import escape_controls
 
 USAGE = "(NAME | -f FILE) [--load CURVE | --prometheus-url URL] [FLAGS]"
@@ -109,13 +97,10 @@ def _parse_replicas(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     """Simulate every variant and print the results."""
-    try:
-        subject = load_subject(args)
-        configs = build_configurations(subject, args.assignments, args.variants, args.emulated_version)
-        model, notes = build_model(args, subject, list(configs.values()))
-        length_ns = duration_ns(args.duration, model)
-    except INPUT_ERRORS as error:
-        return print_error(str(error), EXIT_USAGE)
+    subject = load_subject(args)
+    configs = build_configurations(subject, args.assignments, args.variants, args.emulated_version)
+    model, notes = build_model(args, subject, list(configs.values()))
+    length_ns = duration_ns(args.duration, model)
     is_fixed = args.value_metrics == "fixed" if args.value_metrics else uses_prometheus(args)
     model = replace(model, noise=args.noise, start_up_usage=args.start_up_usage, has_fixed_values=is_fixed)
     notes += _describe_value_metrics(configs, model)

@@ -49,7 +49,7 @@ class _Usage(msgspec.Struct, frozen=True):
 
 
 def load_subject(args: argparse.Namespace) -> Subject:
-    """Read the HPA from the manifest or the cluster. Raises `CommandError` or one of `INPUT_ERRORS`."""
+    """Read the HPA from the manifest or the cluster. Raises `CommandError` or `InputError`."""
     if args.filename:
         return select_hpa(args.filename, args.hpa or "", args.namespace, recursive=args.recursive)
     if not args.hpa:

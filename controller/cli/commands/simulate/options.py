@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
-from controller.analysis.manifest.load import LoadError, load
-from controller.analysis.recording.variants import Variant, VariantError, override_settings
+from controller.analysis.manifest.load import load
+from controller.analysis.recording.variants import Variant, override_settings
 from controller.analysis.simulation.curve import DAY_NS, Samples
 from controller.analysis.simulation.loop import TICK_NS
 from controller.analysis.simulation.model import WorkloadModel
@@ -36,9 +36,6 @@ PODS_MAX: Final = 10_000
 """The largest replica count that can be simulated."""
 
 _GATES: Final = "use --set or --emulated-version to change feature gates"
-
-
-INPUT_ERRORS: Final = (LoadError, VariantError)
 
 
 class Subject(msgspec.Struct, frozen=True):

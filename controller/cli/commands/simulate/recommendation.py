@@ -1,7 +1,6 @@
 """Present a tuning result as text, as an object or as an HTML report."""
 
 import copy
-import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
@@ -39,11 +38,13 @@ class TuningReport:
         tuning: Tuning,
         objective: Objective,
         notes: Sequence[str],
+        command: str,
     ) -> None:
+        """Compare the best candidate with the current HPA. `command` applies the patch unless the HPA has an owner."""
         self._current, self._tuning, self._objective, self._notes = current, tuning, objective, list(notes)
         self._patch = None if tuning.rejection else build_patch(spec, current, tuning.best)
         self._changes = list_changes(current, tuning.best) if self._patch else []
-        self._origin = origin
+        self._origin, self._command = origin, command
         self._before, self._after = Totals.sum(tuning.before), Totals.sum(tuning.after)
         self.gain = get_gain(self._before, self._after, objective) if self._patch else 0.0
         self._has_candidate = tuning.best != current
@@ -161,10 +162,9 @@ class TuningReport:
     def _describe_usage(self) -> list[str]:
         if self._origin:
             return [f"Nothing was changed. Make these changes in {self._origin}, which overwrites edits of the HPA."]
-        name, namespace = map(shlex.quote, (self._current.name, self._current.namespace))
         return [
             "Nothing was changed. Edit your manifest, or save the patch as patch.yaml and run:",
-            f"  kubectl patch hpa {name} -n {namespace} --type merge --patch-file patch.yaml",
+            f"  {self._command}",
         ]
 
     def _describe_table(self) -> str:
