@@ -8,8 +8,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from controller.analysis.diagnosis.finding import Finding
-from controller.analysis.manifest.admission import Admission
-from controller.analysis.manifest.convert import ANNOTATIONS, BEHAVIOR_ANNOTATION, CPU_FIELD, METRICS_ANNOTATION
+from controller.analysis.manifest.admission import (
+    ANNOTATIONS,
+    BEHAVIOR_ANNOTATION,
+    CPU_FIELD,
+    METRICS_ANNOTATION,
+    Admission,
+)
 from controller.analysis.manifest.decode import UnknownField
 from controller.analysis.manifest.load import Document
 from controller.analysis.manifest.schema import AUTOSCALERS, V1, V2, Kind, ListOf, ObjectOf

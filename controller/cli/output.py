@@ -109,11 +109,6 @@ def format_object(value: object, output: str, *, stream: bool = False) -> str:
     return ("---\n" if stream else "") + msgspec.yaml.encode(msgspec.json.decode(body)).decode().rstrip()
 
 
-def format_json_lines(lines: Iterable[str], output: str) -> Iterator[str]:
-    """Format a stream of JSON objects for `-o json` or `-o yaml`."""
-    return (format_object(line.encode(), output, stream=True) for line in lines)
-
-
 def print_object(value: object, output: str, *, stream: bool = False) -> None:
     """Print and flush the result of `format_object`."""
     print_lines(format_object(value, output, stream=stream))

@@ -13,6 +13,7 @@ from controller.api import quantity
 
 _INTEGER: Final = re.compile(r"-?[0-9]{1,30}")
 _BITS: Final = {Scalar.INT32: 32, Scalar.INT64: 64}
+_ZEROS: Final = {Scalar.INT32: 0, Scalar.INT64: 0, Scalar.BOOL: False, Scalar.QUANTITY: "0"}
 _EXPECTED: Final = {
     Scalar.BOOL: "true or false",
     Scalar.QUANTITY: "a quantity such as 500m, 2 or 1.5Gi",
@@ -48,22 +49,6 @@ class Overflow(msgspec.Struct, frozen=True):
     stored: str
 
 
-class DecodeResult(msgspec.Struct, frozen=True):
-    """A decoded JSON value with canonical quantities. `value` is usable only if `mismatches` is empty."""
-
-    value: Any
-    mismatches: tuple[Mismatch, ...]
-    unknown: tuple[UnknownField, ...]
-    altered: tuple[Overflow, ...]
-
-
-def decode(node: Node, kind: Kind, *, fold_case: bool = False) -> DecodeResult:
-    """Decode a node as the API server does. `fold_case` matches keys case-insensitively, as for v1 annotations."""
-    decoder = _Decoder(fold_case=fold_case)
-    value = decoder.decode_value(node, kind, ())
-    return DecodeResult(value, tuple(decoder.mismatches), tuple(decoder.unknown), tuple(decoder.altered))
-
-
 def get_zero_value(kind: Kind) -> Any:
     """Return Go's zero value for a schema type."""
     match kind:
@@ -77,24 +62,25 @@ def get_zero_value(kind: Kind) -> Any:
             return {}
         case ListOf():
             return []
-        case Scalar.INT32 | Scalar.INT64:
-            return 0
-        case Scalar.BOOL:
-            return False
-        case Scalar.QUANTITY:
-            return "0"
-        case _:
-            return ""
+        case Scalar():
+            return _ZEROS.get(kind, "")
 
 
-class _Decoder:
-    def __init__(self, *, fold_case: bool) -> None:
+class Decoder:
+    """Decodes nodes as the API server does, into JSON values with canonical quantities.
+
+    The decoded values are usable only if `mismatches` is empty.
+    """
+
+    def __init__(self, *, fold_case: bool = False) -> None:
+        """`fold_case` matches keys case-insensitively, as for v1 annotations."""
         self._fold_case = fold_case
         self.mismatches: list[Mismatch] = []
         self.unknown: list[UnknownField] = []
         self.altered: list[Overflow] = []
 
-    def decode_value(self, node: Node, kind: Kind, path: Path) -> Any:
+    def decode(self, node: Node, kind: Kind, path: Path = ()) -> Any:
+        """Return the value of the node at `path`, and record its problems."""
         if node.value is None:
             return get_zero_value(kind)
         match kind:
@@ -105,7 +91,7 @@ class _Decoder:
             case ListOf():
                 if not isinstance(node.value, list):
                     return self._record_mismatch(node, path, "a list", "start each item with a dash")
-                return [self.decode_value(item, kind.item, (*path, index)) for index, item in enumerate(node.value)]
+                return [self.decode(item, kind.item, (*path, index)) for index, item in enumerate(node.value)]
             case Scalar():
                 return self._decode_scalar(node, kind, path)
 
@@ -117,7 +103,7 @@ class _Decoder:
         for name, field in record.fields.items():
             key = present.get(name)
             if key is not None:
-                value = self.decode_value(node.value[key], field.kind, (*path, key))
+                value = self.decode(node.value[key], field.kind, (*path, key))
                 if value or field.presence is not Presence.OMIT_EMPTY:
                     found[name] = value
             elif field.presence is Presence.ALWAYS:
@@ -139,7 +125,7 @@ class _Decoder:
     def _decode_map(self, node: Node, path: Path) -> Any:
         if not isinstance(node.value, dict):
             return self._record_mismatch(node, path, "a map of strings")
-        return {key: self.decode_value(item, Scalar.STRING, (*path, key)) for key, item in node.value.items()}
+        return {key: self.decode(item, Scalar.STRING, (*path, key)) for key, item in node.value.items()}
 
     def _decode_scalar(self, node: Node, kind: Scalar, path: Path) -> Any:
         match kind:

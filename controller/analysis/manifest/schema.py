@@ -70,17 +70,11 @@ _INT32: Final = Field(Scalar.INT32)
 _INT64: Final = Field(Scalar.INT64)
 _TIME: Final = Field(Scalar.TIME)
 
+_REQUIREMENT: Final = ObjectOf(
+    {"key": _STRING_ALWAYS, "operator": _STRING_ALWAYS, "values": _omit_empty(ListOf(Scalar.STRING))}
+)
 SELECTOR: Final = ObjectOf(
-    {
-        "matchLabels": _omit_empty(StringMap()),
-        "matchExpressions": _omit_empty(
-            ListOf(
-                ObjectOf(
-                    {"key": _STRING_ALWAYS, "operator": _STRING_ALWAYS, "values": _omit_empty(ListOf(Scalar.STRING))}
-                ),
-            )
-        ),
-    }
+    {"matchLabels": _omit_empty(StringMap()), "matchExpressions": _omit_empty(ListOf(_REQUIREMENT))}
 )
 REFERENCE: Final = ObjectOf({"kind": _STRING_ALWAYS, "name": _STRING_ALWAYS, "apiVersion": _STRING})
 
@@ -152,17 +146,14 @@ def _build_metric_schema(key: str, kind: ObjectOf) -> ObjectOf:
     )
 
 
+_POLICY: Final = ObjectOf(
+    {"type": _STRING_ALWAYS, "value": _always(Scalar.INT32), "periodSeconds": _always(Scalar.INT32)}
+)
 _RULES: Final = ObjectOf(
     {
         "stabilizationWindowSeconds": _INT32,
         "selectPolicy": Field(Scalar.STRING),
-        "policies": Field(
-            ListOf(
-                ObjectOf(
-                    {"type": _STRING_ALWAYS, "value": _always(Scalar.INT32), "periodSeconds": _always(Scalar.INT32)},
-                )
-            )
-        ),
+        "policies": Field(ListOf(_POLICY)),
         "tolerance": _QUANTITY,
     }
 )
@@ -176,14 +167,14 @@ _CONDITION: Final = ObjectOf(
         "message": _STRING,
     }
 )
+_COMMON_SPEC: Final = {
+    "scaleTargetRef": _always(REFERENCE),
+    "minReplicas": _INT32,
+    "maxReplicas": _always(Scalar.INT32),
+}
 _SPEC: Final = ObjectOf(
-    {
-        "scaleTargetRef": _always(REFERENCE),
-        "minReplicas": _INT32,
-        "maxReplicas": _always(Scalar.INT32),
-        "metrics": _omit_empty(ListOf(_build_metric_schema("target", _TARGET))),
-        "behavior": Field(BEHAVIOR),
-    }
+    _COMMON_SPEC
+    | {"metrics": _omit_empty(ListOf(_build_metric_schema("target", _TARGET))), "behavior": Field(BEHAVIOR)}
 )
 _COUNTS: Final = {
     "observedGeneration": _INT64,
@@ -200,55 +191,35 @@ def _build_status_schema(condition: ObjectOf) -> ObjectOf:
 
 # --- autoscaling/v1 ------------------------------------------------------------------------------
 
-_SPEC_V1: Final = ObjectOf(
-    {
-        "scaleTargetRef": _always(REFERENCE),
-        "minReplicas": _INT32,
-        "maxReplicas": _always(Scalar.INT32),
-        "targetCPUUtilizationPercentage": _INT32,
-    }
-)
-_RESOURCE_V1: Final = {
-    "name": _STRING_ALWAYS,
-    "targetAverageUtilization": _INT32,
+_SPEC_V1: Final = ObjectOf(_COMMON_SPEC | {"targetCPUUtilizationPercentage": _INT32})
+_OBJECT_V1: Final = {
+    "target": _always(REFERENCE),
+    "metricName": _STRING_ALWAYS,
+    "targetValue": _always(Scalar.QUANTITY),
+    "selector": Field(SELECTOR),
+    "averageValue": _QUANTITY,
+}
+_PODS_V1: Final = {
+    "metricName": _STRING_ALWAYS,
+    "targetAverageValue": _always(Scalar.QUANTITY),
+    "selector": Field(SELECTOR),
+}
+_RESOURCE_V1: Final = {"name": _STRING_ALWAYS, "targetAverageUtilization": _INT32, "targetAverageValue": _QUANTITY}
+_EXTERNAL_V1: Final = {
+    "metricName": _STRING_ALWAYS,
+    "metricSelector": Field(SELECTOR),
+    "targetValue": _QUANTITY,
     "targetAverageValue": _QUANTITY,
 }
 METRICS_V1: Final = ListOf(
     ObjectOf(
         {
             "type": _STRING_ALWAYS,
-            "object": Field(
-                ObjectOf(
-                    {
-                        "target": _always(REFERENCE),
-                        "metricName": _STRING_ALWAYS,
-                        "targetValue": _always(Scalar.QUANTITY),
-                        "selector": Field(SELECTOR),
-                        "averageValue": _QUANTITY,
-                    }
-                )
-            ),
-            "pods": Field(
-                ObjectOf(
-                    {
-                        "metricName": _STRING_ALWAYS,
-                        "targetAverageValue": _always(Scalar.QUANTITY),
-                        "selector": Field(SELECTOR),
-                    }
-                )
-            ),
+            "object": Field(ObjectOf(_OBJECT_V1)),
+            "pods": Field(ObjectOf(_PODS_V1)),
             "resource": Field(ObjectOf(_RESOURCE_V1)),
             "containerResource": Field(ObjectOf(_RESOURCE_V1 | {"container": _STRING_ALWAYS})),
-            "external": Field(
-                ObjectOf(
-                    {
-                        "metricName": _STRING_ALWAYS,
-                        "metricSelector": Field(SELECTOR),
-                        "targetValue": _QUANTITY,
-                        "targetAverageValue": _QUANTITY,
-                    }
-                )
-            ),
+            "external": Field(ObjectOf(_EXTERNAL_V1)),
         }
     )
 )

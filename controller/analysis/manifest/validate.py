@@ -89,8 +89,7 @@ def _validate_replicas(spec: dict[str, Any], path: Path, *, scale_to_zero: bool)
 def _validate_segment(name: str, path: Path, if_missing: str) -> Iterator[FieldError]:
     if not name:
         yield FieldError(path, REQUIRED, if_missing)
-    for message in names.validate_path_segment(name):
-        yield FieldError(path, INVALID, f"{name!r} {message}")
+    yield from _report_invalid(path, names.validate_path_segment(name), repr(name))
 
 
 def _validate_reference(reference: dict[str, Any], path: Path, *, needs_group: bool) -> Iterator[FieldError]:
@@ -171,14 +170,12 @@ def _validate_resource(name: str, source: dict[str, Any], path: Path) -> Iterato
     if name == "resource":
         return
     if resource:
-        for message in names.validate_container_resource(resource):
-            yield FieldError((*path, "name"), INVALID, f"{resource!r} {message}")
+        yield from _report_invalid((*path, "name"), names.validate_container_resource(resource), repr(resource))
     container = source["container"]
     if not container:
         yield FieldError((*path, "container"), REQUIRED, "set the name of the container")
     else:
-        for message in names.validate_dns_label(container):
-            yield FieldError((*path, "container"), INVALID, f"{container!r} {message}")
+        yield from _report_invalid((*path, "container"), names.validate_dns_label(container), repr(container))
 
 
 def _validate_metric_target(target: dict[str, Any], path: Path) -> Iterator[FieldError]:
@@ -287,13 +284,7 @@ def validate_metadata(metadata: dict[str, Any], gates: Gates = _LATEST) -> list[
     The namespace is optional because the request can supply it.
     """
     return [
-        *_validate_name(metadata),
-        *_report_invalid(
-            "namespace", names.validate_dns_label(metadata["namespace"]) if metadata.get("namespace") else []
-        ),
-        *_report_invalid(
-            "generation", ["must not be negative; remove it"] if metadata.get("generation", 0) < 0 else []
-        ),
+        *_validate_identity(metadata),
         *_validate_labels(metadata.get("labels", {})),
         *_validate_annotations(metadata.get("annotations", {})),
         *_validate_owners(metadata.get("ownerReferences", []), gates),
@@ -315,87 +306,70 @@ def find_duplicate_owners(owners: Sequence[Mapping[str, Any]]) -> dict[int, int]
     return errors
 
 
-def _validate_name(metadata: dict[str, Any]) -> list[FieldError]:
+def _validate_identity(metadata: dict[str, Any]) -> Iterator[FieldError]:
     prefix, name = metadata.get("generateName", ""), metadata.get("name", "")
-    errors = _report_invalid("generateName", names.validate_dns_subdomain(prefix, prefix=True) if prefix else [])
-    if not name and prefix:
+    if prefix:
+        yield from _report_invalid(("metadata", "generateName"), names.validate_dns_subdomain(prefix, prefix=True))
         # The API server generates the name before validating it.
-        name = prefix[:_GENERATED_BASE_MAX] + _GENERATED_SUFFIX
-    if not name:
-        errors.append(FieldError(("metadata", "name"), REQUIRED, "set a name, such as the name of the scale target"))
-        return errors
-    return errors + _report_invalid("name", names.validate_dns_subdomain(name))
+        name = name or prefix[:_GENERATED_BASE_MAX] + _GENERATED_SUFFIX
+    if name:
+        yield from _report_invalid(("metadata", "name"), names.validate_dns_subdomain(name))
+    else:
+        yield FieldError(("metadata", "name"), REQUIRED, "set a name, such as the name of the scale target")
+    if namespace := metadata.get("namespace"):
+        yield from _report_invalid(("metadata", "namespace"), names.validate_dns_label(namespace))
+    if metadata.get("generation", 0) < 0:
+        yield FieldError(("metadata", "generation"), INVALID, "must not be negative; remove it")
 
 
-def _validate_labels(labels: dict[str, str]) -> list[FieldError]:
-    errors = []
+def _validate_labels(labels: dict[str, str]) -> Iterator[FieldError]:
+    path: Path = ("metadata", "labels")
     for key, value in labels.items():
-        errors.extend(_report_invalid_entry("labels", key, f"key {key!r}", names.validate_qualified_name(key)))
-        errors.extend(_report_invalid_entry("labels", key, f"value {value!r}", names.validate_label_value(value)))
-    return errors
+        yield from _report_invalid(path, names.validate_qualified_name(key), f"key {key!r}", (*path, key))
+        yield from _report_invalid(path, names.validate_label_value(value), f"value {value!r}", (*path, key))
 
 
-def _validate_annotations(annotations: dict[str, str]) -> list[FieldError]:
-    errors = []
+def _validate_annotations(annotations: dict[str, str]) -> Iterator[FieldError]:
+    path: Path = ("metadata", "annotations")
     for key in annotations:
         # Keys are validated in lower case. Unlike Python, Go lowers U+0130 to a plain "i".
         messages = names.validate_qualified_name(key.replace("\u0130", "i").lower())
-        errors.extend(_report_invalid_entry("annotations", key, f"key {key!r}", messages))
+        yield from _report_invalid(path, messages, f"key {key!r}", (*path, key))
     size = sum(len(key.encode()) + len(value.encode()) for key, value in annotations.items())
     if size > _ANNOTATIONS_BYTES_MAX:
-        message = f"annotations total {size} bytes; the limit is {_ANNOTATIONS_BYTES_MAX}"
-        errors.append(FieldError(("metadata", "annotations"), TOO_LONG, message))
-    return errors
+        yield FieldError(path, TOO_LONG, f"annotations total {size} bytes; the limit is {_ANNOTATIONS_BYTES_MAX}")
 
 
-def _validate_owners(owners: list[dict[str, Any]], gates: Gates) -> list[FieldError]:
+def _validate_owners(owners: list[dict[str, Any]], gates: Gates) -> Iterator[FieldError]:
     # Since 1.37, errors include the list index and report an empty field as Required.
     is_indexed = is_at_least(gates, "1.37")
     base: Path = ("metadata", "ownerReferences")
-    errors: list[FieldError] = []
     for index, owner in enumerate(owners):
         path = (*base, index) if is_indexed else base
-        errors.extend(
-            FieldError((*path, field), REQUIRED if is_indexed else INVALID, "must not be empty")
-            for field in ("apiVersion", "kind", "name", "uid")
-            if not owner[field]
-        )
+        for field in ("apiVersion", "kind", "name", "uid"):
+            if not owner[field]:
+                yield FieldError((*path, field), REQUIRED if is_indexed else INVALID, "must not be empty")
         group, _, version = owner["apiVersion"].rpartition("/")
         if owner["apiVersion"] and (not version or "/" in group):
-            errors.append(FieldError((*path, "apiVersion"), INVALID, "must be group/version or version, as in apps/v1"))
+            yield FieldError((*path, "apiVersion"), INVALID, "must be group/version or version, as in apps/v1")
         if (group, version, owner["kind"]) == ("", "v1", "Event"):
-            errors.append(FieldError(path, INVALID, "an Event cannot be an owner"))
+            yield FieldError(path, INVALID, "an Event cannot be an owner")
     controllers = [f"{owner['kind']}/{owner['name']}" for owner in owners if owner.get("controller")]
-    errors.extend(
-        FieldError(base, INVALID, f"only one owner can have controller: true, found {controllers[0]} and {name}")
-        for name in controllers[1:]
-    )
-    return errors
+    for name in controllers[1:]:
+        yield FieldError(base, INVALID, f"only one owner can have controller: true, found {controllers[0]} and {name}")
 
 
-def _validate_finalizers(finalizers: list[str]) -> list[FieldError]:
+def _validate_finalizers(finalizers: list[str]) -> Iterator[FieldError]:
     path: Path = ("metadata", "finalizers")
-    errors: list[FieldError] = []
     for index, finalizer in enumerate(finalizers):
-        errors.extend(
-            FieldError(path, INVALID, f"{finalizer!r} {message}", (*path, index))
-            for message in names.validate_qualified_name(finalizer)
-        )
+        yield from _report_invalid(path, names.validate_qualified_name(finalizer), repr(finalizer), (*path, index))
         if "/" not in finalizer and finalizer not in _STANDARD_FINALIZERS:
-            errors.append(
-                FieldError(
-                    (*path, index), INVALID, f"{finalizer!r} needs a domain, as in example.com/{finalizer or 'name'}"
-                )
-            )
+            message = f"{finalizer!r} needs a domain, as in example.com/{finalizer or 'name'}"
+            yield FieldError((*path, index), INVALID, message)
     if _ORPHAN in finalizers and _FOREGROUND in finalizers:
-        errors.extend(_report_invalid("finalizers", [f"{_ORPHAN} and {_FOREGROUND} cannot both be set"]))
-    return errors
+        yield FieldError(path, INVALID, f"{_ORPHAN} and {_FOREGROUND} cannot both be set")
 
 
-def _report_invalid(field: str, messages: list[str]) -> list[FieldError]:
-    return [FieldError(("metadata", field), INVALID, message) for message in messages]
-
-
-def _report_invalid_entry(field: str, key: str, subject: str, messages: list[str]) -> list[FieldError]:
-    path: Path = ("metadata", field)
-    return [FieldError(path, INVALID, f"{subject} {message}", (*path, key)) for message in messages]
+def _report_invalid(path: Path, messages: list[str], subject: str = "", at: Path | None = None) -> list[FieldError]:
+    """Turn the messages of a validator in `names` into errors that start with `subject`."""
+    return [FieldError(path, INVALID, f"{subject} {message}".lstrip(), at) for message in messages]

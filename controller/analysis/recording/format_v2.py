@@ -5,8 +5,6 @@ names in the embedded `api` types, are part of the format.
 """
 
 import secrets
-from collections.abc import Iterator
-from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -16,14 +14,7 @@ from controller.algorithm.history import History
 from controller.algorithm.record import SyncRecord
 from controller.algorithm.result import SyncResult, Write
 from controller.analysis.recording.format_v1 import Outcome
-from controller.analysis.recording.lines import (
-    FORMAT_V2,
-    RecordingError,
-    TruncatedError,
-    decode_line,
-    read_header,
-    read_lines,
-)
+from controller.analysis.recording.lines import FORMAT_V2
 from controller.api.codec.autoscalers import serialize_status
 from controller.api.observed import (
     ExtensionInputs,
@@ -38,7 +29,6 @@ from controller.api.observed import (
 )
 from controller.api.spec import Settings, Spec, clamp_tolerance
 from controller.api.status import Status
-from controller.util.text import printable
 from controller.util.timestamps import NANOSECONDS, Now, format_rfc3339_ms
 from controller.util.version import PROGRAM, __version__
 
@@ -234,61 +224,3 @@ def _clamp_tolerances(spec: Spec) -> Spec:
 
 def _clamp(tolerance: float | None) -> float | None:
     return None if tolerance is None else clamp_tolerance(tolerance)
-
-
-DAMAGED_LINES_SHOWN: Final = 3
-_HEADER: Final = msgspec.json.Decoder(Header)
-_TICK: Final = msgspec.json.Decoder(Tick)
-
-
-class LiveRecording:
-    """A streaming reader for one file.
-
-    Attributes:
-        notes: Warnings about truncated or malformed lines, collected while `ticks` runs.
-        skipped_lines: The number of malformed lines so far.
-    """
-
-    def __init__(self, path: Path) -> None:
-        """Read the header. Raises `RecordingError` if the file is unreadable or has another format."""
-        self.path = path
-        self.notes: list[str] = []
-        self.skipped_lines = 0
-        self._lines = read_lines(path)
-        self.header: Header = read_header(path, self._lines, {FORMAT_V2: _HEADER})
-
-    def ticks(self) -> Iterator[tuple[int, Tick]]:
-        """Yield each valid tick with its line number.
-
-        Raises:
-            RecordingError: An HPA's ticks are out of order, or the compressed data is corrupt.
-        """
-        previous: dict[str, int] = {}
-        used = 0
-        try:
-            for number, line in self._lines:
-                try:
-                    decoded: Tick = decode_line(self.path, number, line, _TICK)
-                except TruncatedError:
-                    raise
-                except RecordingError as error:
-                    self._skip_line(number, str(error))
-                    continue
-                before, monotonic_ns = previous.get(decoded.hpa), decoded.now.monotonic_ns
-                if before is not None and monotonic_ns <= before:
-                    raise RecordingError(
-                        f"{self.path}:{number}: the sync of {printable(decoded.hpa)} at {monotonic_ns} ns "
-                        f"follows a sync at {before} ns; ticks must be in order"
-                    )
-                previous[decoded.hpa] = monotonic_ns
-                used += 1
-                yield number, decoded
-        except TruncatedError as error:
-            self.notes.append(f"{error}; partial: replaying {used} complete {'sync' if used == 1 else 'syncs'}")
-
-    def _skip_line(self, number: int, problem: str) -> None:
-        self.skipped_lines += 1
-        if self.skipped_lines <= DAMAGED_LINES_SHOWN:
-            self.notes.append(f"{problem}; partial: skipping this line")
-        elif self.skipped_lines == DAMAGED_LINES_SHOWN + 1:
-            self.notes.append(f"{self.path}:{number}: partial: skipping this and all further malformed lines")

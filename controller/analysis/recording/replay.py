@@ -11,18 +11,30 @@ import msgspec
 
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Decision, Write
+from controller.analysis.formatting import plural
 from controller.analysis.recording.format_v1 import Outcome, Recording, V1Header
-from controller.analysis.recording.format_v2 import Header, LiveRecording, Tick
-from controller.analysis.recording.lines import FORMAT_V1, FORMAT_V2, RecordingError, read_header, read_lines
+from controller.analysis.recording.format_v2 import Header, Tick
+from controller.analysis.recording.lines import (
+    FORMAT_V1,
+    FORMAT_V2,
+    RecordingError,
+    TruncatedError,
+    decode_line,
+    read_header,
+    read_lines,
+)
 from controller.analysis.recording.replay_v1 import Replay, build_settings
 from controller.analysis.recording.replay_v2 import WhatIf, build_inputs, replay_tick
 from controller.analysis.recording.timeline import format_reasons, format_time
 from controller.analysis.recording.variants import AS_RECORDED, Variant
 from controller.api.codec.errors import DecodeError
 from controller.api.spec import Settings
+from controller.util.text import printable
 from controller.util.timestamps import parse_rfc3339
 
 _HEADERS: Final = {FORMAT_V1: msgspec.json.Decoder(V1Header), FORMAT_V2: msgspec.json.Decoder(Header)}
+_TICK: Final = msgspec.json.Decoder(Tick)
+DAMAGED_LINES_SHOWN: Final = 3
 
 
 class ReplayedSync(msgspec.Struct, frozen=True):
@@ -141,34 +153,63 @@ class V2Source:
             for variant, what_if in zip(variants, what_ifs, strict=True):
                 if what_if is not None:
                     what_if.settings = variant.get_settings(header.settings)
-            recording: LiveRecording | None = None
             try:
-                recording = LiveRecording(path)
-                for number, tick in recording.ticks():
-                    yield _build_frame(recording, number, tick, what_ifs)
+                for number, tick in self._read_ticks(path):
+                    yield _build_frame(f"{path}:{number}", tick, header.settings, what_ifs)
             except RecordingError as error:
                 if failed is not None:
                     self.notes.append(str(failed))
                 failed = error
-            finally:
-                if recording is not None:
-                    self.notes.extend(recording.notes)
-                    self.skipped_lines += recording.skipped_lines
         if failed is not None:
             raise failed
 
+    def _read_ticks(self, path: Path) -> Iterator[tuple[int, Tick]]:
+        """Yield each valid tick of a file with its line number. Malformed and truncated lines become notes.
 
-def _build_frame(recording: LiveRecording, number: int, tick: Tick, what_ifs: Sequence[WhatIf | None]) -> Frame:
-    settings = recording.header.settings
+        Raises:
+            RecordingError: The file is unreadable or corrupt, or an HPA's ticks are out of order.
+        """
+        lines = read_lines(path)
+        read_header(path, lines, _HEADERS)
+        previous: dict[str, int] = {}
+        used = skipped = 0
+        try:
+            for number, line in lines:
+                try:
+                    tick: Tick = decode_line(path, number, line, _TICK)
+                except TruncatedError:
+                    raise
+                except RecordingError as error:
+                    skipped += 1
+                    self.skipped_lines += 1
+                    if skipped <= DAMAGED_LINES_SHOWN:
+                        self.notes.append(f"{error}; partial: skipping this line")
+                    elif skipped == DAMAGED_LINES_SHOWN + 1:
+                        self.notes.append(f"{path}:{number}: partial: skipping this and all further malformed lines")
+                    continue
+                before, monotonic_ns = previous.get(tick.hpa), tick.now.monotonic_ns
+                if before is not None and monotonic_ns <= before:
+                    raise RecordingError(
+                        f"{path}:{number}: the sync of {printable(tick.hpa)} at {monotonic_ns} ns "
+                        f"follows a sync at {before} ns; ticks must be in order"
+                    )
+                previous[tick.hpa] = monotonic_ns
+                used += 1
+                yield number, tick
+        except TruncatedError as error:
+            self.notes.append(f"{error}; partial: replaying {used} complete {plural('sync', used)}")
+
+
+def _build_frame(location: str, tick: Tick, settings: Settings, what_ifs: Sequence[WhatIf | None]) -> Frame:
     try:
         syncs = tuple(
             ReplayedSync(*(replay_tick(tick, settings) if what_if is None else what_if.step(tick)))
             for what_if in what_ifs
         )
     except IndexError as error:
-        raise RecordingError(f"{recording.path}:{number}: a pod's template index is out of range") from error
+        raise RecordingError(f"{location}: a pod's template index is out of range") from error
     except ArithmeticError as error:
-        raise RecordingError(f"{recording.path}:{number}: a number is out of range: {error}") from error
+        raise RecordingError(f"{location}: a number is out of range: {error}") from error
     return Frame(tick.hpa, tick.t, tick.outcome, syncs, build_inputs(tick, settings), tick.write, tick.blocked)
 
 
@@ -224,7 +265,6 @@ class CheckResult(msgspec.Struct):
         inputs_only: The number of ticks without a recorded outcome.
     """
 
-    name: str
     compared: int = 0
     differing: int = 0
     lines: list[str] = []
@@ -239,7 +279,7 @@ def check_source(source: ReplaySource, variant: Variant) -> CheckResult:
     Raises:
         RecordingError: The recording is unreadable or malformed.
     """
-    result = CheckResult(source.name)
+    result = CheckResult()
     had_undefined_average: dict[str, bool] = {}
     for frame in source.frames((variant,)):
         [sync] = frame.syncs
@@ -260,7 +300,7 @@ def check_source(source: ReplaySource, variant: Variant) -> CheckResult:
             result.lines.append(f"  {hpa}t={format_time(frame.t).removesuffix(' s')}: {format_reasons(sync.decision)}")
             result.lines.extend(f"    {difference}" for difference in differences)
     if (more := result.differing - DIFFERING_TICKS_SHOWN) > 0:
-        result.lines.append(f"  and {more} more {'tick' if more == 1 else 'ticks'}")
+        result.lines.append(f"  and {more} more {plural('tick', more)}")
     result.notes, result.damaged = source.notes, bool(source.skipped_lines)
     return result
 

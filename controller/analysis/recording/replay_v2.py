@@ -16,10 +16,7 @@ from controller.analysis.recording.replay_v1 import NOT_RECORDED
 from controller.analysis.recording.variants import Variant
 from controller.api.codec.autoscalers import parse_spec, parse_status, serialize_status
 from controller.api.codec.errors import DecodeError
-from controller.api.observed import (
-    Reading,
-    Scale,
-)
+from controller.api.observed import Reading, Scale
 from controller.api.spec import (
     Autoscaler,
     ContainerResourceMetric,

@@ -1,11 +1,13 @@
 """Compare variants with the recorded decisions, as text or as a self-contained HTML report."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from statistics import fmean
 from typing import Final
 
 import msgspec
 
-from controller.algorithm.result import Decision, MetricFailure
+from controller.algorithm.result import MetricFailure
 from controller.analysis.charts.figures import build_timeline_figure, format_utc
 from controller.analysis.charts.report import Section, Table, render_report
 from controller.analysis.recording.replay import Frame, ReplayedSync
@@ -27,6 +29,7 @@ class VariantDecision(msgspec.Struct, frozen=True):
     delta: int | None
     differs: bool
     reason: str
+    needs_missing_metric: bool
 
     def format(self) -> str:
         """Format the count with its difference from the recording, such as `5 (+2)`."""
@@ -59,7 +62,9 @@ def compare_variants(frame: Frame) -> ComparedSync:
 def _compare(recorded: int | None, sync: ReplayedSync) -> VariantDecision:
     desired = sync.decision.desired
     delta = None if desired is None or recorded is None else desired - recorded
-    return VariantDecision(desired, delta, desired != recorded, format_reasons(sync.decision))
+    results = () if sync.decision.evaluation is None else sync.decision.evaluation.results
+    is_missing = any(isinstance(result, MetricFailure) and NOT_RECORDED.message in result.error for result in results)
+    return VariantDecision(desired, delta, desired != recorded, format_reasons(sync.decision), is_missing)
 
 
 class VariantStats:
@@ -68,60 +73,46 @@ class VariantStats:
     Attributes:
         syncs, differing: The number of syncs, and the number that differ.
         missing_metrics: The number of syncs that needed a metric that was not recorded.
-        compared: The number of syncs in which both sides computed a replica count.
         first: The first differing row.
-        least, most, total: The minimum, maximum and sum of the non-zero differences, in replicas.
     """
 
     def __init__(self, index: int) -> None:
         """Track the variant at `index` in `ComparedSync.variants`."""
-        self._index = index
-        self.syncs = self.differing = self.missing_metrics = self.compared = self.total = 0
+        self.index = index
+        self.syncs = self.differing = self.missing_metrics = 0
         self.first: ComparedSync | None = None
-        self.least: int | None = None
-        self.most: int | None = None
+        self._syncs_by_delta = Counter[int]()
 
-    def add(self, row: ComparedSync, decision: Decision) -> None:
-        """Count one sync, given this variant's decision."""
+    def add(self, row: ComparedSync) -> None:
+        """Count one sync."""
+        variant = row.variants[self.index]
         self.syncs += 1
-        self.missing_metrics += _needs_missing_metric(decision)
-        variant = row.variants[self._index]
-        self.compared += variant.delta is not None
-        if not variant.differs:
-            return
-        self.differing += 1
-        self.first = self.first or row
+        self.missing_metrics += variant.needs_missing_metric
         if variant.delta is not None:
-            self.least = variant.delta if self.least is None else min(self.least, variant.delta)
-            self.most = variant.delta if self.most is None else max(self.most, variant.delta)
-            self.total += variant.delta
+            self._syncs_by_delta[variant.delta] += 1
+        if variant.differs:
+            self.differing += 1
+            self.first = self.first or row
 
     def describe_agreement(self) -> str:
         """Summarize a variant that never differs."""
-        if self.syncs and not self.compared:
+        if self.syncs and not self._syncs_by_delta:
             return f"cannot compare: none of the {self.syncs} syncs computed a replica count"
         return f"the same replicas in {self._describe_scope()}"
 
     def describe_range(self) -> str:
         """Summarize the range of the differences and their average over all comparable syncs."""
-        if self.least is None or self.most is None:
+        deltas = sorted(filter(None, self._syncs_by_delta))
+        if not deltas:
             return "only one side computed a replica count"
-        span = f"{self.least:+d}" if self.least == self.most else f"{self.least:+d} to {self.most:+d}"
-        return f"by {span} replicas, {self.total / self.compared:+.2f} on average over {self._describe_scope()}"
+        span = f"{deltas[0]:+d} to {deltas[-1]:+d}" if deltas[1:] else f"{deltas[0]:+d}"
+        average = fmean(self._syncs_by_delta.elements())
+        return f"by {span} replicas, {average:+.2f} on average over {self._describe_scope()}"
 
     def _describe_scope(self) -> str:
-        if self.compared == self.syncs:
+        if (compared := self._syncs_by_delta.total()) == self.syncs:
             return f"all {self.syncs} syncs" if self.syncs != 1 else "the only sync"
-        return f"the comparable syncs ({self.compared} of {self.syncs})"
-
-    def first_decision(self) -> VariantDecision | None:
-        """Return the variant's first differing decision, if any."""
-        return None if self.first is None else self.first.variants[self._index]
-
-
-def _needs_missing_metric(decision: Decision) -> bool:
-    results = () if decision.evaluation is None else decision.evaluation.results
-    return any(isinstance(result, MetricFailure) and NOT_RECORDED.message in result.error for result in results)
+        return f"the comparable syncs ({compared} of {self.syncs})"
 
 
 CHARTS_MAX: Final = 60
@@ -129,15 +120,35 @@ SYNCS_MAX: Final = 20_000
 ROWS_MAX: Final = 200
 
 
-class _Chart(msgspec.Struct):
+class _Chart:
     """The chart and table data of one HPA."""
 
-    points: list[Point] = []
-    variant_replicas: list[list[int | None]] = []
-    rows: list[list[str]] = []
-    variant_stats: list[VariantStats] = []
-    differing: int = 0
-    omitted: int = 0
+    def __init__(self, variants: int, syncs_max: int) -> None:
+        self._syncs_max = syncs_max
+        self.points: list[Point] = []
+        self.variant_replicas: list[list[int | None]] = [[] for _ in range(variants)]
+        self.variant_stats = [VariantStats(index) for index in range(variants)]
+        self.rows: list[list[str]] = []
+        self.differing = self.omitted = 0
+
+    def add(self, frame: Frame) -> None:
+        """Count a sync, and keep its point and its table row unless a limit is reached."""
+        row = compare_variants(frame)
+        for stats in self.variant_stats:
+            stats.add(row)
+        self.differing += row.differs
+        if len(self.points) >= self._syncs_max:
+            self.omitted += 1
+            return
+        inputs, decision = frame.inputs, frame.syncs[0].decision
+        point = build_point(inputs.now.wall_ns, inputs.autoscaler.spec, inputs.observation.pods, decision, frame.write)
+        self.points.append(point)
+        for column, variant in zip(self.variant_replicas, row.variants, strict=True):
+            column.append(variant.desired)
+        if row.differs and len(self.rows) < ROWS_MAX:
+            cells = [format_utc(point.at_ms), format_count(row.replicas), format_count(row.desired)]
+            cells += [item.format() for item in row.variants]
+            self.rows.append([*cells, "\n".join(item.reason for item in row.variants if item.differs)])
 
 
 class Report:
@@ -159,23 +170,12 @@ class Report:
     def add(self, frame: Frame) -> None:
         """Add a sync."""
         key = len(self._recordings), frame.hpa
-        chart = self._charts.get(key)
-        if chart is None:
-            if len(self._charts) >= CHARTS_MAX:
-                self._not_drawn.add(key)
-                return
-            variant_stats = [VariantStats(index) for index in range(len(self._variants))]
-            chart = self._charts[key] = _Chart(
-                variant_replicas=[[] for _ in self._variants], variant_stats=variant_stats
-            )
-        row = compare_variants(frame)
-        for stats, sync in zip(chart.variant_stats, frame.syncs[1:], strict=True):
-            stats.add(row, sync.decision)
-        chart.differing += row.differs
-        if len(chart.points) >= self._syncs_max:
-            chart.omitted += 1
-            return
-        _append_row(chart, row, frame)
+        if key not in self._charts and len(self._charts) < CHARTS_MAX:
+            self._charts[key] = _Chart(len(self._variants), self._syncs_max)
+        if key in self._charts:
+            self._charts[key].add(frame)
+        else:
+            self._not_drawn.add(key)
 
     def add_warning(self, text: str) -> None:
         """Add a warning to the top of the report."""
@@ -215,18 +215,6 @@ class Report:
             yield f"{variant.label}: {text}"
         if chart.differing > len(chart.rows):
             yield f"partial: only the first {len(chart.rows)} differing syncs are listed"
-
-
-def _append_row(chart: _Chart, row: ComparedSync, frame: Frame) -> None:
-    inputs, decision = frame.inputs, frame.syncs[0].decision
-    point = build_point(inputs.now.wall_ns, inputs.autoscaler.spec, inputs.observation.pods, decision, frame.write)
-    chart.points.append(point)
-    for column, variant in zip(chart.variant_replicas, row.variants, strict=True):
-        column.append(variant.desired)
-    if row.differs and len(chart.rows) < ROWS_MAX:
-        cells = [format_utc(point.at_ms), format_count(row.replicas), format_count(row.desired)]
-        cells += [item.format() for item in row.variants]
-        chart.rows.append([*cells, "\n".join(item.reason for item in row.variants if item.differs)])
 
 
 def format_count(replicas: int | None) -> str:

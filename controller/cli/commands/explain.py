@@ -254,13 +254,8 @@ def _format_ages(metrics: tuple[MetricExplanation, ...]) -> Iterator[str]:
 
 
 def _format_origin(metric: MetricExplanation) -> str:
-    match metric.origin:
-        case "":
-            return ""
-        case "annotation":
-            return ", from the query in the HPA's annotation"
-        case origin:
-            return f", from {origin}"
+    origin = "the query in the HPA's annotation" if metric.origin == "annotation" else metric.origin
+    return f", from {origin}" if origin else ""
 
 
 def _render_section(title: str, lines: tuple[str, ...] | Iterator[str], width: int) -> Iterator[Text]:

@@ -10,7 +10,7 @@ from controller.analysis import lint
 from controller.api.gates import GateError, parse_gates
 from controller.cli.errors import UsageError
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
-from controller.cli.output import EXIT_FAILED, EXIT_OK, format_json_lines, get_width, print_lines, wrap_line
+from controller.cli.output import EXIT_FAILED, EXIT_OK, get_width, print_lines, print_object, wrap_line
 
 USAGE = "[-f] FILE... [FLAGS]"
 
@@ -76,6 +76,7 @@ def run(args: argparse.Namespace) -> int:
         for line in lint.format_text(results):
             print_lines(*(wrap_line(line, width) if sys.stdout.isatty() and not args.wide else [line]))
     else:
-        print_lines(*format_json_lines(lint.format_json_lines(results), args.output))
+        for line in lint.format_json_lines(results):
+            print_object(line.encode(), args.output, stream=True)
     has_warnings = any(result.warnings for result in results)
     return EXIT_FAILED if lint.has_errors(results) or (args.strict and has_warnings) else EXIT_OK

@@ -58,7 +58,6 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--for",
         type=seconds,
-        default=None,
         dest="duration_s",
         metavar="DURATION",
         help="stop after this duration, such as 10m (default: until Ctrl-C)",

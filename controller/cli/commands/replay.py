@@ -55,9 +55,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `replay`."""
     parser.add_argument("paths", nargs="+", type=file_path, metavar="PATH", help="recording files or directories")
     parser.add_argument(
-        "--check",
-        action="store_true",
-        help="compare the results with the recorded outcomes; exit 1 if any differ",
+        "--check", action="store_true", help="compare the results with the recorded outcomes; exit 1 if any differ"
     )
     parser.add_argument(
         "--name",
@@ -257,8 +255,8 @@ def comparison_lines(
         try:
             for frame in frames:
                 row = compare_variants(frame)
-                for stats, sync in zip(all_stats, frame.syncs[1:], strict=True):
-                    stats.add(row, sync.decision)
+                for stats in all_stats:
+                    stats.add(row)
                 yield list(_row_lines(row, named=named)) if row.differs else []
         except RecordingError as error:
             failures.append(error)  # Summarize the syncs before the damaged line first.
@@ -272,11 +270,10 @@ def comparison_lines(
 
 def summary_lines(label: str, stats: VariantStats, *, named: bool) -> Iterator[str]:
     """Summarize how often a variant differs, its first difference, and any unrecorded metrics."""
-    first, decision = stats.first, stats.first_decision()
-    if first is None or decision is None:
+    if (first := stats.first) is None:
         yield f"{label}: {stats.describe_agreement()}"
     else:
-        subject = f" of {first.hpa}" if named else ""
+        decision, subject = first.variants[stats.index], f" of {first.hpa}" if named else ""
         yield (
             f"{label}: differs in {stats.differing} of {stats.syncs} syncs, "
             f"first at {timeline.format_time(first.t)}{subject}: "

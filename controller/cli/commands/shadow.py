@@ -30,7 +30,6 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--last",
         type=int_between(0, LAST_MAX),
-        default=None,
         metavar="N",
         help=f"number of recent differences to show (default {LAST_DEFAULT}, or all with -o json)",
     )

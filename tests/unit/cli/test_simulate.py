@@ -313,7 +313,7 @@ def test_report_is_self_contained(web: Path, tmp_path: Path) -> None:
         (["--noise=1"], "--noise"),
         (["--capacity=0"], "--capacity"),
         (["--start-up-usage=1e308"], "--start-up-usage"),
-        (["--replicas=10001"], "10,000"),
+        (["--replicas=10001"], "0 to 10000"),
         (["-f", "other.yaml"], "no such file"),
         *(([f"--report={path}"], "--report") for path in ("/", "-", "/dev/full")),
     ],

@@ -12,9 +12,8 @@ from controller.cli.errors import UsageError
 from controller.cli.flags import add_emulated_version_flag, add_output_flag
 from controller.cli.output import EXIT_OK, is_storage_error
 from controller.lab.faults import NAMED_FAULTS
-from controller.lab.units import parse_duration_s
 from controller.util.files import describe_error
-from controller.util.flags import count, file_path, output_file, parse_int_in_range
+from controller.util.flags import Flag, count, file_path, int_between, number, output_file, seconds
 
 USAGE = "[-f FILE...] [FLAGS] [-- RUN_FLAGS]"
 SPEED_MAX: Final = 100.0
@@ -37,19 +36,8 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-R", "--recursive", action="store_true", help="include subdirectories")
     add_emulated_version_flag(parser)
-    parser.add_argument(
-        "--duration",
-        type=_parse_duration,
-        metavar="DURATION",
-        help="stop after this much simulated time (default: never)",
-    )
-    parser.add_argument(
-        "--speed",
-        type=_parse_speed,
-        default=1.0,
-        metavar="FACTOR",
-        help="simulated seconds per real second (default 1)",
-    )
+    Flag("--duration", seconds, None, "stop after this much simulated time (default: never)").add_to(parser)
+    Flag("--speed", _parse_speed, "1", "simulated seconds per real second", "FACTOR").add_to(parser)
     parser.add_argument(
         "--fault",
         action="append",
@@ -60,11 +48,9 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     )
     add_output_flag(parser)
     parser.add_argument(
-        "--port", type=_parse_port, default=0, metavar="PORT", help="API server port (default: any free port)"
+        "--port", type=int_between(0, 65535), default=0, help="API server port (default: any free port)"
     )
-    parser.add_argument(
-        "--seed", type=count, default=1, metavar="NUMBER", help="random seed for names, noise and faults (default 1)"
-    )
+    Flag("--seed", count, "1", "random seed for names, noise and faults").add_to(parser)
     parser.add_argument(
         "--log-file", type=output_file, metavar="FILE", help="controller log file (default: next to the kubeconfig)"
     )
@@ -104,28 +90,8 @@ def _open_log(path: Path) -> Iterator[TextIO]:
             stream.close()
 
 
-def _parse_duration(text: str) -> float:
-    try:
-        seconds = parse_duration_s(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
-    if seconds <= 0:
-        raise argparse.ArgumentTypeError(f"invalid duration {text!r}: must be greater than 0s")
-    return seconds
-
-
 def _parse_speed(text: str) -> float:
-    try:
-        speed = float(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number") from error
+    speed = number(text)
     if not 0 < speed <= SPEED_MAX:
         raise argparse.ArgumentTypeError(f"invalid speed {text!r}: must be greater than 0 and at most {SPEED_MAX:g}")
     return speed
-
-
-def _parse_port(text: str) -> int:
-    port = parse_int_in_range(text, 0, 2**16 - 1)
-    if port is None:
-        raise argparse.ArgumentTypeError(f"invalid port {text!r}: expected a number from 0 to 65535")
-    return port

@@ -37,7 +37,7 @@ from controller.cli.commands.simulate.views import (
 from controller.cli.output import EXIT_OK, format_object, print_lines, write_report
 from controller.cli.variants import add_variant_flags
 from controller.util.duration import format_duration
-from controller.util.flags import Flag, count, fraction
+from controller.util.flags import Flag, count, fraction, int_between
 from controller.util.text import escape_controls
 
 USAGE = "(NAME | -f FILE) [--load CURVE | --prometheus-url URL] [FLAGS]"
@@ -67,7 +67,7 @@ def _add_simulation_flags(group: argparse._ArgumentGroup) -> None:
     )
     group.add_argument(
         "--replicas",
-        type=_parse_replicas,
+        type=int_between(0, PODS_MAX),
         metavar="NUMBER",
         help="initial replicas (default: enough for the initial load, and at least 1)",
     )
@@ -86,13 +86,6 @@ def _add_simulation_flags(group: argparse._ArgumentGroup) -> None:
     ).add_to(group)
     Flag("--noise", fraction, "0", "maximum relative measurement error, such as 0.1").add_to(group)
     Flag("--seed", count, "1", "random seed for --noise").add_to(group)
-
-
-def _parse_replicas(text: str) -> int:
-    replicas = count(text)
-    if replicas > PODS_MAX:
-        raise argparse.ArgumentTypeError(f"{text!r} is more than {PODS_MAX:,}")
-    return replicas
 
 
 def run(args: argparse.Namespace) -> int:

@@ -198,7 +198,6 @@ class SimulationReport:
         comparison = build_comparison_figure(times_ms, replicas, elapsed=elapsed) if len(variants) > 1 else None
         sections = [Section("Summary", description.splitlines(), comparison, table, _DEFINITIONS)]
         for name, points in variants:
-            sections.append(
-                Section(name, figure=build_timeline_figure(points, {"Demand": self._demand}, elapsed=elapsed))
-            )
+            figure = build_timeline_figure(points, {"Demand": self._demand}, elapsed=elapsed)
+            sections.append(Section(name, figure=figure))
         return render_report(title, sections)

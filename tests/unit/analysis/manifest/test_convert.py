@@ -4,8 +4,7 @@ from typing import Any
 
 import pytest
 
-from controller.analysis.manifest.admission import Admission, DecodeFailure, admit
-from controller.analysis.manifest.convert import ANNOTATIONS
+from controller.analysis.manifest.admission import ANNOTATIONS, Admission, DecodeFailure, admit
 from controller.analysis.manifest.load import Document, parse_documents
 from controller.analysis.manifest.tree import format_path
 from controller.api.spec import Gates

@@ -21,7 +21,7 @@ def collect_stats(*syncs: Counts) -> VariantStats:
         frame = Frame(
             "shop/web", 15.0 * number, None, tuple(ReplayedSync(None, decision) for decision in decisions), inputs
         )
-        stats.add(compare_variants(frame), decisions[-1])
+        stats.add(compare_variants(frame))
     return stats
 
 
