@@ -1,18 +1,24 @@
-"""Take the screenshots for the README and the guide. Run by `make screenshots`."""
+"""Take the screenshots for the README and the guide. Run by `make screenshots`.
+
+The lab runs in virtual time, so that the pictures do not depend on the speed of the machine.
+"""
 
 import asyncio
-import tempfile
 from pathlib import Path
 
-from tests.support.browser import launch_browser, run_dashboard
+from controller.lab.lab import BUILT_IN
+from controller.lab.scenario import load_scenario
+from tests.integration.lab.harness import start_lab
+from tests.support.browser import launch_browser
+from tests.support.lab.clock import run_in_virtual_time
 
 IMAGES = Path(__file__).parents[3] / "docs" / "images"
 
 
-async def take_screenshots(log: Path) -> None:
-    async with run_dashboard(log, "lab", "--speed=2") as url, launch_browser() as browser:
-        await asyncio.sleep(100)  # Let the scenario go through a few waves of load.
+async def take_screenshots(url: str) -> None:
+    async with launch_browser() as browser:
         page = await browser.new_page(viewport={"width": 1440, "height": 880})
+        page.set_default_timeout(300_000)
         await page.goto(url)
         await page.screenshot(path=IMAGES / "dashboard-overview.png")
         await page.set_viewport_size({"width": 1440, "height": 1220})  # Include the first events.
@@ -24,6 +30,12 @@ async def take_screenshots(log: Path) -> None:
         await page.screenshot(path=IMAGES / "dashboard.png")
 
 
+async def main() -> None:
+    async with start_lab(load_scenario(BUILT_IN)) as harness:
+        await asyncio.sleep(215)  # Let the scenario go through a few waves of load.
+        # Virtual time stands still while a thread is running.
+        await asyncio.to_thread(asyncio.run, take_screenshots(f"http://{harness.activity.introspection_address()}/"))
+
+
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as directory:
-        asyncio.run(take_screenshots(Path(directory) / "lab.log"))
+    run_in_virtual_time(main)
