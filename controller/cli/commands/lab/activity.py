@@ -11,9 +11,10 @@ from controller.algorithm.result import MetricFailure
 from controller.analysis.explain.report import describe_sync
 from controller.analysis.formatting import strip_selector
 from controller.analysis.recording.timeline import format_reasons
-from controller.analysis.summary import Row, build_row, summarize
+from controller.analysis.summary import NS_PER_MS, Row, build_row, summarize
 from controller.api.status import Condition
 from controller.lab.lab import LabEvent
+from controller.util.localtime import localize
 
 _EVENTS_MAX: Final = 200
 _HISTORY_MAX: Final = 240
@@ -24,7 +25,7 @@ class SyncView(msgspec.Struct, frozen=True):
 
     Attributes:
         row: The row that `top` shows for the sync.
-        sentence: The first sentence of `explain`.
+        sentence: The first sentence of `explain`, in local time.
         deciding_metric: Upstream's description of the metric with the highest recommendation.
         metrics: The recommendation or the error of each metric.
     """
@@ -102,7 +103,7 @@ def _to_view(sync: SyncRecord, period_s: float) -> SyncView:
         scaled_to=sync.result.scaled_to,
         deciding_metric=strip_selector(evaluation.name) if evaluation is not None else "",
         why=format_reasons(decision),
-        sentence=describe_sync(sync),
+        sentence=localize(describe_sync(sync), sync.now.wall_ns // NS_PER_MS),
         conditions={item.type: item for item in sync.result.status.conditions},
         metrics=tuple(metrics),
         error=sync.result.error,
