@@ -19,7 +19,8 @@ SYNCS_MAX: Final = 5760
 
 NO_CLUSTER: Final = "Events were not read, because there is no connection to a cluster"
 
-_END_OF_TIME_MS: Final = 2**63
+_CLOCK_SKEW_MAX_MS: Final = 24 * 3_600_000
+"""An Event that is dated further in the future than this is forged."""
 
 
 class HistoryQuery(msgspec.Struct, frozen=True):
@@ -83,7 +84,8 @@ class HpaHistory:
 
     def query(self, query: HistoryQuery, now_ns: int) -> HistoryReport:
         """List the decisions since a time, or select one decision and list those around it."""
-        start_ms, end_ms = query.since or 0, _END_OF_TIME_MS
+        latest_ms = now_ns // 1_000_000 + _CLOCK_SKEW_MAX_MS
+        start_ms, end_ms = query.since or 0, latest_ms
         if query.at is not None:
             start_ms, end_ms = query.at - CONTEXT_MS, query.at + query.span + CONTEXT_MS
         start, end = (bisect_left(self.syncs, at_ms, key=_get_time_ms) for at_ms in (start_ms, end_ms))
@@ -93,7 +95,7 @@ class HpaHistory:
             at_ms = select_decision(Moment(query.at, query.span), notable, [entry.at_ms for entry in routine])
             selected = next((entry for entry in (*notable, *routine) if entry.at_ms == at_ms), None)
             # The entries next to the period show the replica count that the HPA had, and when it changed again.
-            notable += self.list_notable(0, start_ms)[-1:] + self.list_notable(end_ms, _END_OF_TIME_MS)[:1]
+            notable += self.list_notable(0, start_ms)[-1:] + self.list_notable(end_ms, latest_ms)[:1]
         entries = sorted({*notable, *routine}, key=lambda entry: (entry.time, entry.kind != "external", entry.summary))
         return HistoryReport(tuple(fold(entries)), selected, self.describe_coverage(), format_rfc3339_ms(now_ns))
 

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
 import yaml
 
 from controller.cli.commands.lab.activity import Activity
@@ -73,6 +74,9 @@ async def check_history(lab: Lab, hidden: Path) -> None:
     text = await read_text(hidden, SINCE)
     assert all(part in text for part in ("Scaled to 4", "(from an Event)", "hpa-controller was not used"))
     assert "The history has no decision at 2025-12-" in await read_text(hidden, "--at=2025-12-15T12:00Z")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("controller.analysis.reader._REPORTS_BYTES_MAX", 100)
+        assert "decisions may be missing: the list of events is larger than" in await read_text(hidden, SINCE)
     (await explain(hidden, "nope", SINCE)).assert_error(1, "default/nope not found")
     (await explain(hidden, "web", "--at=2999-01-01 10:00")).assert_error(2, "is in the future")
 

@@ -175,6 +175,7 @@ def test_events_add_only_what_log_lacks() -> None:
         make_event(5, -600, 1, count=3),
         make_event(9, -900, -300, count=4, prefix=COMBINED_PREFIX),
         PostedEvent("Warning", "FailedGetScale", "not found", 7, wall_ns(-5000), wall_ns(-700)),
+        make_event(99, 10**9, 10**9),
         PostedEvent("Normal", "Other", "ignored", 1, wall_ns(), wall_ns()),
     ]
     history = HpaHistory(make_log(make_sync(HIGH)), KEY, events, "")
