@@ -150,9 +150,11 @@ def test_rules_reports_an_invalid_selector_of_the_target() -> None:
     async def main() -> None:
         async with fake_prometheus() as fake, start_lab(load_scenario(case / "scenario.yaml")) as harness:
             cluster = harness.lab.cluster
-            cluster.create("customresourcedefinitions", yaml.safe_load((custom / "crd.yaml").read_text()))
+            cluster.create(
+                "customresourcedefinitions.apiextensions.k8s.io", yaml.safe_load((custom / "crd.yaml").read_text())
+            )
             cluster.create("planes.cases.example.com", target)
-            cluster.create("horizontalpodautoscalers", hpa)
+            cluster.create("horizontalpodautoscalers.autoscaling", hpa)
             server = f"--prometheus-url={fake.url}", f"--prometheus-rules={case / 'rules.yaml'}"
             assert "the target's selector is missing or invalid" in await run(harness, "rules", "app", *server)
 
