@@ -206,7 +206,8 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
     leases = [await _describe_lease(client, item) for item in items if item.metadata.name == name]
     # Ignore the Leases of earlier installations, which were released or expired before another Lease was renewed.
     held = [lease for lease in leases if lease.identity]
-    latest_ns = max((lease.renewed_ns for lease in held), default=0)
+    # A tenant can write any time into a Lease. A time in the future must not make the real Lease look expired.
+    latest_ns = min(max((lease.renewed_ns for lease in held), default=0), SystemClock().now().wall_ns)
     leases = [lease for lease in held if not lease.is_expired(latest_ns)] or leases
     if len(leases) > 1:
         found = ", ".join(sorted(lease.namespace for lease in leases))

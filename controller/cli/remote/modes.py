@@ -22,6 +22,7 @@ from controller.kube.rest.connection import Connection
 from controller.kube.rest.error_mapping import decode_response
 from controller.reconciler.modes import DEFAULT_CONFIG_MAP, MODE_KEY, MODES_ANNOTATION, Modes, parse_modes
 from controller.server.routes.modes import MODES_PATH, ModesSource
+from controller.util.clock import SystemClock
 
 _ATTEMPTS_MAX: Final = 5
 _PREVIOUS: Final = "previous."
@@ -84,7 +85,7 @@ async def _find_source(
             raise
         lease = LeaseInfo()
     watched = None
-    if lease.identity and MODES_ANNOTATION in lease.annotations:
+    if lease.identity and MODES_ANNOTATION in lease.annotations and not lease.is_expired(SystemClock().now().wall_ns):
         watched = ModesSource(lease.namespace, lease.annotations[MODES_ANNOTATION])
     else:
         with suppress(UnreachableError, ResponseError):

@@ -8,6 +8,7 @@ from aiohttp import web
 
 from controller.analysis.explain.response import PATH
 from controller.cli.remote import request
+from controller.reconciler.modes import MODES_ANNOTATION
 from tests.integration.cli.fakes import POD, FakeCluster, Servers, lease, pod
 from tests.support.cli import run_cli
 from tests.support.introspection import FakeController, Handler, make_hpa, make_sync, respond
@@ -73,6 +74,21 @@ def test_unreachable_leader_falls_back_with_reason(
     assert result.code == 0
     assert error in result.errors
     run_cli("shadow", cluster.flag()).assert_error(3, error)
+
+
+def test_future_lease_of_tenant_does_not_hide_controller(cluster: FakeCluster) -> None:
+    current = lease(renewed=EARLIER)
+    current["spec"]["leaseDurationSeconds"] = 2**31 - 1
+    cluster.leases = [current, lease("fake_1", "tenant", "2200-01-01T00:00:00.000000Z")]
+    run_cli("freeze", "--all", cluster.flag()).assert_error(3, "several namespaces")
+
+
+def test_freeze_fails_if_only_an_expired_lease_is_left(cluster: FakeCluster) -> None:
+    cluster.leases, cluster.pods = [lease(renewed=EARLIER)], []
+    cluster.leases[0]["metadata"]["annotations"] = {MODES_ANNOTATION: "hpa-controller-modes"}
+    result = run_cli("freeze", "--all", cluster.flag())
+    assert (result.code, cluster.modes["mode"]) == (1, "freeze")
+    assert "found no running controller" in result.errors
 
 
 @pytest.mark.parametrize("command", ["explain", "record"])
