@@ -44,6 +44,20 @@
 {{- end -}}
 {{- end -}}
 
+{{/* Fail if another release in the namespace uses this release's Lease, which `helm uninstall` would delete. */}}
+{{- define "hpa-controller.checks.unsharedLease" -}}
+{{- $lease := include "hpa-controller.leaseName" . -}}
+{{- range (lookup "apps/v1" "Deployment" .Release.Namespace "").items -}}
+{{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" $.Release.Name . -}}
+{{- $arguments := (first .spec.template.spec.containers).args | default list -}}
+{{- $hasName := has (print "--leader-elect-resource-name=" $lease) $arguments -}}
+{{- $hasNamespace := has (print "--leader-elect-resource-namespace=" $.Release.Namespace) $arguments -}}
+{{- if and $hasName $hasNamespace (ne $release $.Release.Name) -}}
+{{- fail (printf "the release %s already uses the Lease %s/%s. Uninstalling either release would delete that Lease and end a freeze. Upgrade %s instead, or set leaderElectResourceName=%s in both releases." $release $.Release.Namespace $lease $release $lease) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "hpa-controller.checks.identity" -}}
 {{- if and (not .Values.serviceAccount.create) (not .Values.serviceAccount.name) -}}
 {{- fail "serviceAccount.name is required when serviceAccount.create is false. Set it to an existing ServiceAccount." -}}

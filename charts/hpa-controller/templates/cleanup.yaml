@@ -5,9 +5,11 @@ and the controller loses its roles before it can release a Lease.
 
 Each hook has the name of the object to delete. Helm deletes that object, creates the empty hook, and deletes the hook.
 Unlike a Job, this needs no image and no permissions. Objects that the user named may be shared, so they stay. So do the
-objects of a release with external roles, whose pods can still write while they stop.
+objects of a release with external roles or an existing ServiceAccount, whose pods may still write while they stop.
 */ -}}
-{{- if and .Values.rbac.create (not .Values.shadow) (not .Values.leaderElectResourceName) (not .Values.leaderElectResourceNamespace) }}
+{{- $hasOwnPermissions := and .Values.rbac.create .Values.serviceAccount.create }}
+{{- if and $hasOwnPermissions (not .Values.shadow) (not .Values.leaderElectResourceName) (not .Values.leaderElectResourceNamespace) }}
+{{- if .Release.IsInstall }}{{ include "hpa-controller.checks.unsharedLease" . }}{{ end }}
 {{- $objects := dict }}
 {{- if .Values.leaderElect }}
 {{- range include "hpa-controller.resourceNames" (list . "lease") | fromJsonArray }}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import pytest_asyncio
 
-from tests.e2e.chart.releases import Helm, controller_flags, list_release_objects
+from tests.e2e.chart.releases import Helm, HelmError, controller_flags, list_release_objects
 from tests.e2e.chart.value_sets import EVERYTHING, MINIMAL, SHADOW
 from tests.support.cluster.install_helm import VERSIONS
 from tests.support.cluster.namespaces import create_service_account
@@ -105,8 +105,9 @@ async def test_install_upgrade_rollback_and_uninstall(control_plane: ControlPlan
         ({"shards": 2}, set()),
         ({"shards": 2, "modesConfigMap": f"{RELEASE}-modes"}, {"configmap"}),
         ({"shadow": True}, {"configmap", "lease.coordination.k8s.io"}),
+        (EXISTING_ACCOUNT, {"configmap", "lease.coordination.k8s.io"}),
     ],
-    ids=["own", "named", "shadow"],
+    ids=["own", "named", "shadow", "existing-account"],
 )
 async def test_uninstall_deletes_only_its_own_leases_and_modes(
     control_plane: ControlPlane, helm: Helm, namespace: str, values: dict[str, Any], remaining: set[str]
@@ -147,6 +148,8 @@ async def test_releases_in_one_namespace_are_independent(
 ) -> None:
     admin = control_plane.admin
     await helm.apply("install", "real", restricted, {})
+    with pytest.raises(HelmError, match="the release real already uses the Lease"):
+        await helm.apply("install", "second", restricted, {})
     await helm.apply("install", "shadow", restricted, {"shadow": True} | EXISTING_ACCOUNT)
     bindings = await list_release_objects(admin, "shadow", restricted)
     (binding,) = (item for name, item in bindings.items() if name.startswith("ClusterRoleBinding/"))
