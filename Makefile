@@ -8,6 +8,7 @@ VENV ?= .venv
 PREFIX ?= $(HOME)/.local
 BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
+CHECK_PYTHON = $(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is required, found " + sys.version.split()[0] + "; try make PYTHON=python3.11") if sys.version_info < (3, 11) else None'
 
 .PHONY: help
 help: ## Show this help
@@ -16,7 +17,7 @@ help: ## Show this help
 # --- environments --------------------------------------------------------------------------------
 
 $(VENV)/.runtime: requirements/build.txt requirements/runtime.txt pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is required, found " + sys.version.split()[0] + "; try make PYTHON=python3.11") if sys.version_info < (3, 11) else None'
+	@$(CHECK_PYTHON)
 	$(PYTHON) -m venv $(VENV)
 	$(PIP) install --require-hashes --requirement requirements/build.txt --requirement requirements/runtime.txt
 	$(PIP) install --no-build-isolation --no-deps --editable .
@@ -28,6 +29,7 @@ $(VENV)/.development: $(VENV)/.runtime requirements/development.txt
 
 .PHONY: install
 install: ## Install hpa-controller and kubectl-hpa under PREFIX (default ~/.local)
+	@$(CHECK_PYTHON)
 	$(PYTHON) -m venv $(PREFIX)/lib/hpa-controller
 	$(PREFIX)/lib/hpa-controller/bin/python -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements/build.txt --requirement requirements/runtime.txt
 	$(PREFIX)/lib/hpa-controller/bin/python -m pip --quiet --disable-pip-version-check install --no-build-isolation --no-deps .
@@ -37,8 +39,10 @@ install: ## Install hpa-controller and kubectl-hpa under PREFIX (default ~/.loca
 
 # --- demo ----------------------------------------------------------------------------------------
 
-# docs/getting-started/demo.md describes the variables.
-KIND_CLUSTER ?= hpa-demo
+# docs/getting-started/demo.md describes the variables. These two count only on the command line, because a variable
+# that was exported for another project must not select a cluster to delete or skip the confirmation.
+KIND_CLUSTER :=
+YES :=
 RUN_DEMO = $(PYTHON) examples/demo/demo.py $@ --program='$(BIN)/hpa-controller' --context='$(CONTEXT)' \
 	--image='$(IMAGE)' --prometheus-image='$(PROMETHEUS_IMAGE)' --kind-cluster='$(KIND_CLUSTER)' \
 	--node-image='$(NODE_IMAGE)' $(if $(filter 1,$(YES)),--yes) $(DEMO)

@@ -1,7 +1,10 @@
 """Install and remove the demo. `make kind`, `make demo` and their `-delete` targets run this script.
 
-It needs only the standard library, so that it can check the prerequisites before anything is installed.
+It needs only the standard library, so that it can check the prerequisites before anything is installed. It also has to
+run on Python 3.9, which is `python3` on macOS.
 """
+
+from __future__ import annotations
 
 import argparse
 import json
@@ -22,7 +25,13 @@ NAMESPACE = "hpa-demo"
 LABEL = "hpa-controller.io/demo"
 """Marks the namespace and the chart's objects. The demo deletes nothing that lacks this label."""
 
+DEMO_IMAGE = "hpa-controller:demo"
+"""The image that the demo builds. It has its own tag, so that it never replaces the image of a real installation."""
+
 TIMEOUT_S = 600
+SHORT_TIMEOUT_S = 180
+"""The timeout of the steps that pull no image."""
+
 POLL_S = 1.0
 INSTALLATION_GUIDES = {
     "docker": "https://docs.docker.com/get-started/get-docker/",
@@ -45,7 +54,10 @@ def run(*command: str | Path, stdin: str = "", is_quiet: bool = False) -> str:
     line = shlex.join(map(str, command)).replace(f"{ROOT}/", "")
     if not is_quiet:
         print(f"$ {line}", flush=True)
-    result = subprocess.run(command, input=stdin, capture_output=is_quiet, text=True, check=False)
+    try:
+        result = subprocess.run(command, input=stdin, capture_output=is_quiet, text=True, check=False)
+    except OSError as error:
+        raise DemoError(f"cannot run `{line}`: {error.strerror}") from error
     if result.returncode:
         raise DemoError(f"`{line}` failed with exit code {result.returncode}\n{result.stderr or ''}".strip())
     return (result.stdout or "").strip()
@@ -75,20 +87,14 @@ def require(*programs: str) -> None:
         try:
             run("docker", "info", is_quiet=True)
         except DemoError as error:
-            raise DemoError(f"cannot use Docker; start it, and check that your user has access: {error}") from error
-
-
-def get_default_image() -> str:
-    """Return the image that the chart uses by default."""
-    [version] = re.findall(r'^appVersion: "(.+)"$', (CHART / "Chart.yaml").read_text(), re.MULTILINE)
-    return f"hpa-controller:{version}"
+            raise DemoError(f"cannot use Docker; start it, and check that your user has access.\n{error}") from error
 
 
 def split_image(image: str) -> dict[str, str]:
     """Convert an image reference into the chart's `image` values."""
     if match := re.fullmatch(r"(?P<repository>[\w./:-]+)(@(?P<digest>sha256:\w+)|:(?P<tag>[\w.-]+))", image):
         return match.groupdict("")
-    raise DemoError(f'invalid IMAGE "{image}": expected a name with a tag or digest, such as {get_default_image()}')
+    raise DemoError(f'invalid IMAGE "{image}": expected a name with a tag or digest, such as {DEMO_IMAGE}')
 
 
 def find_image_loader(context: str) -> list[str]:
@@ -104,33 +110,42 @@ def find_image_loader(context: str) -> list[str]:
         return ["k3d", "image", "import", "--cluster", name]
     if context == "minikube":
         return ["minikube", "image", "load", "--profile", context]
-    image = f"REGISTRY/{get_default_image()}"
+    image = f"REGISTRY/{DEMO_IMAGE}"
     raise DemoError(
         f'cannot load an image into the cluster of context "{context}". Push the image to a registry and name it:\n'
         f"  docker build --tag {image} .\n  docker push {image}\n  make demo IMAGE={image}\n"
-        "To import it without a registry, see docs/getting-started/install.md."
+        "For nodes with another CPU architecture, or without a registry, see docs/getting-started/install.md."
     )
 
 
 class Cluster:
-    """The cluster of one kubeconfig context. Every command names the context, because the current one can change."""
+    """The cluster of one kubeconfig context. Every command names the context, because the current one can change.
+
+    Attributes:
+        version: The Kubernetes version, such as `v1.34.3`.
+        removal: The command that removes the demo from this cluster.
+    """
 
     def __init__(self, context: str) -> None:
         """Connect to a context, or to the current context if the name is empty."""
         try:
             self.context = context or run("kubectl", "config", "current-context", is_quiet=True)
-            self.kubectl("get", "--raw=/version", "--request-timeout=20s", is_quiet=True)
+            response = self.kubectl("get", "--raw=/version", "--request-timeout=20s", is_quiet=True)
         except DemoError as error:
-            raise DemoError(f"cannot reach a cluster; start it, or create one with `make kind`: {error}") from error
+            raise DemoError(f"cannot reach a cluster; start it, or create one with `make kind`.\n{error}") from error
+        self.version: str = json.loads(response)["gitVersion"]
+        self.removal = f"make demo-delete CONTEXT={shlex.quote(self.context)}"
 
-    def kubectl(self, *arguments: str, stdin: str = "", is_quiet: bool = False) -> str:
-        """Run kubectl in the demo's namespace."""
-        scope = (f"--context={self.context}", f"--namespace={NAMESPACE}")
+    def kubectl(self, *arguments: str, namespace: str = NAMESPACE, stdin: str = "", is_quiet: bool = False) -> str:
+        """Run kubectl, by default in the demo's namespace."""
+        scope = (f"--context={self.context}", f"--namespace={namespace}")
         return run("kubectl", *scope, *arguments, stdin=stdin, is_quiet=is_quiet)
 
-    def get(self, *arguments: str) -> dict[str, Any]:
+    def get(self, *arguments: str, namespace: str = NAMESPACE) -> dict[str, Any]:
         """Return an object or a list, or an empty dictionary if it does not exist."""
-        output = self.kubectl("get", *arguments, "--ignore-not-found", "--output=json", is_quiet=True)
+        output = self.kubectl(
+            "get", *arguments, "--ignore-not-found", "--output=json", namespace=namespace, is_quiet=True
+        )
         return dict(json.loads(output or "{}"))
 
     def get_hpa_status(self) -> dict[str, Any]:
@@ -144,26 +159,57 @@ class Cluster:
         try:
             answer = input("Continue? [y/N] ")
         except EOFError:
+            print()
             answer = ""
         if answer.strip().lower() not in ("y", "yes"):
             raise DemoError("nothing was changed. Select another context with CONTEXT=NAME, or agree with YES=1.")
 
+    def check_version(self) -> None:
+        """Raise `DemoError` if the chart does not support the cluster's Kubernetes version."""
+        [minimum] = re.findall(r'^kubeVersion: ">=1\.(\d+)', (CHART / "Chart.yaml").read_text(), re.MULTILINE)
+        if int(self.version.split(".")[1]) < int(minimum):
+            raise DemoError(
+                f"the cluster runs Kubernetes {self.version}, but the chart needs 1.{minimum} or newer. "
+                "Upgrade the tool that creates the cluster, and create the cluster again."
+            )
+
+    def has_demo_namespace(self) -> bool:
+        """Return whether the namespace exists and the demo created it."""
+        return LABEL in self.get("namespace", NAMESPACE).get("metadata", {}).get("labels", {})
+
     def check_namespace(self) -> None:
         """Raise `DemoError` if the demo's namespace exists for another purpose."""
-        namespace = self.get("namespace", NAMESPACE)
-        if namespace and LABEL not in namespace["metadata"].get("labels", {}):
+        if self.get("namespace", NAMESPACE) and not self.has_demo_namespace():
             raise DemoError(f"namespace {NAMESPACE} exists, but the demo did not create it; use another cluster")
 
-    def delete_demo(self, *, is_quiet: bool = False) -> None:
+    def delete_release_objects(self, kinds: str) -> None:
+        """Delete the demo's objects of some comma-separated kinds, in kube-system and at the cluster scope."""
+        items = self.get(kinds, f"--selector={LABEL}", namespace="kube-system").get("items", ())
+        if names := [f"{item['kind'].lower()}/{item['metadata']['name']}" for item in items if is_demo_object(item)]:
+            self.kubectl("delete", "--ignore-not-found", *names, namespace="kube-system")
+
+    def delete_demo(self) -> None:
         """Delete the demo, also after a failed installation. Helm keeps its records in the namespace."""
         # The APIServices go first. Without their pod, they would block the deletion of every namespace.
-        for scope in (
-            ["apiservices,flowschemas,clusterrolebindings,clusterroles"],
-            ["rolebindings", "--namespace=kube-system"],
-            ["namespaces"],
-        ):
-            flags = (f"--selector={LABEL}", f"--timeout={TIMEOUT_S}s")
-            run("kubectl", f"--context={self.context}", "delete", *scope, *flags, is_quiet=is_quiet)
+        self.delete_release_objects("apiservices,flowschemas,clusterrolebindings,clusterroles,rolebindings")
+        if not self.has_demo_namespace():
+            return
+        self.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found", "--wait=false")
+        if not wait_until(lambda: not self.get("namespace", NAMESPACE), SHORT_TIMEOUT_S):
+            conditions = self.get("namespace", NAMESPACE).get("status", {}).get("conditions", ())
+            causes = "".join(f"\n  {item['message']}" for item in conditions if item["status"] == "True")
+            raise DemoError(f"namespace {NAMESPACE} is still terminating; fix the cause and try again{causes}")
+
+
+def is_demo_object(item: dict[str, Any]) -> bool:
+    """Return whether an object with the demo's label belongs to the demo's Helm release.
+
+    The label alone is no proof. Users copy the demo's values, and `kubectl apply` keeps the metadata of an APIService
+    that another adapter takes over.
+    """
+    if item["kind"] == "APIService":
+        return bool((item["spec"].get("service") or {}).get("namespace") == NAMESPACE)
+    return bool(item["metadata"].get("annotations", {}).get("meta.helm.sh/release-namespace") == NAMESPACE)
 
 
 def deploy_application(cluster: Cluster, image: str, prometheus_image: str) -> None:
@@ -173,7 +219,22 @@ def deploy_application(cluster: Cluster, image: str, prometheus_image: str) -> N
     if prometheus_image:
         manifests = re.sub(r"image: prom/prometheus\S*", lambda _: f"image: {prometheus_image}", manifests)
     cluster.kubectl("apply", "--filename=-", stdin=manifests)
-    cluster.kubectl("wait", "deployments", "--all", "--for=condition=Available", f"--timeout={TIMEOUT_S}s")
+    announce("Waiting for the pods")
+    reported: set[str] = set()
+
+    def is_available() -> bool:
+        # Without this, an image that cannot be pulled would look like a slow download until the timeout.
+        for event in cluster.get("events", "--field-selector=type=Warning").get("items", ()):
+            subject = event["involvedObject"]
+            line = f"Warning: {subject['kind']} {subject['name']}: {event.get('message', '')}"
+            is_expected = subject["kind"] == "HorizontalPodAutoscaler" or event.get("reason") == "Unhealthy"
+            if not is_expected and line not in reported:
+                reported.add(line)
+                print(line, flush=True)
+        return all(item["status"].get("availableReplicas") for item in cluster.get("deployments").get("items", ()))
+
+    if not wait_until(is_available, TIMEOUT_S):
+        raise DemoError(f"the pods in namespace {NAMESPACE} did not become ready within {TIMEOUT_S} seconds")
 
 
 def detect_other_controller(cluster: Cluster, timeout_s: float) -> bool:
@@ -214,11 +275,38 @@ def build_values(image: str, *, is_shadow: bool, is_own_cluster: bool) -> dict[s
     return values
 
 
-def run_demo(cluster: Cluster, args: argparse.Namespace, image: str, *, is_own_cluster: bool) -> None:
-    """Install the demo, wait for the first scale-up, and explain it."""
-    if cluster.get("namespace", NAMESPACE):
+def install_chart(cluster: Cluster, values: dict[str, Any]) -> None:
+    """Install the chart with values that add to values.yaml, and wait until it is ready."""
+    try:
+        run(
+            *("helm", "install", "hpa-controller", CHART),
+            *(f"--kube-context={cluster.context}", f"--namespace={NAMESPACE}"),
+            *("--values", DIRECTORY / "values.yaml", "--values", "-", "--wait", f"--timeout={TIMEOUT_S}s"),
+            stdin=json.dumps(values),
+            is_quiet=True,
+        )
+        if "metricsApi" in values:
+            # This fails if a firewall keeps the API server from reaching the pod.
+            selector = f"--selector={LABEL},app.kubernetes.io/instance=hpa-controller"
+            cluster.kubectl(
+                "wait", "apiservices", selector, "--for=condition=Available", f"--timeout={SHORT_TIMEOUT_S}s"
+            )
+    except (DemoError, KeyboardInterrupt):
+        # Everything else stays for debugging, but an unavailable APIService disturbs the whole cluster.
+        cluster.delete_release_objects("apiservices")
+        raise
+
+
+def run_demo(cluster: Cluster, args: argparse.Namespace, image: str, loader: list[str]) -> None:
+    """Install the demo, wait for the first scale-up, and explain it. `loader` loads the image, unless it is empty."""
+    is_own_cluster = args.command == "kind"
+    if cluster.has_demo_namespace():
         announce("Removing the previous demo")
-    cluster.delete_demo(is_quiet=True)
+    cluster.delete_demo()
+    if loader:
+        # This comes after the removal, because minikube silently keeps an old image that is in use.
+        announce("Loading the image into the cluster")
+        run(*loader, image)
     announce("Starting Prometheus, the sample application and its load")
     try:
         deploy_application(cluster, image, args.prometheus_image)
@@ -228,25 +316,20 @@ def run_demo(cluster: Cluster, args: argparse.Namespace, image: str, *, is_own_c
             announce("Another controller is active. Installing hpa-controller in shadow mode, to serve it the metric")
         else:
             announce("No other controller is active. Installing hpa-controller to scale the workload")
-        run(
-            *("helm", "install", "hpa-controller", CHART),
-            *(f"--kube-context={cluster.context}", f"--namespace={NAMESPACE}"),
-            *("--values", DIRECTORY / "values.yaml", "--values", "-", "--wait", f"--timeout={TIMEOUT_S}s"),
-            stdin=json.dumps(build_values(image, is_shadow=is_shadow, is_own_cluster=is_own_cluster)),
-            is_quiet=True,
-        )
+        install_chart(cluster, build_values(image, is_shadow=is_shadow, is_own_cluster=is_own_cluster))
         announce("Waiting for the first scale-up")
         if not wait_until(lambda: cluster.get_hpa_status().get("desiredReplicas", 0) > 1, TIMEOUT_S):
             raise DemoError(f"HPA {NAMESPACE}/web did not scale up within {TIMEOUT_S} seconds")  # noqa: TRY301
-    except DemoError:
-        if cluster.get("namespace", NAMESPACE):
-            cluster.kubectl("get", "pods,hpa")
-            cluster.kubectl("get", "events", "--field-selector=type=Warning")
-        raise
-    print_result(cluster, args.program, is_own_cluster=is_own_cluster)
+    except DemoError as error:
+        if not cluster.has_demo_namespace():
+            raise
+        cluster.kubectl("get", "pods,hpa")
+        cluster.kubectl("get", "events", "--field-selector=type=Warning")
+        raise DemoError(f"{error}\nRun the command again, or remove the demo with `{cluster.removal}`.") from error
+    print_result(cluster, args, is_own_cluster=is_own_cluster)
 
 
-def print_result(cluster: Cluster, program: str, *, is_own_cluster: bool) -> None:
+def print_result(cluster: Cluster, args: argparse.Namespace, *, is_own_cluster: bool) -> None:
     """Explain the last decision, and print the commands to try next."""
     flags = [f"--context={cluster.context}"]
     if not is_own_cluster:
@@ -254,20 +337,27 @@ def print_result(cluster: Cluster, program: str, *, is_own_cluster: bool) -> Non
     cluster.kubectl("get", "hpa", "web")
     # In shadow mode, the last sync can already be the one after the scale-up, so show the event too.
     cluster.kubectl("get", "events", "--field-selector=reason=SuccessfulRescale")
-    run(program, "explain", f"{NAMESPACE}/web", *flags)
+    run(args.program, "explain", f"{NAMESPACE}/web", *flags)
     announce("The demo is running. Its load falls and rises every few minutes")
-    print(f"Open the dashboard:\n  {shlex.join([program, 'dashboard', *flags])}")
-    removal = "kind-delete" if is_own_cluster else f"demo-delete CONTEXT={shlex.quote(cluster.context)}"
-    if is_own_cluster and cluster.context != f"kind-{NAMESPACE}":
-        removal += f" KIND_CLUSTER={cluster.context.removeprefix('kind-')}"
-    print(f"Remove the demo:\n  make {removal}")
+    print(f"Open the dashboard:\n  {shlex.join([args.program, 'dashboard', *flags])}")
+    print(f"Remove the demo:\n  {cluster.removal}")
+    if is_own_cluster:
+        print(f"Delete the whole cluster:\n  {format_kind_removal(args.kind_cluster)}")
+
+
+def format_kind_removal(name: str) -> str:
+    """Return the command that deletes a kind cluster."""
+    return "make kind-delete" if name == NAMESPACE else f"make kind-delete KIND_CLUSTER={shlex.quote(name)}"
 
 
 def build_image() -> str:
     """Build the image and return its name."""
     announce("Building the image")
-    run("docker", "build", "--tag", get_default_image(), ROOT)
-    return get_default_image()
+    # Podman, installed as `docker`, adds this prefix by itself. The pods then have to ask for the same name.
+    is_podman = run("docker", "--version", is_quiet=True).startswith("podman")
+    image = f"localhost/{DEMO_IMAGE}" if is_podman else DEMO_IMAGE
+    run("docker", "build", "--tag", image, ROOT)
+    return image
 
 
 def check_kind(_: argparse.Namespace) -> None:
@@ -280,16 +370,29 @@ def create_kind(args: argparse.Namespace) -> None:
     image, name = build_image(), args.kind_cluster
     if name in run("kind", "get", "clusters", is_quiet=True).split():
         announce(f'Reusing the kind cluster "{name}"')
-        run("kind", "export", "kubeconfig", "--name", name)
     else:
         announce(f'Creating the kind cluster "{name}"')
         node_image = ["--image", args.node_image] if args.node_image else []
         config = ROOT / "examples" / "clusters" / "kind.yaml"
-        run("kind", "create", "cluster", "--name", name, "--config", config, "--wait=5m", *node_image)
-    cluster = Cluster(f"kind-{name}")
+        try:
+            run("kind", "create", "cluster", "--name", name, "--config", config, *node_image)
+        except KeyboardInterrupt:
+            # kind cleans up after an error, but not after a signal. The next run could not use what is left.
+            delete_kind(args)
+            raise
+    try:
+        run("kind", "export", "kubeconfig", "--name", name)
+        cluster = Cluster(f"kind-{name}")
+        # On an older version, kube-controller-manager rejects the configuration, so the node never becomes ready.
+        cluster.check_version()
+        cluster.kubectl("wait", "nodes", "--all", "--for=condition=Ready", f"--timeout={SHORT_TIMEOUT_S}s")
+    except DemoError as error:
+        raise DemoError(
+            f'cannot use the kind cluster "{name}". If it is stopped or incomplete, run `{format_kind_removal(name)}` '
+            f"and try again.\n{error.__cause__ or error}"
+        ) from error
     cluster.check_namespace()
-    run(*find_image_loader(cluster.context), image)
-    run_demo(cluster, args, image, is_own_cluster=True)
+    run_demo(cluster, args, image, find_image_loader(cluster.context))
 
 
 def delete_kind(args: argparse.Namespace) -> None:
@@ -302,7 +405,8 @@ def install(args: argparse.Namespace) -> None:
     """Run the demo in an existing cluster."""
     require("kubectl", "helm")
     cluster = Cluster(args.context)
-    split_image(args.image or get_default_image())
+    cluster.check_version()
+    split_image(args.image or DEMO_IMAGE)
     loader = [] if args.image else find_image_loader(cluster.context)
     if loader:
         require("docker", loader[0])
@@ -312,9 +416,7 @@ def install(args: argparse.Namespace) -> None:
             f"The demo creates or replaces the namespace {NAMESPACE}, and scales nothing outside it. If another HPA\n"
             "controller is active, the demo also registers the custom metrics API. `make demo-delete` removes both."
         )
-    if loader:
-        run(*loader, build_image())
-    run_demo(cluster, args, args.image or get_default_image(), is_own_cluster=False)
+    run_demo(cluster, args, args.image or build_image(), loader)
 
 
 def delete(args: argparse.Namespace) -> None:
@@ -324,6 +426,7 @@ def delete(args: argparse.Namespace) -> None:
     if not args.yes:
         cluster.confirm(f"This deletes the demo, including everything in its namespace {NAMESPACE}.")
     cluster.delete_demo()
+    print(f'No demo is left in context "{cluster.context}".')
 
 
 def main() -> int:
@@ -341,13 +444,15 @@ def main() -> int:
     parser.add_argument("--image", default="", help="image of hpa-controller (default: build and load it)")
     parser.add_argument("--prometheus-image", default="", help="image of Prometheus")
     parser.add_argument("--node-image", default="", help="node image of a new kind cluster")
-    parser.add_argument("--kind-cluster", default=NAMESPACE, help="name of the kind cluster")
+    parser.add_argument("--kind-cluster", default="", help=f"name of the kind cluster (default: {NAMESPACE})")
     parser.add_argument("--program", default="hpa-controller", help="path of the hpa-controller command")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument(
         "--detection-timeout-s", type=float, default=35, help="time to wait for another controller's first sync"
     )
     args = parser.parse_args()
+    # To kind, an empty name means the user's default cluster.
+    args.kind_cluster = args.kind_cluster or NAMESPACE
     try:
         commands[args.command](args)
     except DemoError as error:

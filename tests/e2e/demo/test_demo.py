@@ -11,23 +11,24 @@ import sys
 from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
-from controller.util.version import __version__
 from tests.e2e.demo.node import ProcessNode
 from tests.support.chart import ROOT
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.install_helm import find_helm
-from tests.support.cluster.namespaces import delete_namespace
 from tests.support.cluster.programs import find_program
 from tests.support.cluster.server_process import ProcessResult, run_process
 
 NAMESPACE = "hpa-demo"
-IMAGE = f"hpa-controller:{__version__}"
+IMAGE = "hpa-controller:demo"
 CONTROLLERS = ["deployment-controller", "replicaset-controller", "namespace-controller", "serviceaccount-controller"]
 BUILT_IN = [*CONTROLLERS, "horizontal-pod-autoscaler-controller"]
+CLUSTER_ROLES = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
+API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 CLUSTER_KINDS = "namespaces,apiservices,clusterroles,clusterrolebindings,flowschemas,roles,rolebindings,leases"
 
 
@@ -36,7 +37,7 @@ class Terminal:
 
     def __init__(self, plane: ControlPlane, directory: Path, context: str, helm_major: int = 4) -> None:
         programs, kubeconfig = directory / "bin", directory / "kubeconfig"
-        self._log = directory / "commands.log"
+        self._programs, self._log = programs, directory / "commands.log"
         programs.mkdir()
         (programs / "kubectl").symlink_to(find_program("kubectl"))
         (programs / "helm").symlink_to(find_helm(helm_major))
@@ -48,6 +49,13 @@ class Terminal:
         kubeconfig.write_text(yaml.safe_dump(config))
         path = f"{programs}:{os.environ['PATH']}"
         self._environment = {"PATH": path, "HOME": str(directory), "KUBECONFIG": str(kubeconfig)}
+        # These variables belong to another project, and must have no effect.
+        self._environment |= {"KIND_CLUSTER": "other", "YES": "1"}
+
+    def extend_program(self, name: str, line: str) -> None:
+        """Add a line of shell code to the script that stands for docker or kind."""
+        with (self._programs / name).open("a") as script:
+            script.write(f"{line}\n")
 
     async def make(self, *arguments: str, answer: str = "") -> ProcessResult:
         """Run make in the repository, with this environment's Python packages."""
@@ -80,6 +88,12 @@ async def start_cluster(directory: Path, controllers: Sequence[str], image: str)
         yield plane
 
 
+def build_metadata(name: str, release_namespace: str) -> dict[str, Any]:
+    """Return the metadata of an object that has the demo's label and belongs to a Helm release in a namespace."""
+    annotations = {"meta.helm.sh/release-namespace": release_namespace}
+    return {"name": name, "labels": {"hpa-controller.io/demo": "true"}, "annotations": annotations}
+
+
 async def list_objects(plane: ControlPlane) -> set[str]:
     return set((await plane.kubectl("get", CLUSTER_KINDS, "--all-namespaces", "--output=name")).split())
 
@@ -100,12 +114,14 @@ async def test_make_kind_scales_with_hpa_controller(tmp_path: Path) -> None:
         result = await terminal.make("kind", "DEMO=--detection-timeout-s=1")
         sys.stdout.write(result.output)
         await assert_scaled_by(plane, result.checked_output(), "hpa-controller")
-        (await terminal.make("kind-delete")).checked_output()
+        (await terminal.make("kind-delete", "KIND_CLUSTER=")).checked_output()
     assert terminal.list_logged_commands() == [
         "docker info",
+        "docker --version",
         f"docker build --tag {IMAGE} .",
         "kind get clusters",
-        "kind create cluster --name hpa-demo --config ./examples/clusters/kind.yaml --wait=5m",
+        "kind create cluster --name hpa-demo --config ./examples/clusters/kind.yaml",
+        "kind export kubeconfig --name hpa-demo",
         f"kind load docker-image --name hpa-demo {IMAGE}",
         "docker info",
         "kind delete cluster --name hpa-demo",
@@ -117,8 +133,7 @@ async def test_make_demo_serves_metric_to_built_in_controller_and_leaves_nothing
     async with start_cluster(tmp_path, BUILT_IN, image) as plane:
         terminal, before = Terminal(plane, tmp_path, "staging", helm_major=3), await list_objects(plane)
         # An earlier run left a cluster-scoped object behind, because its namespace was deleted by hand.
-        await plane.kubectl("create", "clusterrole", "hpa-demo-hpa-controller", "--verb=get", "--resource=pods")
-        await plane.kubectl("label", "clusterrole", "hpa-demo-hpa-controller", "hpa-controller.io/demo=true")
+        await plane.admin.create(CLUSTER_ROLES, {"metadata": build_metadata("hpa-demo-hpa-controller", NAMESPACE)})
         result = await terminal.make("demo", f"IMAGE={image}", "DEMO=--detection-timeout-s=120", answer="y\n")
         sys.stdout.write(result.output)
         await assert_scaled_by(plane, result.checked_output(), "kube-controller-manager")
@@ -159,23 +174,48 @@ async def test_existing_namespace_and_metrics_adapter_are_left_alone(tmp_path: P
 
         spec = {"group": "custom.metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 1, "versionPriority": 1}
         adapter = {"metadata": {"name": "v1beta1.custom.metrics.k8s.io"}, "spec": spec}
-        await plane.admin.create("/apis/apiregistration.k8s.io/v1/apiservices", adapter)
+        await plane.admin.create(API_SERVICES, adapter)
         before = await list_objects(plane)
         assert "does not replace" in (await terminal.make(*install)).errors
         assert await list_objects(plane) == before - {f"namespace/{NAMESPACE}"}
 
 
-async def test_make_kind_reuses_its_cluster(control_plane: ControlPlane, tmp_path: Path) -> None:
+async def test_delete_keeps_other_objects_with_the_label(control_plane: ControlPlane, tmp_path: Path) -> None:
+    spec = {"group": "adapter.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
+    objects: dict[str, dict[str, Any]] = {
+        "/api/v1/namespaces": {"metadata": build_metadata("copy-of-demo", NAMESPACE)},
+        CLUSTER_ROLES: {"metadata": build_metadata("copy-of-demo", "hpa-system")},
+        API_SERVICES: {"metadata": build_metadata("v1.adapter.example", NAMESPACE), "spec": spec},
+    }
+    for path, body in objects.items():
+        await control_plane.admin.create(path, body)
+    (await Terminal(control_plane, tmp_path, "staging").make("demo-delete", "YES=1")).checked_output()
+    for path, body in objects.items():
+        item = f"{path}/{body['metadata']['name']}"
+        assert "deletionTimestamp" not in (await control_plane.admin.get(item))["metadata"]
+        await control_plane.admin.delete(item)
+
+
+async def test_make_kind_names_the_fix_for_a_stopped_cluster(control_plane: ControlPlane, tmp_path: Path) -> None:
     terminal = Terminal(control_plane, tmp_path, "kind-mine")
-    with (tmp_path / "bin" / "kind").open("a") as script:
-        script.write('if [ "$1" = get ]; then echo other; echo mine; fi\n')
-    # A namespace that the demo did not create ends the run before anything is installed.
-    await control_plane.kubectl("create", "namespace", NAMESPACE)
-    try:
-        assert "did not create it" in (await terminal.make("kind", "KIND_CLUSTER=mine")).errors
-    finally:
-        await delete_namespace(control_plane.admin, NAMESPACE)
+    terminal.extend_program("kind", 'case "$1" in get) echo other; echo mine;; export) exit 1;; esac')
+    assert "make kind-delete KIND_CLUSTER=mine" in (await terminal.make("kind", "KIND_CLUSTER=mine")).errors
     assert terminal.list_logged_commands()[-2:] == ["kind get clusters", "kind export kubeconfig --name mine"]
+
+
+async def test_interrupted_creation_deletes_the_cluster(control_plane: ControlPlane, tmp_path: Path) -> None:
+    terminal = Terminal(control_plane, tmp_path, "kind-hpa-demo")
+    terminal.extend_program("kind", 'if [ "$1" = create ]; then kill -INT $PPID; fi')
+    assert (await terminal.make("kind")).status != 0
+    assert terminal.list_logged_commands()[-1] == "kind delete cluster --name hpa-demo"
+
+
+async def test_image_of_podman_is_loaded_by_its_full_name(control_plane: ControlPlane, tmp_path: Path) -> None:
+    terminal = Terminal(control_plane, tmp_path, "kind-mine")
+    terminal.extend_program("docker", "echo podman version 5.4.0")
+    terminal.extend_program("kind", "exit 1")  # This ends the run before anything is installed.
+    await terminal.make("demo", "YES=1")
+    assert terminal.list_logged_commands()[-1] == f"kind load docker-image --name mine localhost/{IMAGE}"
 
 
 async def test_all_missing_programs_are_reported_at_once(tmp_path: Path) -> None:
