@@ -7,8 +7,10 @@ import msgspec
 from msgspec.structs import replace
 
 from controller.api.extensions import NO_EXTENSIONS, Extensions
-from controller.api.selectors import LabelSelector
+from controller.api.selectors import LabelSelector, Selector, from_object
 from controller.util.timestamps import NANOSECONDS
+
+_ALL_SERIES: Final = Selector((), "")
 
 DEFAULT_TOLERANCE: Final = 0.1
 DEFAULT_SCALE_UP_WINDOW_S: Final = 0
@@ -77,6 +79,10 @@ class MetricIdentifier(msgspec.Struct, frozen=True, gc=False):
 
     name: str
     selector: LabelSelector | None = None
+
+    def parse_selector(self) -> Selector:
+        """Return the selector, which is empty if there is none. Raises `SelectorError` if it is invalid."""
+        return _ALL_SERIES if self.selector is None else from_object(self.selector)
 
 
 class Target(msgspec.Struct, frozen=True, gc=False):

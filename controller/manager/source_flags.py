@@ -89,7 +89,7 @@ SERVER_FLAGS: Final = {
         "--prometheus-concurrency",
         int_between(1, 10_000),
         "20",
-        "maximum concurrent Prometheus queries, not counting up to 4 retries of queries that timed out",
+        "maximum concurrent Prometheus queries for syncs; discovery, history and diagnostics may add half as many",
         "NUMBER",
     ),
 }

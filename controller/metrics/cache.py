@@ -180,6 +180,8 @@ class RefreshingValue(Generic[V]):
     def _ensure_read(self) -> asyncio.Task[V]:
         if self._task is None:
             self._task = asyncio.create_task(self._load())
+            # If every caller has left, asyncio would log a failure with its traceback.
+            self._task.add_done_callback(lambda done: done.cancelled() or done.exception())
         return self._task
 
     async def _load(self) -> V:

@@ -3,25 +3,20 @@
 from collections.abc import Callable
 from typing import Final
 
-from controller.api import selectors
-from controller.api.codec.errors import DecodeError
 from controller.api.codec.samples import decode_metric_values
 from controller.api.observed import ObjectReading, PodsReading, ReadFailure, Reading
-from controller.api.spec import MetricIdentifier
 from controller.kube.discovery import ApiResource, Discovery
 from controller.kube.errors import ApiError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.request import path_of
 from controller.kube.scale import group_of
-from controller.metrics.bulkhead import Bulkhead
 from controller.metrics.cache import SingleFlightCache
-from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, ObjectQuery, PodsQuery
-from controller.metrics.http import AdapterReader
+from controller.metrics.client import MetricQuery, MetricResult, ObjectQuery, PodsQuery
+from controller.metrics.http import AdapterReader, convert_api_error
 from controller.util.fairness import CONTROLLER, REQUESTER
 
 GROUP: Final = "custom.metrics.k8s.io"
-PERMITS: Final = 32
 KNOWN_VERSIONS: Final = ("v1beta2", "v1beta1")
 _NAMESPACES: Final = ApiResource("", "v1", "namespaces", scalable=False)
 
@@ -40,7 +35,6 @@ class CustomMetricsClient:
         """Cache responses for `ttl_s` and the discovered API version for `version_ttl_s`."""
         self._adapter = AdapterReader(client, RequestClass.CUSTOM_METRICS)
         self._discovery = discovery
-        self._bulkhead = Bulkhead(PERMITS, enforce_timeout=False)
         self._versions: SingleFlightCache[str, str] = SingleFlightCache(self._find_version, time_s, version_ttl_s)
         self._cache: SingleFlightCache[PodsQuery | ObjectQuery, Reading] = SingleFlightCache(self._fetch, time_s, ttl_s)
 
@@ -50,12 +44,9 @@ class CustomMetricsClient:
             return ReadFailure(f"{GROUP} serves only Pods and Object metrics")
         try:
             return await self._cache.get(query)
-        except DecodeError as error:
-            return ReadFailure(f"invalid response: {error}")
-        except NotFound as error:
-            return ReadFailure(str(error)) if _is_object_missing(query, str(error)) else MetricNotFound(str(error))
         except (ApiError, ValueError) as error:
-            return ReadFailure(str(error))
+            is_missing = isinstance(error, NotFound) and _is_object_missing(query, str(error))
+            return ReadFailure(str(error)) if is_missing else convert_api_error(error)
 
     async def close(self) -> None:
         """Do nothing: the REST client is shared."""
@@ -63,16 +54,13 @@ class CustomMetricsClient:
     async def _fetch(self, query: PodsQuery | ObjectQuery) -> Reading:
         version = await self._versions.get(GROUP)
         prefix = path_of("apis", GROUP, version, "namespaces", query.namespace)
-        params = _build_selector_params(query.metric)
+        params = {"metricLabelSelector": query.metric.parse_selector().text}
         if isinstance(query, PodsQuery):
             path = prefix + path_of("pods", "*", query.metric.name)
-            if query.selector.text:
-                params["labelSelector"] = query.selector.text
+            params["labelSelector"] = query.selector.text
         else:
             path = prefix + await self._build_object_path(query)
-        async with self._bulkhead.permit(query):
-            body = await self._adapter.get(path, params)
-        items = decode_metric_values(body)
+        items = decode_metric_values(await self._adapter.get(query, path, params))
         if isinstance(query, PodsQuery):
             return PodsReading(dict(items))
         if len(items) != 1:
@@ -125,9 +113,3 @@ def _is_object_missing(query: PodsQuery | ObjectQuery, message: str) -> bool:
         return False
     name = query.described.name
     return message.endswith(f" {name}") or f" {name} with selector " in message
-
-
-def _build_selector_params(metric: MetricIdentifier) -> dict[str, str]:
-    """Return the `metricLabelSelector` parameter, omitted for an empty selector."""
-    text = "" if metric.selector is None else selectors.from_object(metric.selector).text
-    return {"metricLabelSelector": text} if text else {}

@@ -8,10 +8,14 @@ from typing import Final
 
 import aiohttp
 
-from controller.kube.errors import ClientError
+from controller.api.codec.errors import DecodeError
+from controller.api.observed import ReadFailure
+from controller.kube.errors import ApiError, ClientError, NotFound
 from controller.kube.flowcontrol import RequestClass
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.sessions import Certificate, CertificatesError, SessionPool, Tls, create_tls_context
+from controller.metrics.bulkhead import Bulkhead
+from controller.metrics.client import MetricNotFound, MetricQuery
 from controller.util.fairness import Pacer
 from controller.util.files import describe_error, reject_passphrase
 
@@ -21,6 +25,7 @@ ADAPTER_BYTES_MAX: Final = 8 * 1024 * 1024
 ADAPTER_BYTES_PER_S: Final = 16 * 1024 * 1024
 """The total rate of large responses from one of these APIs. It bounds the CPU time for decoding them."""
 
+ADAPTER_PERMITS: Final = 32
 _UNPACED_BYTES_MAX: Final = 64 * 1024
 
 
@@ -30,10 +35,11 @@ class AdapterReader:
     def __init__(self, client: RestClient, request_class: RequestClass) -> None:
         self._client = client
         self._request_class = request_class
+        self._bulkhead = Bulkhead(ADAPTER_PERMITS, enforce_timeout=False)
         self._pacer = Pacer(ADAPTER_BYTES_PER_S, _UNPACED_BYTES_MAX)
 
-    async def get(self, path: str, query: Mapping[str, str]) -> bytes:
-        """GET a path. Raise ApiError on failure, or if the response exceeds `ADAPTER_BYTES_MAX`."""
+    async def get(self, query: MetricQuery, path: str, params: Mapping[str, str]) -> bytes:
+        """GET a path, omitting empty parameters. Raise ApiError on failure or above `ADAPTER_BYTES_MAX`."""
         body = bytearray()
 
         def append(part: memoryview) -> None:
@@ -41,9 +47,18 @@ class AdapterReader:
             if len(body) > ADAPTER_BYTES_MAX:
                 raise ClientError(f"the response is larger than {ADAPTER_BYTES_MAX} bytes; use a narrower selector")
 
-        await self._client.get_in_parts(path, self._request_class, append, query=query)
-        await self._pacer.wait(len(body))
+        params = {name: value for name, value in params.items() if value}
+        async with self._bulkhead.permit(query):
+            await self._client.get_in_parts(path, self._request_class, append, query=params)
+            await self._pacer.wait(len(body))
         return bytes(body)
+
+
+def convert_api_error(error: ApiError | ValueError) -> ReadFailure | MetricNotFound:
+    """Return the result of a failed request to a Kubernetes metrics API. A 404 lets the next source take over."""
+    if isinstance(error, NotFound):
+        return MetricNotFound(str(error))
+    return ReadFailure(f"invalid response: {error}" if isinstance(error, DecodeError) else str(error))
 
 
 def build_sessions(

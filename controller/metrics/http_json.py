@@ -101,8 +101,7 @@ class HttpJsonMetricsClient:
         await self._sessions.close()
 
     def _build_url(self, query: ExternalQuery | ObjectQuery) -> str:
-        metric = query.metric
-        selector = "" if metric.selector is None else selectors.from_object(metric.selector).text
+        metric, selector = query.metric, query.metric.parse_selector().text
         if selector and "{selector}" not in self._url:
             # Ignoring the selector would return the value of the wrong series.
             raise _ReadError("the metric has a selector, but http-json.url has no {selector} placeholder")
@@ -125,11 +124,8 @@ class HttpJsonMetricsClient:
             return ReadFailure(f"the response from {self._host} is not valid JSON: {error}")
         try:
             values_milli = tuple(_parse_milli(found) for found in _find_all(self._path, document))
-            times_ns = (
-                ()
-                if self._timestamp_path is None
-                else tuple(_parse_time_ns(found) for found in _find_all(self._timestamp_path, document))
-            )
+            timestamps = [] if self._timestamp_path is None else _find_all(self._timestamp_path, document)
+            times_ns = [_parse_time_ns(found) for found in timestamps]
         except _ReadError as error:
             return ReadFailure(str(error))
         # One timestamp covers the whole document. If only some values have a timestamp, the age is unknown.

@@ -25,7 +25,7 @@ from controller.metrics.client import (
     ResourceQuery,
 )
 from controller.metrics.options import BUILT_IN
-from controller.util.text import printable
+from controller.util.text import to_one_line
 
 ENTRY_POINT_GROUP: Final = "hpa_controller.metrics_sources"
 PERMITS: Final = 64
@@ -177,13 +177,9 @@ class ThreadedPlugin:
         except (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError) as error:
             return ReadFailure(f"plug-in {self._name} returned an invalid result: {_describe(error)}")
         if isinstance(valid, ReadFailure | MetricNotFound):
-            return msgspec.structs.replace(valid, message=_sanitize(valid.message))
+            return msgspec.structs.replace(valid, message=to_one_line(valid.message, _MESSAGE_MAX))
         return valid
 
 
 def _describe(error: BaseException) -> str:
-    return _sanitize(f"{type(error).__name__}: {error}")
-
-
-def _sanitize(message: str) -> str:
-    return printable(" ".join(message.split()), _MESSAGE_MAX)
+    return to_one_line(f"{type(error).__name__}: {error}", _MESSAGE_MAX)

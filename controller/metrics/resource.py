@@ -15,12 +15,13 @@ import structlog
 from controller.api.codec.errors import DecodeError
 from controller.api.observed import ReadFailure, ResourceReading
 from controller.api.selectors import Selector
-from controller.kube.errors import ApiError, AuthError, NotFound
+from controller.kube.errors import ApiError, AuthError
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.request import path_of
 from controller.metrics.bulkhead import Bulkhead
 from controller.metrics.cache import MAX_AGE_S, SingleFlightCache, cache_ttl_s
-from controller.metrics.client import MetricNotFound, MetricQuery, MetricResult, ResourceQuery
+from controller.metrics.client import MetricQuery, MetricResult, ResourceQuery
+from controller.metrics.http import convert_api_error
 from controller.metrics.pod_usage import UsageGroup, UsageIndex, decode_groups, list_cluster_usage, list_namespace_usage
 from controller.util.fairness import CONTROLLER, REQUESTER
 
@@ -141,11 +142,8 @@ class ClusterUsage:
             return None
         try:
             cluster = await self._lists.get(None)
-        except AuthError as error:
-            self._fall_back(error, permanently=error.status == HTTPStatus.FORBIDDEN)
-            return None
         except (ApiError, DecodeError) as error:
-            self._fall_back(error, permanently=False)
+            self._fall_back(error, permanently=isinstance(error, AuthError) and error.status == HTTPStatus.FORBIDDEN)
             return None
         if cluster.usages and not any(usages.has_labels for usages in cluster.usages.values()):
             self._fall_back(ApiError("its items have no labels"), permanently=True)
@@ -224,12 +222,8 @@ class ResourceMetricsClient:
             return ReadFailure("metrics.k8s.io serves only resource metrics")
         try:
             groups = list(await self._get_groups(query))
-        except DecodeError as error:
-            return ReadFailure(f"invalid response: {error}")
-        except NotFound as error:
-            return MetricNotFound(str(error))
-        except ApiError as error:
-            return ReadFailure(str(error))
+        except (ApiError, DecodeError) as error:
+            return convert_api_error(error)
         try:
             usages = await decode_groups(groups)
         except DecodeError as error:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, Protocol
+from typing import Final
 
 import msgspec
 
@@ -24,6 +24,7 @@ from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.probe import QueryProber
 from controller.metrics.prometheus.runner import trace_read
 from controller.metrics.throttled_log import READ_FAILED, ThrottledLogger
+from controller.telemetry.monitor import PrometheusMonitor
 from controller.util.duration import format_duration
 from controller.util.timestamps import NANOSECONDS
 
@@ -37,23 +38,10 @@ Chain = Sequence[tuple[str, MetricsClient]]
 """Named clients in fallback order."""
 
 
-class AgeMonitor(Protocol):
-    """Receives sample age measurements."""
-
-    def observe_sample_age(self, family: str, source: str, age_s: float) -> None:
-        """Record the age of the oldest sample in a reading."""
-
-    def count_undated_samples(self, family: str, source: str, count: int) -> None:
-        """Count samples without a timestamp."""
-
-    def count_dropped_samples(self, family: str, source: str, count: int) -> None:
-        """Count samples dropped because of their age."""
-
-
 class SampleAgeFilter:
     """Drops old samples from readings before the algorithm sees them."""
 
-    def __init__(self, wall_ns: Callable[[], int], monitor: AgeMonitor, age_max_s: float) -> None:
+    def __init__(self, wall_ns: Callable[[], int], monitor: PrometheusMonitor, age_max_s: float) -> None:
         """Create a filter. With an `age_max_s` of 0 it only measures."""
         self._wall_ns = wall_ns
         self._monitor = monitor

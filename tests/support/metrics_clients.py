@@ -17,7 +17,10 @@ from controller.metrics.client import ExternalQuery, ObjectQuery, PodsQuery
 from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.annotated import AnnotationMetricsClient
 from controller.metrics.prometheus.client import PrometheusMetricsClient
-from controller.metrics.registry import Dependencies, PrometheusFactory
+from controller.metrics.prometheus.runner import QueryRunner
+from controller.metrics.prometheus.server import PrometheusServer
+from controller.metrics.registry import Dependencies, build_rules_client
+from controller.telemetry.monitor import PrometheusMonitor
 from tests.support.fake_prometheus import FakePrometheus
 from tests.support.kube_clients import LoopClock, connected_to
 from tests.support.raw_server import Received, http_response, serving
@@ -84,7 +87,7 @@ async def open_rules_client(
         {"custom": ("prometheus",)}, connection, str(path), relist_s=relist_s, sample_times=sample_times
     )
     async with serving(serve_discovery) as api, connected_to(api.url) as client:
-        source = PrometheusFactory(connection, settings, build_dependencies(client)).build_rules_client()
+        source = build_rules_client(build_runner(connection, settings), settings, build_dependencies(client))
         try:
             yield source
         finally:
@@ -97,14 +100,16 @@ async def open_annotation_client(
 ) -> AsyncIterator[AnnotationMetricsClient]:
     """Open a client for PromQL annotations."""
     settings = SourceSettings(query_annotations=True, sample_times=sample_times)
-    async with serving(serve_discovery) as api, connected_to(api.url) as client:
-        source = PrometheusFactory(
-            ServerSettings(fake.url, timeout_s=60.0), settings, build_dependencies(client)
-        ).build_annotation_client()
-        try:
-            yield source
-        finally:
-            await source.close()
+    source = AnnotationMetricsClient(build_runner(ServerSettings(fake.url, timeout_s=60.0), settings), web_pods)
+    try:
+        yield source
+    finally:
+        await source.close()
+
+
+def build_runner(server: ServerSettings, settings: SourceSettings) -> QueryRunner:
+    """Build a query runner with a cache TTL of zero."""
+    return QueryRunner(PrometheusServer(server), asyncio.get_running_loop().time, 0.0, settings)
 
 
 def build_dependencies(client: RestClient) -> Dependencies:
@@ -119,10 +124,11 @@ def build_dependencies(client: RestClient) -> Dependencies:
     )
 
 
-class FakeAgeMonitor:
+class FakeAgeMonitor(PrometheusMonitor):
     """Records sample age measurements."""
 
     def __init__(self) -> None:
+        super().__init__()
         self.aged: list[tuple[str, str, float]] = []
         self.undated: list[tuple[str, str, int]] = []
         self.left_out: list[tuple[str, str, int]] = []

@@ -43,7 +43,6 @@ from controller.metrics.throttled_log import ThrottledLogger
 from controller.reconciler.fetch import build_query
 from controller.telemetry.monitor import PrometheusMonitor
 from controller.util.clock import SystemClock
-from controller.util.timestamps import NANOSECONDS
 
 _COMMON_RESOURCES: Final = (
     *(ResourceName("", f"{name}s", name) for name in ("namespace", "pod", "service", "node", "persistentvolumeclaim")),
@@ -92,17 +91,8 @@ async def discover_metrics(
             notes.append(f"without a cluster, only common built-in resources are recognized: {error}")
             return ResourceNames(list(_COMMON_RESOURCES))
 
-    catalog = Catalog(
-        server,
-        get_names,
-        rules.custom,
-        rules.external,
-        time_s=time_s,
-        wall_s=lambda: SystemClock().now().wall_ns / NANOSECONDS,
-        relist_s=age_max_s,
-        age_max_s=age_max_s,
-        logger=ThrottledLogger(server.name, time_s),
-    )
+    logger = ThrottledLogger(server.name, time_s)
+    catalog = Catalog(server, get_names, rules, SystemClock(), logger, relist_s=age_max_s, age_max_s=age_max_s)
     try:
         await server.query(ScopedQuery("1", UNRESTRICTED))  # Report a connection problem once instead of once per rule.
         return catalog, await catalog.get_metrics(), notes
@@ -118,8 +108,7 @@ def render_rule(discovered: DiscoveredMetrics, query: NamedQuery, pod_pattern: s
         wanted = GroupResource(query.described.api_version.rpartition("/")[0], query.described.kind)
         resource = discovered.names.find(wanted) or wanted
         name = query.namespace if resource == NAMESPACES else query.described.name
-    metric = query.metric.name
-    definition = discovered.external.get(metric) if resource is None else discovered.custom.get((resource, metric))
+    definition = discovered.find(resource, query.metric.name)
     try:
         return None if definition is None else render_history_query(definition, resource, name, query, pod_pattern)
     except (QueryError, selectors.SelectorError) as error:

@@ -66,8 +66,7 @@ class AnnotationMetricsClient:
         return restrict_to_namespace(promql, namespace)
 
     async def _read(self, query: NamedQuery, promql: Query) -> Reading:
-        selector = query.metric.selector
-        if selector is not None and selectors.from_object(selector).requirements:
+        if query.metric.parse_selector().requirements:
             raise PromqlError("metric.selector cannot be combined with a query; write its labels into the query")
         scope = Scope(query.namespace)
         if isinstance(query, PodsQuery):

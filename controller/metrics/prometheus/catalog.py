@@ -15,9 +15,11 @@ import msgspec
 from controller.metrics.cache import RefreshingValue
 from controller.metrics.prometheus.mapper import LabelMapping, MappingError, ResourceNames
 from controller.metrics.prometheus.responses import PrometheusError, SeriesFamily, sanitize
-from controller.metrics.prometheus.rules import DiscoveryRule, GroupResource
+from controller.metrics.prometheus.rules import AdapterRules, DiscoveryRule, GroupResource
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.metrics.throttled_log import ThrottledLogger
+from controller.util.clock import Clock
+from controller.util.timestamps import NANOSECONDS
 
 RETRY_S: Final = 5.0
 FAMILIES_PER_ITERATION: Final = 200
@@ -50,6 +52,10 @@ class DiscoveredMetrics(msgspec.Struct, frozen=True):
     names: ResourceNames
     problems: Sequence[tuple[DiscoveryRule, PrometheusError]] = ()
 
+    def find(self, resource: GroupResource | None, metric: str) -> MetricDefinition | None:
+        """Return the definition of a resource's custom metric, or without `resource` of an external metric."""
+        return self.external.get(metric) if resource is None else self.custom.get((resource, metric))
+
 
 class Catalog:
     """The available metrics. Only the first discovery blocks callers; later runs happen in the background."""
@@ -58,27 +64,25 @@ class Catalog:
         self,
         server: PrometheusServer,
         get_names: Callable[[], Awaitable[ResourceNames]],
-        custom: Iterable[DiscoveryRule],
-        external: Iterable[DiscoveryRule],
+        rules: AdapterRules,
+        clock: Clock,
+        logger: ThrottledLogger,
         *,
-        time_s: Callable[[], float],
-        wall_s: Callable[[], float],
         relist_s: float,
         age_max_s: float,
-        logger: ThrottledLogger,
     ) -> None:
-        """Rediscover every `relist_s`, looking back `age_max_s`. `time_s` is monotonic and `wall_s` is Unix time."""
+        """Rediscover every `relist_s`, looking back `age_max_s`."""
         self._server = server
         self._get_names = get_names
-        self._custom = tuple(custom)
-        self._external = tuple(external)
-        self._wall_s = wall_s
+        self.rules = rules
+        self._clock = clock
         self._relist_s = relist_s
         self._age_max_s = age_max_s
         self._logger = logger
         self._listed: dict[str, tuple[SeriesFamily, ...]] = {}
         self._errors: dict[str, PrometheusError] = {}
         self._hints: dict[str, str] = {}
+        time_s = asyncio.get_running_loop().time
         self._cached = RefreshingValue(self._list, time_s=time_s, retry_s=RETRY_S, on_error=self._log_refresh_error)
 
     async def get_metrics(self) -> DiscoveredMetrics:
@@ -92,7 +96,7 @@ class Catalog:
     def find_unused_rules(self, discovered: DiscoveredMetrics) -> Iterator[tuple[DiscoveryRule, str]]:
         """Yield each rule that provides no metric, with the reason. The default rules count as one."""
         seen = {definition.rule.line for definition in (*discovered.custom.values(), *discovered.external.values())}
-        for rule in (*self._custom, *self._external):
+        for rule in (*self.rules.custom, *self.rules.external):
             if rule.line not in seen:
                 seen.add(rule.line)
                 yield rule, self._explain_unused(rule, discovered.names)
@@ -112,9 +116,8 @@ class Catalog:
             yield f"it exists only as a custom metric for {', '.join(resources)}"
         if name in discovered.external:
             yield "it exists only as an External metric"
-        definitions = {metric: definition for (_, metric), definition in discovered.custom.items()} | dict(
-            discovered.external
-        )
+        definitions = {metric: definition for (_, metric), definition in discovered.custom.items()}
+        definitions.update(discovered.external)
         for metric, definition in definitions.items():
             if definition.series == name:
                 yield f"the rule at line {definition.rule.line} renames this series to {metric}"
@@ -138,7 +141,7 @@ class Catalog:
             resources = LabelMapping(rule.mapping, names).resources_of(labels) - _UNREACHABLE_BY_HPAS
         except MappingError as error:
             return str(error)
-        if not resources and rule in self._custom:
+        if not resources and rule in self.rules.custom:
             return f"resources maps none of the labels {sanitize(', '.join(labels))} to a namespaced resource"
         return "a later rule provides the same metrics, or the series names are unsafe in a query"
 
@@ -148,16 +151,16 @@ class Catalog:
     async def _list(self) -> tuple[DiscoveredMetrics, float]:
         """Run discovery, and return the result and its TTL."""
         names = await self._get_names()
-        selectors = list(dict.fromkeys(rule.series_query for rule in (*self._custom, *self._external)))
-        start_s = self._wall_s() - self._age_max_s
+        selectors = list(dict.fromkeys(rule.series_query for rule in (*self.rules.custom, *self.rules.external)))
+        start_s = self._clock.now().wall_ns / NANOSECONDS - self._age_max_s
         succeeded = await asyncio.gather(*(self._list_one(selector, start_s) for selector in selectors))
         custom: dict[tuple[GroupResource, str], MetricDefinition] = {}
         problems: list[tuple[DiscoveryRule, PrometheusError]] = []
         # If two rules provide the same metric, the later rule wins.
-        async for name, definition, resources in self._apply_rules(self._custom, names, problems):
+        async for name, definition, resources in self._apply_rules(self.rules.custom, names, problems):
             custom.update(((resource, name), definition) for resource in resources - _UNREACHABLE_BY_HPAS)
         external = {
-            name: definition async for name, definition, _ in self._apply_rules(self._external, names, problems)
+            name: definition async for name, definition, _ in self._apply_rules(self.rules.external, names, problems)
         }
         self._hints.clear()
         ttl_s = self._relist_s if all(succeeded) else min(RETRY_S, self._relist_s)

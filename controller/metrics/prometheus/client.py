@@ -24,7 +24,7 @@ from controller.metrics.prometheus.catalog import Catalog, MetricDefinition
 from controller.metrics.prometheus.mapper import NAMESPACES, PODS, LabelMapping, ResourceMapper, ResourceNames
 from controller.metrics.prometheus.matchers import Matchers, QueryError, attribute_to_rule
 from controller.metrics.prometheus.responses import PrometheusError, Vector, VectorPoint
-from controller.metrics.prometheus.rules import AdapterRules, GroupResource, UsageRule, UsageRules
+from controller.metrics.prometheus.rules import GroupResource, UsageRule, UsageRules
 from controller.metrics.prometheus.runner import (
     QueryRunner,
     Times,
@@ -49,17 +49,15 @@ class PrometheusMetricsClient:
     def __init__(
         self,
         runner: QueryRunner,
-        rules: AdapterRules,
         mapper: ResourceMapper,
         catalog: Catalog,
         discovery: Discovery,
         pods: PodLister,
-        with_fallback: Collection[str] = (),
+        with_fallback: Collection[str],
     ) -> None:
         """Create a client. `with_fallback` lists the metric families in which another source follows Prometheus."""
         self._runner = runner
         self._server = runner.server
-        self._rules = rules
         self._mapper = mapper
         self.catalog = catalog
         self._discovery = discovery
@@ -70,16 +68,11 @@ class PrometheusMetricsClient:
     async def read(self, query: MetricQuery) -> MetricResult:
         """Read a metric of any type, and log failures."""
         try:
-            result = await self._dispatch(query)
-        except PrometheusError as error:
-            cause, result = error.cause, ReadFailure(str(error))
-        except (QueryError, ApiError, selectors.SelectorError) as error:
-            cause, result = str(error), ReadFailure(str(error))
-        else:
-            cause = result.message if isinstance(result, ReadFailure) else ""
-        if isinstance(result, ReadFailure):
-            self._runner.logger.report(READ_FAILED, result.message, cause, namespace=query.namespace)
-        return result
+            return await self._dispatch(query)
+        except (PrometheusError, ApiError, selectors.SelectorError) as error:
+            cause = error.cause if isinstance(error, PrometheusError) else str(error)
+            self._runner.logger.report(READ_FAILED, str(error), cause, namespace=query.namespace)
+            return ReadFailure(str(error))
 
     async def _dispatch(self, query: MetricQuery) -> MetricResult:
         if isinstance(query, ResourceQuery):
@@ -88,25 +81,26 @@ class PrometheusMetricsClient:
         if isinstance(found, MetricNotFound):
             return found
         definition, resource, name = found
-        matchers = _build_matchers(definition, query)
+        matchers, line = _build_matchers(definition, query), definition.rule.line
         if resource is None:
-            return await self._read_external(query, definition, matchers)
-        names = (
-            [pod.name for pod in self._pods(query.namespace, query.selector)]
-            if isinstance(query, PodsQuery)
-            else [name]
-        )
+            if (reading := build_external_reading(*await self._run_rule(definition, matchers, (), ()))) is None:
+                raise _build_result_error(line, f"NaN or infinity for a series of {query.metric.name}", "number")
+            return reading
+        names = [name]
+        if isinstance(query, PodsQuery):
+            names = [pod.name for pod in self._pods(query.namespace, query.selector)]
         if not names:
-            return ReadFailure("no pod matches the selector")
+            raise PrometheusError("no pod matches the selector")
         uses_times = isinstance(query, PodsQuery) and query.uses_times
         points, times = await self._query_objects(definition, matchers, resource, names, uses_times=uses_times)
         if points and all(point.value_milli is None for point in points.values()):
             subject = "all pods" if isinstance(query, PodsQuery) else f"{resource} {name}"
-            raise _build_result_error(definition.rule.line, f"NaN or infinity for {subject}", "number")
+            raise _build_result_error(line, f"NaN or infinity for {subject}", "number")
         if isinstance(query, PodsQuery):
             return build_pods_reading(points, times)
         if (point := points.get(name)) is None:
-            return ReadFailure(f"{self._server.name} has no current value of {query.metric.name} for {resource} {name}")
+            message = f"{self._server.name} has no current value of {query.metric.name} for {resource} {name}"
+            raise PrometheusError(message)
         return ObjectReading(point.value_milli or 0, times.lookup(point.labels, point.at_ns))
 
     async def render_rule(self, query: NamedQuery, pod_pattern: str) -> ScopedQuery | None:
@@ -124,12 +118,12 @@ class PrometheusMetricsClient:
         await self._server.close()
 
     async def _read_resource(self, query: ResourceQuery) -> MetricResult:
-        rules = self._rules.usage
+        rules = self.catalog.rules.usage
         if rules is None:
             return MetricNotFound(f"the rules for {self._server.name} have no resourceRules")
         pods = [pod.name for pod in self._pods(query.namespace, query.selector) if pod.phase == "Running"]
         if not pods:
-            return ReadFailure("no running pod matches the selector")
+            raise PrometheusError("no running pod matches the selector")
         names = await self._mapper.names()
         # The algorithm compares the time of a usage sample with the time at which its pod became ready.
         return await read_usage(rules, names, query.namespace, pods, partial(self._run_query, uses_times=True))
@@ -145,7 +139,7 @@ class PrometheusMetricsClient:
             QueryError: The described object is invalid.
         """
         metric, is_external = query.metric.name, isinstance(query, ExternalQuery)
-        rules = self._rules.external if is_external else self._rules.custom
+        rules = self.catalog.rules.external if is_external else self.catalog.rules.custom
         has_fallback = ("external" if is_external else "custom") in self._with_fallback
         resource, name = PODS if isinstance(query, PodsQuery) else None, ""
         if has_fallback and not any(rule.may_provide(metric) for rule in rules):
@@ -159,7 +153,7 @@ class PrometheusMetricsClient:
                 raise QueryError(str(error)) from error
             resource = GroupResource(found.group, found.plural)
         discovered = await self.catalog.get_metrics()
-        definition = discovered.external.get(metric) if resource is None else discovered.custom.get((resource, metric))
+        definition = discovered.find(resource, metric)
         if definition is not None:
             if has_fallback:
                 self._provided.add((resource, metric))
@@ -172,14 +166,6 @@ class PrometheusMetricsClient:
         if (resource, metric) in self._provided:
             raise PrometheusError(f"{self._server.name} no longer has series for {description}{hint}", "gone")
         return MetricNotFound(f"no rule for {self._server.name} provides {description}{hint}")
-
-    async def _read_external(self, query: NamedQuery, definition: MetricDefinition, matchers: Matchers) -> MetricResult:
-        reading = build_external_reading(*await self._run_rule(definition, matchers, (), ()))
-        if reading is None:
-            raise _build_result_error(
-                definition.rule.line, f"NaN or infinity for a series of {query.metric.name}", "number"
-            )
-        return reading
 
     async def _query_objects(
         self,
@@ -196,19 +182,19 @@ class PrometheusMetricsClient:
             PrometheusError: The query failed or is not aggregated by the object's label.
             QueryError: An object name is invalid.
         """
-        with attribute_to_rule(definition.rule.line):
+        line = definition.rule.line
+        with attribute_to_rule(line):
             label = definition.mapping.label_of(resource)
         matchers.add_objects(label, names)
         vector, times = await self._run_rule(definition, matchers, (label,), names, uses_times=uses_times)
         if vector.by_labels.keys() == {("",)}:
-            raise _build_result_error(
-                definition.rule.line, f"a series without the label {label}; aggregate by {label}", "label"
-            )
+            raise _build_result_error(line, f"a series without the label {label}; aggregate by {label}", "label")
         found = {name: points for name in names if (points := vector.by_labels.get((name,)))}
         for name, points in found.items():
             if len(points) > 1:
-                problem = f"multiple series for {resource} {name}; aggregate by {label}"
-                raise _build_result_error(definition.rule.line, problem, "ambiguous")
+                raise _build_result_error(
+                    line, f"multiple series for {resource} {name}; aggregate by {label}", "ambiguous"
+                )
         return {name: points[0] for name, points in found.items()}, times
 
     async def _run_rule(
@@ -260,14 +246,13 @@ def render_history_query(
 
 def _build_matchers(definition: MetricDefinition, query: NamedQuery) -> Matchers:
     """Return the matchers for the metric's selector and the HPA's namespace, which only an external rule can omit."""
-    rule, selector, label = definition.rule, query.metric.selector, ""
+    rule, label = definition.rule, ""
     if isinstance(query, ExternalQuery) and (problem := rule.check_external()):
         raise QueryError(problem)
     if rule.mapping.namespaced or not isinstance(query, ExternalQuery):
         with attribute_to_rule(rule.line):
             label = definition.mapping.label_of(NAMESPACES)
-    scope = Scope(query.namespace, label, rule.line, rule.template.text)
-    return Matchers(scope, None if selector is None else selectors.from_object(selector))
+    return Matchers(Scope(query.namespace, label, rule.line, rule.template.text), query.metric.parse_selector())
 
 
 def _build_result_error(line: int, problem: str, cause: str) -> PrometheusError:

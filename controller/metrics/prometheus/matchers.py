@@ -20,44 +20,40 @@ _OPERATORS: Final[dict[str, str]] = {"=": "=", "!=": "!=", "in": "=~", "notin": 
 """PromQL operators by selector operator. Prometheus treats a missing label as empty."""
 
 
-class QueryError(Exception):
+class QueryError(PrometheusError):
     """A PromQL query cannot be built."""
 
 
 @contextmanager
 def attribute_to_rule(line: int) -> Iterator[None]:
-    """Convert MappingError and QueryError to a PrometheusError that names the rule's line."""
+    """Convert a failure to build a query to a PrometheusError that names the rule's line."""
     try:
         yield
     except (MappingError, QueryError) as error:
-        message = f"the rule at line {line}: {error}"
-        raise PrometheusError(message, message) from error
+        raise PrometheusError(f"the rule at line {line}: {error}") from error
 
 
 class Matchers:
     """Label matchers, in the order that prometheus-adapter produces."""
 
     def __init__(self, scope: Scope, selector: Selector | None = None) -> None:
-        """Start from a metric's selector and the scope's namespace. Raise QueryError if PromQL cannot express them."""
+        """Match a metric's selector and the scope's namespace. Raise QueryError if PromQL cannot express them."""
         self._scope = scope
         self._texts: list[str] = []
         self._by_role: dict[str, list[tuple[str, str]]] = {"namespace": [], "objects": [], "selector": []}
         self.values: dict[str, str] = {}
         for requirement in () if selector is None else selector.requirements:
+            key = requirement.key
             if requirement.operator in _ORDERED:
-                raise QueryError(
-                    f"metric.selector compares {requirement.key!r} with < or >, which PromQL matchers do not support"
-                )
-            if not _LABEL.fullmatch(requirement.key):
-                raise QueryError(
-                    f"the metric's selector names {requirement.key!r}, which is not a valid Prometheus label name"
-                )
-            self._add("selector", requirement.key, requirement.operator, requirement.values)
+                raise QueryError(f"metric.selector compares {key!r} with < or >, which PromQL matchers do not support")
+            if not _LABEL.fullmatch(key):
+                raise QueryError(f"the metric's selector names {key!r}, which is not a valid Prometheus label name")
+            self._add("selector", key, requirement.operator, requirement.values)
         if scope.label:
             self._add("namespace", scope.label, "=", (scope.namespace,))
 
     def add_pattern(self, label: str, pattern: str) -> None:
-        """Add the matcher `label=~"pattern"`. Raise QueryError if the pattern could end a string in a template."""
+        """Add the matcher `label=~"pattern"`. Raise QueryError if it could end a string in a template."""
         if re.search(r"""["'`\\]""", pattern):
             raise QueryError(f"{pattern!r} is not a valid name pattern")
         self._add("objects", label, "in", (pattern,))

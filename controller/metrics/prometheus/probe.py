@@ -36,7 +36,7 @@ from controller.metrics.prometheus.catalog import Catalog
 from controller.metrics.prometheus.go_regex import get_literal_parts
 from controller.metrics.prometheus.mapper import NAMESPACES, PODS, LabelMapping, MappingError
 from controller.metrics.prometheus.responses import PrometheusError, sanitize
-from controller.metrics.prometheus.rules import AdapterRules, DiscoveryRule, GroupResource, UsageRule
+from controller.metrics.prometheus.rules import DiscoveryRule, GroupResource, UsageRule
 from controller.metrics.prometheus.runner import read_times
 from controller.metrics.prometheus.scope import Scope, ScopedQuery
 from controller.metrics.prometheus.server import PrometheusServer
@@ -95,10 +95,10 @@ class _Subject(msgspec.Struct):
 class QueryProber:
     """Finds out why a query is empty, and what kind of series it reads. It shares the connection of the syncs."""
 
-    def __init__(self, server: PrometheusServer, catalog: Catalog | None, rules: AdapterRules) -> None:
+    def __init__(self, server: PrometheusServer, catalog: Catalog | None) -> None:
         """Create a prober. `catalog` is None if only annotations query Prometheus."""
         time_s = asyncio.get_running_loop().time
-        self.rules, self.catalog = rules, catalog
+        self.catalog = catalog
         self.series = SingleFlightCache(server.query_labels, time_s, _TTL_S)
         self.times = SingleFlightCache(server.query, time_s, _TTL_S)
         self.types = SingleFlightCache(server.get_type, time_s, _TTL_S)
@@ -159,10 +159,10 @@ class _Inspection:
 
     async def _find_subject(self, metric: MetricSpec, trace: QueryTrace, index: int) -> _Subject | None:
         """Find the rule behind a query. Without a query, find the rule that was meant to provide the metric."""
-        rules, catalog, namespace = self._prober.rules, self._prober.catalog, self._inputs.autoscaler.namespace
+        catalog, namespace = self._prober.catalog, self._inputs.autoscaler.namespace
         if catalog is None or (trace.promql and trace.rule_line is None):
             return _Subject(Scope(namespace))
-        discovered = await catalog.get_metrics()
+        rules, discovered = catalog.rules, await catalog.get_metrics()
         resource: GroupResource | None = PODS
         names = [pod.name for pod in self._inputs.observation.pods[:_OBJECTS_MAX]]
         candidates: Sequence[tuple[DiscoveryRule | UsageRule, str]] = ()
@@ -174,11 +174,10 @@ class _Inspection:
         if isinstance(metric, PodsMetric | ObjectMetric | ExternalMetric):
             name, is_external = metric.metric.name, isinstance(metric, ExternalMetric)
             resource = None if is_external else resource
-            found = discovered.custom.get((resource, name)) if resource else discovered.external.get(name)
+            found = discovered.find(resource, name)
             guesses = _guess_series(rules.external if is_external else rules.custom, name)
             candidates = [(found.rule, found.series)] if found else list(guesses)
-            if (selector := metric.metric.selector) is not None:
-                selector_labels = [item.key for item in selectors.from_object(selector).requirements]
+            selector_labels = [item.key for item in metric.metric.parse_selector().requirements]
         elif rules.usage is not None:
             candidates = [((rules.usage.cpu, rules.usage.memory)[index], "")]
         for rule, series in candidates:

@@ -1,12 +1,14 @@
 """Decode Prometheus API responses. Values are in milli-units; NaN and infinity become None."""
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Any, Final, Literal
 
 import msgspec
 
+from controller.api.promql.selectors import NAME
 from controller.api.quantity import INT64_MAX, INT64_MIN, saturate
 from controller.util.timestamps import NANOSECONDS
 
@@ -20,7 +22,7 @@ WINDOW_NS: Final = 60 * NANOSECONDS
 """The window that upstream assumes for a custom metric without `windowSeconds`."""
 
 _TEXT_MAX: Final = 300
-_NAME: Final = "__name__"
+_MALFORMED: Final = (msgspec.MsgspecError, ValueError, RecursionError, OverflowError)
 _INFO_PREFIX: Final = "PromQL info"
 """The prefix of harmless notices, which Prometheus 2.48 to 2.53 and Thanos report as warnings."""
 
@@ -29,16 +31,16 @@ _QUERY_ERROR_TYPES: Final = ("bad_data", "execution", "400", "422")
 
 
 class PrometheusError(Exception):
-    """A Prometheus request failed or its response is unusable.
+    """A query cannot be built, its request failed, or the response is unusable.
 
     Attributes:
-        cause: Groups similar failures for log throttling.
+        cause: Groups similar failures for log throttling. The default is the message.
         is_query_error: Whether the query is at fault rather than the server.
     """
 
-    def __init__(self, message: str, cause: str, *, is_query_error: bool = False) -> None:
+    def __init__(self, message: str, cause: str = "", *, is_query_error: bool = False) -> None:
         super().__init__(message)
-        self.cause = cause
+        self.cause = cause or message
         self.is_query_error = is_query_error
 
 
@@ -132,28 +134,19 @@ def decode_vector(status: int, body: bytes, labels: Sequence[str] = (), *, nan_a
     Raises:
         PrometheusError: The response is an error or unusable.
     """
-    data = _extract_data(status, body)
-    try:
-        result = _RESULT.decode(data)
-        match result.result_type:
-            case "vector":
-                raw = _VECTOR.decode(result.result)
-                if len(raw) > SERIES_MAX:
-                    raise PrometheusError(
-                        f"the query returned {len(raw)} series, more than {SERIES_MAX}: add an aggregation",
-                        "series",
-                        is_query_error=True,
-                    )
-                return Vector(tuple(_to_point(item, labels, nan_as_zero=nan_as_zero) for item in raw))
-            case "scalar":
-                scalar = _VectorElement({}, _SCALAR.decode(result.result))
-                return Vector((_to_point(scalar, (), nan_as_zero=nan_as_zero),), "scalar")
-            case other:
-                raise PrometheusError(
-                    f"the query returned a {sanitize(other)}, expected a vector", "type", is_query_error=True
-                )
-    except (msgspec.MsgspecError, ValueError, RecursionError, OverflowError) as error:
-        raise PrometheusError(f"invalid response: {sanitize(str(error))}", "response") from error
+    with _decoding("response"):
+        result = _RESULT.decode(_extract_data(status, body))
+        if result.result_type == "scalar":
+            scalar = _VectorElement({}, _SCALAR.decode(result.result))
+            return Vector((_to_point(scalar, (), nan_as_zero=nan_as_zero),), "scalar")
+        if result.result_type != "vector":
+            message = f"the query returned a {sanitize(result.result_type)}, expected a vector"
+            raise PrometheusError(message, "type", is_query_error=True)
+        raw = _VECTOR.decode(result.result)
+        if len(raw) > SERIES_MAX:
+            message = f"the query returned {len(raw)} series, more than {SERIES_MAX}: add an aggregation"
+            raise PrometheusError(message, "series", is_query_error=True)
+        return Vector(tuple(_to_point(item, labels, nan_as_zero=nan_as_zero) for item in raw))
 
 
 def decode_totals(status: int, body: bytes) -> dict[int, float]:
@@ -162,42 +155,32 @@ def decode_totals(status: int, body: bytes) -> dict[int, float]:
     Times with a NaN, infinite or negative sum are omitted.
     """
     totals: dict[int, float] = {}
-    try:
-        for series in msgspec.json.decode(
-            _RESULT.decode(_extract_data(status, body)).result, type=list[_MatrixElement]
-        ):
+    with _decoding("response"):
+        result = _RESULT.decode(_extract_data(status, body)).result
+        for series in msgspec.json.decode(result, type=list[_MatrixElement]):
             for at_s, text in series.values:
                 totals[round(at_s)] = totals.get(round(at_s), 0) + float(text)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PrometheusError(f"invalid response: {sanitize(str(error))}", "response") from error
     return {at_s: total for at_s, total in sorted(totals.items()) if 0 <= total <= INT64_MAX}
 
 
 def decode_families(status: int, body: bytes) -> tuple[SeriesFamily, ...]:
     """Decode a /api/v1/series response into sorted, distinct families. Raise PrometheusError on failure."""
-    data = _extract_data(status, body)
-    try:
-        listed: Iterable[dict[str, str]] = _SERIES.decode(data) or ()
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PrometheusError(f"invalid series list: {sanitize(str(error))}", "response") from error
-    found = {SeriesFamily(series.get(_NAME, ""), frozenset(series) - {_NAME}) for series in listed}
+    with _decoding("series list"):
+        listed: Iterable[dict[str, str]] = _SERIES.decode(_extract_data(status, body)) or ()
+    found = {SeriesFamily(series.get(NAME, ""), frozenset(series) - {NAME}) for series in listed}
     return tuple(sorted(found, key=lambda family: (family.name, sorted(family.labels))))
 
 
 def decode_labels(status: int, body: bytes) -> list[dict[str, str]]:
     """Return all labels of each series in a /api/v1/query response. Raise PrometheusError on failure."""
-    try:
+    with _decoding("response"):
         return [item.metric for item in _VECTOR.decode(_RESULT.decode(_extract_data(status, body)).result)]
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PrometheusError(f"invalid response: {sanitize(str(error))}", "response") from error
 
 
 def decode_types(status: int, body: bytes) -> set[str]:
     """Return the metric types in a /api/v1/metadata response. Raise PrometheusError on failure."""
-    try:
+    with _decoding("metadata"):
         metadata = msgspec.json.decode(_extract_data(status, body), type=dict[str, list[dict[str, str]]])
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise PrometheusError(f"invalid metadata: {sanitize(str(error))}", "response") from error
     return {entry.get("type", "") for entries in metadata.values() for entry in entries}
 
 
@@ -205,7 +188,7 @@ def is_error(body: bytes) -> bool:
     """Return whether the body is a Prometheus error document."""
     try:
         response = _RESPONSE.decode(body)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except _MALFORMED:
         return False
     return response.status == "error" and bool(response.error_type)
 
@@ -218,10 +201,18 @@ def sanitize(text: str) -> str:
     return line if len(line) <= _TEXT_MAX else f"{line[:_TEXT_MAX]}…"
 
 
+@contextmanager
+def _decoding(subject: str) -> Iterator[None]:
+    try:
+        yield
+    except _MALFORMED as error:
+        raise PrometheusError(f"invalid {subject}: {sanitize(str(error))}", "response") from error
+
+
 def _extract_data(status: int, body: bytes) -> msgspec.Raw:
     try:
         response = _RESPONSE.decode(body)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+    except _MALFORMED as error:
         start = sanitize(body[:80].decode(errors="replace"))
         raise PrometheusError(
             f"HTTP status {status} with a body that is not a Prometheus response, beginning with {start!r}; "

@@ -13,7 +13,7 @@ import yaml
 
 from controller.api.promql.selectors import NAME, parse_series_selector
 from controller.kube.errors import ConfigurationError
-from controller.metrics.prometheus.go_regex import GoRegex, RegexError, get_literal_parts
+from controller.metrics.prometheus.go_regex import GoRegex, get_literal_parts
 from controller.metrics.prometheus.templates import Template, TemplateError
 from controller.util.files import describe_error
 
@@ -52,12 +52,11 @@ class GroupResource(msgspec.Struct, frozen=True, order=True):
 
 
 class ResourceMapping(msgspec.Struct, frozen=True):
-    """A rule's `resources` section and its line number."""
+    """A rule's `resources` section."""
 
     overrides: tuple[tuple[str, GroupResource], ...] = ()
     template: Template | None = None
     namespaced: bool = True
-    line: int = 0
 
     def check_label(self, singular: str) -> str:
         """Return an error message if no label is mapped to a core resource, otherwise ""."""
@@ -342,7 +341,6 @@ class _Reader:
             tuple(overrides.items()),
             self._template(template, template, LABEL_FIELDS, "template") if template and self.text(template) else None,
             namespaced=namespaced is None or self.is_null(namespaced) or self._parse_bool(namespaced),
-            line=node.start_mark.line + 1 if node is not None else 0,
         )
 
     def _filter(self, node: yaml.Node) -> SeriesFilter:
@@ -389,7 +387,7 @@ class _Reader:
     def _convert(self, node: yaml.Node, convert: Callable[[str], T], text: str) -> T:
         try:
             return convert(text)
-        except (RegexError, ValueError) as error:
+        except ValueError as error:
             raise self.error(node, str(error)) from error
 
 

@@ -146,6 +146,8 @@ class PrometheusServer:
                 ) as response:
                     outcome.has_failed = not response.ok
                     return response.status, await self._read_body(response, bytes_max, paced=paced)
+        except SecretError as error:
+            raise PrometheusError(str(error)) from error
         except BulkheadError as error:
             raise PrometheusError(f"{self.name}: {error}", "timeout") from error
         except CertificatesError as error:
@@ -180,16 +182,10 @@ class PrometheusServer:
         settings = self._settings
         headers = CIMultiDict([("User-Agent", USER_AGENT), ("Accept", "application/json"), *settings.headers])
         for name, path in settings.header_files:
-            headers[name] = self._read_secret(path)
+            headers[name] = read_secret(path, self.name)
         if settings.token_file:
-            headers["Authorization"] = f"Bearer {self._read_secret(settings.token_file)}"
+            headers["Authorization"] = f"Bearer {read_secret(settings.token_file, self.name)}"
         elif settings.username:
-            pair = f"{settings.username}:{self._read_secret(settings.password_file)}".encode()
+            pair = f"{settings.username}:{read_secret(settings.password_file, self.name)}".encode()
             headers["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
         return headers
-
-    def _read_secret(self, path: str) -> str:
-        try:
-            return read_secret(path, self.name)
-        except SecretError as error:
-            raise PrometheusError(str(error), f"file {path}") from error

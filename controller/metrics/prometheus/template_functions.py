@@ -1,5 +1,6 @@
 """The built-in functions and value formatting of Go's text/template."""
 
+import inspect
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -38,10 +39,10 @@ def check_call(function: str, arguments: Sequence[Value], piped: int) -> None:
         TypeError: The number of arguments is wrong.
         ValueError: A printf format does not match its arguments.
     """
-    minimum, maximum = _ARITIES[function]
-    count = len(arguments) + piped
-    if count < minimum or (maximum is not None and count > maximum):
-        wanted = f"{minimum}" if maximum == minimum else f"{minimum} or more"
+    signature = inspect.getfullargspec(FUNCTIONS[function])
+    minimum, count = len(signature.args), len(arguments) + piped
+    if count < minimum or (count > minimum and not signature.varargs):
+        wanted = f"{minimum} or more" if signature.varargs else f"{minimum}"
         raise TypeError(f"wrong number of arguments: expected {wanted}, got {count}")
     if function == "printf" and arguments and isinstance(arguments[0], str):
         _check_format(arguments[0], count - 1)
@@ -110,9 +111,9 @@ def _printf(format_string: Value, *values: Value) -> str:
     return _VERB.sub(substitute, format_string)
 
 
-def _equal(first: Value, *others: Value) -> bool:
+def _equal(first: Value, second: Value, *others: Value) -> bool:
     """Return whether `first` equals any other value. Lists, maps and mixed types are not comparable."""
-    for other in others:
+    for other in (second, *others):
         if None not in (first, other) and (type(first) is not type(other) or isinstance(first, list | Mapping)):
             raise TypeError(f"{_describe(first)} and {_describe(other)} cannot be compared")
         if first == other:
@@ -126,32 +127,14 @@ def _describe(value: Value) -> str:
 
 
 FUNCTIONS: Final[Mapping[str, Callable[..., Value]]] = {
-    "and": lambda *values: values[-1],
+    "and": lambda first, *others: (first, *others)[-1],
     "eq": _equal,
     "index": _index,
     "len": _length,
     "ne": lambda first, second: not _equal(first, second),
     "not": lambda value: not value,
-    "or": lambda *values: values[-1],
+    "or": lambda first, *others: (first, *others)[-1],
     "print": _print,
     "printf": _printf,
 }
 """Functions by name. `and` and `or` are called only if they did not short-circuit."""
-
-SHORT_CIRCUITS_ON: Final[Mapping[str, bool]] = {"and": False, "or": True}
-"""The truth value at which each function stops evaluating its arguments."""
-
-FUNCTION_NAMES: Final = ", ".join(sorted(FUNCTIONS))
-
-_ARITIES: Final[Mapping[str, tuple[int, int | None]]] = {
-    "and": (1, None),
-    "eq": (2, None),
-    "index": (1, None),
-    "len": (1, 1),
-    "ne": (2, 2),
-    "not": (1, 1),
-    "or": (1, None),
-    "print": (0, None),
-    "printf": (1, None),
-}
-"""The minimum and maximum number of arguments. None means unlimited."""

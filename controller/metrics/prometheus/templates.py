@@ -11,14 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from controller.api.quantity import INT64_MAX, INT64_MIN
-from controller.metrics.prometheus.template_functions import (
-    FUNCTION_NAMES,
-    FUNCTIONS,
-    SHORT_CIRCUITS_ON,
-    Value,
-    check_call,
-    format_value,
-)
+from controller.metrics.prometheus.template_functions import FUNCTIONS, Value, check_call, format_value
 
 _SPACE: Final = " \t\r\n"
 _ACTION: Final = re.compile(
@@ -34,6 +27,9 @@ _TOKEN: Final = re.compile(
 )
 _OPERANDS: Final = ("string", "integer", "variable", "chain", "dot", "word")
 _DIGITS_MAX: Final = 19
+_SHORT_CIRCUITS_ON: Final = {"and": False, "or": True}
+"""The truth value at which each function stops evaluating its arguments."""
+
 _TOO_DEEP: Final = "blocks or parentheses are nested too deeply"
 
 
@@ -161,7 +157,7 @@ class Pipeline(msgspec.Struct, frozen=True):
     declared: tuple[str, ...] = ()
 
 
-class Block(msgspec.Struct):
+class Block(msgspec.Struct, frozen=True):
     """An `if`, `range` or `with` block. An `else if` is a nested block in `else_body`."""
 
     keyword: str
@@ -182,85 +178,67 @@ class _Scope(msgspec.Struct, frozen=True):
         return _Scope(self.variables | {*names} - {""}, others | {*names} if root else others)
 
 
-class _OpenBlock(msgspec.Struct, frozen=True):
-    """A block whose `end` has not been parsed yet, with its parent node list and scopes."""
-
-    block: Block
-    parent: list[Any]
-    line: int
-    outer_scope: _Scope
-    inner_scope: _Scope
-
-
 class _Parser:
     """Parses a template into strings, pipelines and blocks. `fields` are the field names of the root data."""
 
-    def __init__(self, fields: frozenset[str]) -> None:
+    def __init__(self, text: str, fields: Sequence[str]) -> None:
+        self._parts = split_actions(text)
         self._fields = fields
         self._line = 0
-        self._open: list[_OpenBlock] = []
         self._scope = _Scope()
 
-    def parse(self, text: str) -> list[Any]:
-        root: list[Any] = []
-        current = root
-        for part in split_actions(text):
-            if isinstance(part, str):
-                current.append(part)
-                continue
-            self._line = part.line
-            current = self._action(part, current)
-        if self._open:
-            raise TemplateError(f"{self._open[-1].block.keyword} has no end", self._open[-1].line)
-        return root
+    def parse(self) -> list[Any]:
+        nodes, closing = self._body()
+        if closing is not None:
+            raise self._error(f"{closing.keyword} without if, range or with")
+        return nodes
 
     def _error(self, message: str) -> TemplateError:
         return TemplateError(message, self._line)
 
-    def _action(self, action: Action, current: list[Any]) -> list[Any]:
-        """Add an action to the tree, and return the list that receives the following nodes."""
-        match action.keyword:
-            case "if" | "range" | "with":
-                block = self._begin(action, current, self._scope)
-                current.append(block)
-                return block.body
-            case "else":
-                return self._else(action, current)
-            case "end":
-                if not self._open or action.text:
-                    raise self._error("end without if, range or with")
-                ended = self._open.pop()
-                self._scope = ended.outer_scope
-                return ended.parent
-            case "":
-                current.append(self._pipeline(action))
-                return current
-            case keyword:
-                raise self._error(f"{keyword} is not supported")
+    def _body(self) -> tuple[list[Any], Action | None]:
+        """Consume nodes up to an `else` or `end`. Return them with that action, or with None at the end of the text."""
+        nodes: list[Any] = []
+        for part in self._parts:
+            if isinstance(part, str):
+                nodes.append(part)
+                continue
+            self._line = part.line
+            match part.keyword:
+                case "else" | "end":
+                    return nodes, part
+                case "if" | "range" | "with":
+                    nodes.append(self._block(part))
+                case "":
+                    nodes.append(self._pipeline(part))
+                case keyword:
+                    raise self._error(f"{keyword} is not supported")
+        return nodes, None
 
-    def _begin(self, action: Action, parent: list[Any], outer_scope: _Scope) -> Block:
-        block = Block(action.keyword, self._pipeline(action), [], [])
+    def _block(self, action: Action) -> Block:
+        """Consume the block that `action` opens, including its `end`."""
+        outer_scope = self._scope
+        pipeline = self._pipeline(action)
+        else_scope = self._scope
         if action.keyword != "if":
-            is_root = action.keyword == "with" and self._is_root(block.pipeline)
-            self._scope = self._scope.bind(("",), root=is_root)
-        self._open.append(_OpenBlock(block, parent, action.line, outer_scope, self._scope))
-        return block
-
-    def _else(self, action: Action, current: list[Any]) -> list[Any]:
-        if not self._open or current is self._open[-1].block.else_body:
-            raise self._error("else without if, range or with")
-        opened = self._open[-1]
-        self._scope = opened.inner_scope.bind(("",), root="" in opened.outer_scope.root)
-        if not action.text:
-            return opened.block.else_body
-        inner = _action(action.text, action.line)
-        if inner.keyword != "if" or opened.block.keyword != "if":
-            raise self._error(f"'else {action.text}' is not supported")
-        # One `end` closes the whole chain, so the inner block replaces the outer block on the stack.
-        self._open.pop()
-        block = self._begin(inner, opened.parent, opened.outer_scope)
-        opened.block.else_body.append(block)
-        return block.body
+            self._scope = self._scope.bind(("",), root=action.keyword == "with" and self._is_root(pipeline))
+        body, closing = self._body()
+        else_body: list[Any] = []
+        if closing is not None and closing.keyword == "else":
+            self._scope = else_scope
+            if not closing.text:
+                else_body, closing = self._body()
+            elif (inner := _action(closing.text, closing.line)).keyword == action.keyword == "if":
+                # One `end` closes the whole chain, and the innermost block consumes it.
+                else_body, closing = [self._block(inner)], Action("end", "", self._line)
+            else:
+                raise self._error(f"'else {closing.text}' is not supported")
+        if closing is None:
+            raise TemplateError(f"{action.keyword} has no end", action.line)
+        if closing.keyword == "else" or closing.text:
+            raise self._error(f"{closing.keyword} without if, range or with")
+        self._scope = outer_scope
+        return Block(action.keyword, pipeline, body, else_body)
 
     def _pipeline(self, action: Action) -> Pipeline:
         tokens = tokenize(action)
@@ -325,16 +303,15 @@ class _Parser:
             return self._operand(tokens)
         function = tokens.pop(0).text
         if function not in FUNCTIONS:
-            raise self._error(f"the function {function} is not supported; expected one of {FUNCTION_NAMES}")
+            raise self._error(f"the function {function} is not supported; expected one of {', '.join(FUNCTIONS)}")
         arguments = []
         while tokens and not tokens[0].is_mark("|") and not tokens[0].is_mark(")"):
             arguments.append(self._operand(tokens))
             if self._is_root(arguments[-1]):
                 raise self._root_value_error()
+        literals = [argument.value if isinstance(argument, Literal) else None for argument in arguments]
         try:
-            check_call(
-                function, [argument.value if isinstance(argument, Literal) else None for argument in arguments], piped
-            )
+            check_call(function, literals, piped)
         except (TypeError, ValueError) as error:
             raise self._error(f"{function}: {error}") from error
         return Call(function, tuple(arguments))
@@ -380,7 +357,7 @@ class Template:
         """Parse `text`. Raise TemplateError if it is invalid or uses a root field that is not in `fields`."""
         self.text = text
         try:
-            self._nodes = _Parser(frozenset(fields)).parse(text)
+            self._nodes = _Parser(text, fields).parse()
         except RecursionError as error:
             raise TemplateError(_TOO_DEEP) from error
 
@@ -456,7 +433,7 @@ def _call(call: Call, dot: Value, variables: Mapping[str, Value], piped: tuple[V
     arguments: list[Value] = []
     for argument in call.arguments:
         arguments.append(_evaluate(argument, dot, variables))
-        if call.function in SHORT_CIRCUITS_ON and bool(arguments[-1]) is SHORT_CIRCUITS_ON[call.function]:
+        if bool(arguments[-1]) is _SHORT_CIRCUITS_ON.get(call.function):
             return arguments[-1]
     try:
         return FUNCTIONS[call.function](*arguments, *piped)

@@ -16,7 +16,7 @@ from controller.api.observed import Pod, PodRequests
 from controller.kube.config import load
 from controller.kube.discovery import Discovery
 from controller.metrics.options import ServerSettings, SourceSettings
-from controller.metrics.registry import Dependencies, PrometheusFactory
+from controller.metrics.registry import Dependencies, build_rules_client
 from controller.util.clock import SystemClock
 from tests.e2e.prometheus.both_sides import (
     SELECTORS,
@@ -36,7 +36,7 @@ from tests.support.cluster.namespaces import create_namespace, delete_namespace
 from tests.support.cluster.pods import NODE, running_status
 from tests.support.cluster.waiting import wait_until
 from tests.support.kube_clients import connected
-from tests.support.metrics_clients import FakeAgeMonitor
+from tests.support.metrics_clients import FakeAgeMonitor, build_runner
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -111,7 +111,7 @@ async def our_source(env: Environment, rules: Path) -> AsyncIterator[PrometheusM
             period_s=0.0,
             monitor=FakeAgeMonitor(),
         )
-        source = PrometheusFactory(reached, settings, around).build_rules_client()
+        source = build_rules_client(build_runner(reached, settings), settings, around)
         try:
             yield source
         finally:

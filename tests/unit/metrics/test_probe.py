@@ -34,7 +34,7 @@ class Source:
     def __init__(self, series: list[dict[str, str]]) -> None:
         self.store = SeriesStore()
         self.store.append_scrape(0, [({"__name__": "depth", **labels}, 1.0) for labels in series])
-        self.queries = 0
+        self.queries, self.rules = 0, RULES
 
     async def query_labels(self, query: ScopedQuery) -> list[dict[str, str]]:
         self.queries += 1
@@ -62,7 +62,7 @@ def probe(source: Source, selector: dict[str, str], rule_line: int | None, count
     inputs = SyncInputs(b.hpa(*[metric] * count), observation, b.history(), b.now())
 
     async def inspect() -> SyncInputs:
-        return await QueryProber(cast("PrometheusServer", source), cast("Catalog", source), RULES).inspect(inputs)
+        return await QueryProber(cast("PrometheusServer", source), cast("Catalog", source)).inspect(inputs)
 
     return [reading.queries[0].probe for reading in asyncio.run(inspect()).observation.readings]
 

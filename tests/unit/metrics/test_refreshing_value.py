@@ -1,6 +1,7 @@
 """Loading and background refresh of `RefreshingValue`."""
 
 import asyncio
+import gc
 
 import pytest
 
@@ -111,3 +112,15 @@ async def test_close_cancels_refresh() -> None:
     assert await cached.get() == 1
     assert reader.failures == []
     await cached.close()
+
+
+async def test_failed_read_without_waiters_is_not_logged_by_asyncio(caplog: pytest.LogCaptureFixture) -> None:
+    reader = SlowReader()
+    reader.broken = OSError("away")
+    cached = reader.cached()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(cached.get(), 1)
+    await asyncio.sleep(10)
+    reader.broken = None  # The exception's traceback keeps the task alive, and asyncio logs when a task is freed.
+    gc.collect(1)
+    assert not caplog.records
