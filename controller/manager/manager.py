@@ -139,11 +139,11 @@ class Manager:
         autoscalers, pods = self.informers.autoscalers, self.informers.pods
         is_syncing = self.api.elector is None or self.api.elector.leading
         is_leading = is_syncing and not self.options.shadow
-        yield gauge("hpa_controller_leading", "1 if this instance is allowed to write.", [((), float(is_leading))])
+        yield gauge("hpa_controller_leading", "1 if this instance is allowed to write.", float(is_leading))
         objects = [(("horizontalpodautoscalers",), len(autoscalers)), (("pods",), len(pods))]
         yield gauge("hpa_controller_cached_objects", "Objects in the informer caches.", objects, ("resource",))
-        yield gauge("hpa_controller_tasks", "Number of asyncio tasks.", [((), len(asyncio.all_tasks(self._loop)))])
-        idle = [((), self.api.connection.count_idle_connections())]
+        yield gauge("hpa_controller_tasks", "Number of asyncio tasks.", len(asyncio.all_tasks(self._loop)))
+        idle = self.api.connection.count_idle_connections()
         yield gauge("hpa_controller_idle_connections", "Connections to the API server that wait in the pool.", idle)
         dropped = [((reason,), float(count)) for reason, count in self.api.event_recorder.dropped.items()]
         yield counter("hpa_controller_events_dropped", "Kubernetes events that were dropped.", dropped, ("reason",))
@@ -153,10 +153,10 @@ class Manager:
         )
         yield from self.informers.families()
         if shard := self.options.shard:
-            yield gauge("hpa_controller_shard_ordinal", "Index of this instance's shard.", [((), shard.index)])
-            yield gauge("hpa_controller_total_shards", "Configured number of shards.", [((), shard.total)])
+            yield gauge("hpa_controller_shard_ordinal", "Index of this instance's shard.", shard.index)
+            yield gauge("hpa_controller_total_shards", "Configured number of shards.", shard.total)
         if self.control_loop.status_throttle is not None:
-            deferred = [((), self.control_loop.status_throttle.deferred_count)]
+            deferred = self.control_loop.status_throttle.deferred_count
             yield counter("hpa_controller_status_updates_deferred", "Minor status changes not written.", deferred)
         if self.control_loop.checkpointer is not None:
             yield from self.control_loop.checkpointer.collect()

@@ -104,9 +104,7 @@ class SyncObservers:
 
     def families(self, *, syncing: bool) -> Iterable[Metric]:
         """Yield the observers' Prometheus metrics. `syncing` is False on a standby replica."""
-        yield gauge(
-            "hpa_controller_traces_bytes", "Memory used by the log of recent syncs.", [((), self._sync_log.size_bytes)]
-        )
+        yield gauge("hpa_controller_traces_bytes", "Memory used by the log of recent syncs.", self._sync_log.size_bytes)
         yield from shadow.collect(self._comparator, self._foreign_writers)
         if self.recorder is not None:
             yield from self.recorder.collect()

@@ -1,4 +1,4 @@
-"""The options of `hpa-controller run`. Each field declares its flag, and each class is a section of the help.
+"""The options of `hpa-controller run`. Each field declares its flag.
 
 Flags shared with kube-controller-manager keep its names. The worker count, the QPS limit and the Lease have different
 defaults.
@@ -12,17 +12,8 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, Final
 
+from controller.api import gates
 from controller.api.extensions import ALGORITHMS, parse_safeguards
-from controller.api.gates import (
-    DEFAULT_VERSION,
-    GATES,
-    VERSION_RANGE,
-    GateError,
-    parse_emulated_version,
-    parse_gate_overrides,
-    parse_gates,
-    resolve_gates,
-)
 from controller.api.quantity import QuantityError, parse
 from controller.api.sharding import Shard
 from controller.api.spec import Settings
@@ -58,9 +49,9 @@ class OptionsError(ConfigurationError):
     """A flag value or a combination of flags is invalid. The message names the flags."""
 
 
-def _flag(*arguments: Any, **options: Any) -> Any:
-    """Return a dataclass field that is set by a flag. See `Flag` for the arguments."""
-    return field(metadata={"flag": Flag(*arguments, **options)})
+def _flag(*arguments: Any, section: str = "", **options: Any) -> Any:
+    """Return a dataclass field that is set by a `Flag`. With `section`, the flag starts a new section of the help."""
+    return field(metadata={"section": section, "flags": (Flag(*arguments, **options),)})
 
 
 def _resolve_log_alias(name: str) -> str:
@@ -89,11 +80,19 @@ def _parse_size(text: str) -> int:
 
 
 @dataclass(frozen=True, kw_only=True)
-class _AutoscalingOptions:
-    """The defaults of the algorithm, and the pace of the control loop."""
+class Options:
+    """The parsed flags, in the order of the help. An empty string or None means that the flag is not set.
+
+    Attributes:
+        identity: The name of this process in the Lease.
+    """
 
     sync_period_s: float = _flag(
-        "--horizontal-pod-autoscaler-sync-period", seconds, "15s", "interval between syncs of each HPA"
+        "--horizontal-pod-autoscaler-sync-period",
+        seconds,
+        "15s",
+        "interval between syncs of each HPA",
+        section="autoscaling",
     )
     downscale_stabilization_ns: int = _flag(
         "--horizontal-pod-autoscaler-downscale-stabilization",
@@ -142,25 +141,22 @@ class _AutoscalingOptions:
     )
     emulated_version: str | None = _flag(
         "--emulated-version",
-        parse_emulated_version,
+        gates.parse_emulated_version,
         None,
-        f"Kubernetes version whose HPA behavior to use: {VERSION_RANGE} (default: follow the API server)",
+        f"Kubernetes version whose HPA behavior to use: {gates.VERSION_RANGE} (default: follow the API server)",
         "VERSION",
     )
     feature_gates: str = _flag(
         "--feature-gates",
         str,
         "",
-        f"feature gates that override the defaults of the emulated version (repeatable): {', '.join(GATES)}, AllAlpha,"
+        f"feature gates that override the defaults of the emulated version (repeatable): {', '.join(gates.GATES)}, AllAlpha,"
         " AllBeta",
         "GATE=BOOL,…",
         action=AppendList,
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _ClusterOptions:
-    """Access to the API server."""
+    sources: SourceSettings = field(metadata={"section": "metrics sources", "flags": SOURCE_FLAGS})
 
     kubeconfig: str = _flag(
         "--kubeconfig",
@@ -168,6 +164,7 @@ class _ClusterOptions:
         "",
         "path to a kubeconfig file (default: $KUBECONFIG, then ~/.kube/config, then the pod's ServiceAccount)",
         "FILE",
+        section="cluster",
     )
     context: str = _flag("--context", str, "", "kubeconfig context to use (default: the current context)", "NAME")
     master: str = _flag("--master", str, "", "API server URL; overrides the kubeconfig", "URL")
@@ -203,16 +200,12 @@ class _ClusterOptions:
         action=AppendList,
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _CoexistenceOptions:
-    """Shadow mode, namespace modes and the detection of other controllers."""
-
     shadow: bool = _flag(
         "--shadow",
         go_bool,
         "false",
         "write nothing, and compare this controller's decisions with those of the active HPA controller",
+        section="running alongside another HPA controller",
     )
     foreign_writer_silence_periods: int = _flag(
         "--foreign-writer-silence-periods",
@@ -229,16 +222,12 @@ class _CoexistenceOptions:
         "NAME",
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _LeaseOptions:
-    """Leader election."""
-
     leader_elect: bool = _flag(
         "--leader-elect",
         go_bool,
         "true",
         "acquire a Lease before writing, so that additional replicas can run as standbys",
+        section="leader election",
     )
     lease_duration_s: float = _flag(
         "--leader-elect-lease-duration",
@@ -264,17 +253,13 @@ class _LeaseOptions:
         "NAMESPACE",
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _ScalabilityOptions:
-    """Settings that reduce or divide the load of a large cluster."""
-
     status_update_interval_s: float = _flag(
         "--status-update-interval",
         non_negative_seconds,
         "0s",
         "minimum interval between status writes that only move a metric by less than a tenth of its target; "
         "0 writes every change",
+        section="large clusters",
     )
     min_sync_period_s: float = _flag(
         "--min-sync-period", seconds, "3s", "lower bound for the hpa-controller.io/sync-period annotation"
@@ -284,13 +269,12 @@ class _ScalabilityOptions:
         "--total-shards", positive_int, "1", "number of shards that divide the namespaces among them"
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _MonitoringOptions:
-    """Listeners and logs."""
-
     metrics_address: str = _flag(
-        "--metrics-bind-address", bind_address, ":8080", "listen address for /metrics; 0 disables it"
+        "--metrics-bind-address",
+        bind_address,
+        ":8080",
+        "listen address for /metrics; 0 disables it",
+        section="monitoring",
     )
     metrics_secure: bool = _flag(
         "--metrics-secure",
@@ -325,16 +309,12 @@ class _MonitoringOptions:
         choices=log.FORMATS,
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _MetricsApiOptions:
-    """The served custom and external metrics APIs."""
-
     metrics_api_address: str = _flag(
         "--metrics-api-bind-address",
         bind_address,
         "0",
         "listen address for serving the metrics of all sources except api as an aggregated API; 0 disables it",
+        section="serving the metrics APIs",
     )
     metrics_api_cert_dir: str = _flag(
         "--metrics-api-cert-dir", str, "", "directory with tls.crt and tls.key for the metrics APIs", "DIR"
@@ -347,17 +327,13 @@ class _MetricsApiOptions:
         "LIST",
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _RecordingOptions:
-    """Recordings for `replay`."""
-
     record_directory: Path | None = _flag(
         "--record",
         file_path,
         None,
         "record every sync's inputs and decision in this directory, for `hpa-controller replay` (default: off)",
         "DIR",
+        section="recording",
     )
     record_bytes_max: int = _flag(
         "--record-max-bytes",
@@ -367,17 +343,13 @@ class _RecordingOptions:
         "QUANTITY",
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class _CheckpointOptions:
-    """Checkpoints of the scaling history."""
-
     keep_history: bool = _flag(
         "--keep-history",
         go_bool,
         "false",
         "checkpoint recommendations and scale events to ConfigMaps in the Lease's namespace, so that stabilization "
         "windows and scaling policies survive restarts",
+        section="checkpoints",
     )
     keep_history_interval_s: float = _flag(
         "--keep-history-interval",
@@ -386,35 +358,17 @@ class _CheckpointOptions:
         "minimum interval between writes of each checkpoint ConfigMap (one per 320 HPAs)",
     )
 
-
-@dataclass(frozen=True, kw_only=True)
-class Options(
-    _AutoscalingOptions,
-    _ClusterOptions,
-    _CoexistenceOptions,
-    _LeaseOptions,
-    _ScalabilityOptions,
-    _MonitoringOptions,
-    _MetricsApiOptions,
-    _RecordingOptions,
-    _CheckpointOptions,
-):
-    """The parsed flags. An empty string or None means that the flag is not set.
-
-    Attributes:
-        identity: The name of this process in the Lease.
-    """
-
-    sources: SourceSettings
     identity: str
 
     @property
     def settings(self) -> Settings:
         """The algorithm's settings. Without `--emulated-version`, `VersionTracker` replaces the gates at startup."""
-        gates = resolve_gates(self.emulated_version or DEFAULT_VERSION, parse_gate_overrides(self.feature_gates))
-        return Settings(
-            gates=gates, **{name: getattr(self, name) for name in Settings.__struct_fields__ if name != "gates"}
+        version, overrides = (
+            self.emulated_version or gates.DEFAULT_VERSION,
+            gates.parse_gate_overrides(self.feature_gates),
         )
+        values = {name: getattr(self, name) for name in Settings.__struct_fields__ if name != "gates"}
+        return Settings(gates=gates.resolve_gates(version, overrides), **values)
 
     @property
     def served_families(self) -> tuple[Family, ...]:
@@ -428,16 +382,8 @@ class Options(
         return Shard(self.shard_index, self.total_shards) if self.total_shards > 1 else None
 
 
-_SECTIONS: Final = {
-    "autoscaling": _AutoscalingOptions,
-    "cluster": _ClusterOptions,
-    "running alongside another HPA controller": _CoexistenceOptions,
-    "leader election": _LeaseOptions,
-    "large clusters": _ScalabilityOptions,
-    "monitoring": _MonitoringOptions,
-    "serving the metrics APIs": _MetricsApiOptions,
-    "recording": _RecordingOptions,
-    "checkpoints": _CheckpointOptions,
+_FLAGS: Final[dict[str, Flag]] = {
+    item.name: item.metadata["flags"][0] for item in fields(Options) if item.name not in ("sources", "identity")
 }
 _VERBOSITY: Final = Flag(
     "-v --v",
@@ -451,12 +397,11 @@ _VERBOSITY: Final = Flag(
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
     """Add all flags of `run` to `parser`."""
-    for title, section in _SECTIONS.items():
-        group = parser.add_argument_group(title)
-        add_all(group, _get_flags(section).values())
-        if section is _AutoscalingOptions:
-            add_all(parser.add_argument_group("metrics sources"), SOURCE_FLAGS)
-        elif section is _MonitoringOptions:
+    for item in fields(Options):
+        if title := item.metadata.get("section"):
+            group = parser.add_argument_group(title)
+        add_all(group, item.metadata.get("flags", ()))
+        if item.name == "log_format":
             _VERBOSITY.add_to(group)
 
 
@@ -472,7 +417,7 @@ def from_arguments(args: argparse.Namespace) -> Options:
         raise OptionsError(str(error)) from error
     # Commands find the leader's pod by this name. On the host network, a pod has the node's hostname.
     identity = f"{os.environ.get('POD_NAME') or socket.gethostname()}_{uuid.uuid4()}"
-    options = Options(**read_fields(_get_flags(Options), args), sources=sources, identity=identity)
+    options = Options(**read_fields(_FLAGS, args), sources=sources, identity=identity)
     _validate(options)
     return options
 
@@ -486,22 +431,18 @@ def parse_options(*flags: str) -> Options:
 
 def get_builtin_flags() -> dict[str, Flag]:
     """Return the flags that kube-controller-manager has too and that affect decisions, by field of `Options`."""
-    flags = _get_flags(_AutoscalingOptions)
-    return {name: flag for name, flag in flags.items() if name not in ("algorithm", "safeguards", "workers")}
-
-
-def _get_flags(section: type) -> dict[str, Flag]:
-    return {item.name: item.metadata["flag"] for item in fields(section) if item.metadata}
+    prefixes = ("--horizontal-pod-autoscaler-", "--emulated-version", "--feature-gates")
+    return {name: flag for name, flag in _FLAGS.items() if flag.names[0].startswith(prefixes)}
 
 
 def check_gates(feature_gates: str, version: str | None) -> None:
     """Raise `OptionsError` if `--feature-gates` is invalid for a version. If `version` is None, check only syntax."""
     try:
         if version:
-            parse_gates(feature_gates, version)
+            gates.parse_gates(feature_gates, version)
         else:
-            parse_gate_overrides(feature_gates)
-    except GateError as error:
+            gates.parse_gate_overrides(feature_gates)
+    except gates.GateError as error:
         raise OptionsError(f"--feature-gates: {error}") from error
 
 

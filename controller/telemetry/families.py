@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-Samples = Iterable[tuple[tuple[str, ...], float]]
-"""One `(label values, sample value)` pair per series."""
+Samples = Iterable[tuple[tuple[str, ...], float]] | float
+"""One `(label values, sample value)` pair per series, or only the value of a family without labels."""
 
 
 def gauge(name: str, documentation: str, samples: Samples, labels: tuple[str, ...] = ()) -> Metric:
@@ -19,6 +19,6 @@ def counter(name: str, documentation: str, samples: Samples, labels: tuple[str, 
 
 
 def _add_samples(family: GaugeMetricFamily | CounterMetricFamily, samples: Samples) -> Metric:
-    for label_values, value in samples:
+    for label_values, value in samples if isinstance(samples, Iterable) else [((), samples)]:
         family.add_metric(label_values, value)
     return family

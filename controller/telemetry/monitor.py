@@ -41,21 +41,11 @@ class PrometheusMonitor:
         ProcessCollector(registry=registry)
         PlatformCollector(registry=registry)
         GCCollector(registry=registry)
-        self._register_reconcile_metrics()
-        self._register_client_metrics()
-        self._register_sample_metrics()
         build_info = Gauge(
             "hpa_controller_build_info", "Always 1, labeled with the version.", ["version"], registry=registry
         )
         build_info.labels(__version__).set(1)
 
-    def _create_counter(self, name: str, documentation: str, *labels: str) -> Counter:
-        return Counter(name, documentation, labels, registry=self.registry)
-
-    def _create_histogram(self, name: str, documentation: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
-        return Histogram(name, documentation, labels, buckets=buckets, registry=self.registry)
-
-    def _register_reconcile_metrics(self) -> None:
         labels = ["action", "error"]
         self._reconciliations = self._create_counter(
             f"{UPSTREAM}_reconciliations_total", "HPA syncs, by scaling action and error type.", *labels
@@ -86,8 +76,6 @@ class PrometheusMonitor:
         self._postponed = self._create_counter(
             "hpa_controller_syncs_postponed_total", "Syncs that were requeued without a decision.", "reason"
         )
-
-    def _register_client_metrics(self) -> None:
         self._watch_restarts = self._create_counter(
             "hpa_controller_watch_restarts_total", "Watches that ended abnormally.", "resource", "reason"
         )
@@ -102,8 +90,7 @@ class PrometheusMonitor:
             "verb",
         )
 
-    def _register_sample_metrics(self) -> None:
-        labels = ("family", "source")
+        labels = ["family", "source"]
         self._sample_age = self._create_histogram(
             "hpa_controller_sample_age_seconds", "Age of the oldest sample in each metric result.", AGE_BUCKETS, *labels
         )
@@ -113,6 +100,12 @@ class PrometheusMonitor:
         self._dropped_samples = self._create_counter(
             "hpa_controller_samples_left_out_total", "Samples dropped for exceeding --max-sample-age.", *labels
         )
+
+    def _create_counter(self, name: str, documentation: str, *labels: str) -> Counter:
+        return Counter(name, documentation, labels, registry=self.registry)
+
+    def _create_histogram(self, name: str, documentation: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
+        return Histogram(name, documentation, labels, buckets=buckets, registry=self.registry)
 
     def publish(self, collect: Callable[[], Iterable[Metric]]) -> None:
         """Call `collect` on every scrape and export the metric families it returns."""

@@ -98,11 +98,11 @@ class Checkpointer:
         """Yield the checkpoint metrics."""
         saves = [((result,), count) for result, count in self.saves.items()]
         yield counter("hpa_controller_history_saves", "Writes of checkpoint ConfigMaps.", saves, ("result",))
-        yield gauge("hpa_controller_history_bytes", "Total size of the checkpoints.", [((), sum(self._sizes.values()))])
+        yield gauge("hpa_controller_history_bytes", "Total size of the checkpoints.", sum(self._sizes.values()))
         yield counter(
             "hpa_controller_histories_taken_up",
             "Histories restored from an earlier leader term.",
-            [((), self.restored_count)],
+            self.restored_count,
         )
 
     async def restore(self, hpa: HorizontalPodAutoscaler, scale: Scale, initial: History) -> History:

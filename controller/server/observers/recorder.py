@@ -103,10 +103,8 @@ class Recorder:
         """Yield the recording metrics."""
         dropped = [((reason,), count) for reason, count in self.dropped.items()]
         yield counter("hpa_controller_recording_dropped", "Syncs that were not recorded.", dropped, ("reason",))
-        yield counter("hpa_controller_recording_written", "Syncs that were recorded.", [((), self.written)])
-        yield counter(
-            "hpa_controller_recording_bytes", "Compressed bytes recorded.", [((), self._segments.bytes_written)]
-        )
+        yield counter("hpa_controller_recording_written", "Syncs that were recorded.", self.written)
+        yield counter("hpa_controller_recording_bytes", "Compressed bytes recorded.", self._segments.bytes_written)
 
     def _run(self) -> None:
         while not self._stopping.wait(FLUSH_INTERVAL_S):

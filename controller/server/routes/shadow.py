@@ -50,9 +50,7 @@ def build_shadow_route(comparator: ShadowComparator, writers: ForeignWriterStatu
 def collect(comparator: ShadowComparator, writers: ForeignWriterStatus) -> Iterable[Metric]:
     """Yield the shadow comparison and foreign writer metrics."""
     counts = comparator.counts
-    yield counter(
-        "hpa_controller_shadow_comparisons", "Decisions compared with another controller.", [((), counts.total())]
-    )
+    yield counter("hpa_controller_shadow_comparisons", "Decisions compared with another controller.", counts.total())
     yield counter(
         "hpa_controller_shadow_differences",
         "Compared decisions that differed: on different data (input), on the same data (logic), or by an extension.",
@@ -62,11 +60,9 @@ def collect(comparator: ShadowComparator, writers: ForeignWriterStatus) -> Itera
     yield gauge(
         "hpa_controller_foreign_writers",
         "HPAs skipped because another controller updates them.",
-        [((), len(writers.yielded))],
+        len(writers.yielded),
     )
-    yield gauge(
-        "hpa_controller_twin_writers", "HPAs also scaled by a second installation.", [((), len(writers.duplicates))]
-    )
+    yield gauge("hpa_controller_twin_writers", "HPAs also scaled by a second installation.", len(writers.duplicates))
 
 
 def _count_differences(counts: Counter[Kind]) -> Differences:
