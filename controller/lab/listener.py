@@ -6,6 +6,8 @@ from typing import Final, Self
 
 from aiohttp import web
 
+from controller.util.http_server import tolerate_malformed_requests
+
 _KEEP_ALIVE_S: Final = 3600.0
 """A scaled event loop would reach a normal keep-alive timeout almost immediately."""
 
@@ -40,6 +42,7 @@ class LoopbackServer(ABC):
         listener = socket.create_server(("127.0.0.1", self.port))
         self.port = listener.getsockname()[1]
         server = web.Server(self.handle, handler_cancellation=True, keepalive_timeout=_KEEP_ALIVE_S, access_log=None)
+        tolerate_malformed_requests(server)
         self._runner = web.ServerRunner(server, shutdown_timeout=_SHUTDOWN_S)
         await self._runner.setup()
         await web.SockSite(self._runner, listener).start()

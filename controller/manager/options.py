@@ -51,7 +51,7 @@ class OptionsError(ConfigurationError):
 
 def _flag(*arguments: Any, section: str = "", **options: Any) -> Any:
     """Return a dataclass field that is set by a `Flag`. With `section`, the flag starts a new section of the help."""
-    return field(metadata={"section": section, "flags": (Flag(*arguments, **options),)})
+    return field(metadata={"section": section, "flag": Flag(*arguments, **options)})
 
 
 def _resolve_log_alias(name: str) -> str:
@@ -150,13 +150,13 @@ class Options:
         "--feature-gates",
         str,
         "",
-        f"feature gates that override the defaults of the emulated version (repeatable): {', '.join(gates.GATES)}, AllAlpha,"
-        " AllBeta",
+        "feature gates that override the defaults of the emulated version (repeatable): "
+        f"{', '.join(gates.GATES)}, AllAlpha, AllBeta",
         "GATE=BOOL,…",
         action=AppendList,
     )
 
-    sources: SourceSettings = field(metadata={"section": "metrics sources", "flags": SOURCE_FLAGS})
+    sources: SourceSettings
 
     kubeconfig: str = _flag(
         "--kubeconfig",
@@ -382,9 +382,7 @@ class Options:
         return Shard(self.shard_index, self.total_shards) if self.total_shards > 1 else None
 
 
-_FLAGS: Final[dict[str, Flag]] = {
-    item.name: item.metadata["flags"][0] for item in fields(Options) if item.name not in ("sources", "identity")
-}
+_FLAGS: Final[dict[str, Flag]] = {item.name: item.metadata["flag"] for item in fields(Options) if item.metadata}
 _VERBOSITY: Final = Flag(
     "-v --v",
     _parse_verbosity,
@@ -400,7 +398,10 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     for item in fields(Options):
         if title := item.metadata.get("section"):
             group = parser.add_argument_group(title)
-        add_all(group, item.metadata.get("flags", ()))
+        if item.name in _FLAGS:
+            _FLAGS[item.name].add_to(group)
+        if item.name == "sources":
+            add_all(parser.add_argument_group("metrics sources"), SOURCE_FLAGS)
         if item.name == "log_format":
             _VERBOSITY.add_to(group)
 

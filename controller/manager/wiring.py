@@ -21,7 +21,6 @@ from controller.kube.permissions import format_rbac_hint
 from controller.kube.rest.client import RestClient
 from controller.kube.rest.config import RestConfig
 from controller.kube.rest.connection import Connection
-from controller.kube.reviews import DelegatingAuthorizer
 from controller.kube.scale import ScaleClient
 from controller.kube.status import KubeStatusWriter
 from controller.manager.manager import ApiClients, ControlLoop, Manager
@@ -31,7 +30,6 @@ from controller.manager.preflight import PreflightChecks
 from controller.manager.version import VersionTracker
 from controller.metrics.registry import Dependencies, build_metrics_router
 from controller.metrics.router import MetricsRouter
-from controller.metrics.throttled_log import ThrottledLogger
 from controller.reconciler.checkpoint.checkpointer import Checkpointer
 from controller.reconciler.checkpoint.store import ConfigMapStore
 from controller.reconciler.controller import HorizontalController, SyncSteps
@@ -244,12 +242,10 @@ def _build_metrics_api(
 ) -> MetricsApiServer | None:
     if not options.served_families:
         return None
-    time_s = asyncio.get_running_loop().time
     return MetricsApiServer(
         MetricsProvider(router, informers, api.discovery, clock),
-        DelegatingAuthorizer(api.client, time_s),
+        api.client,
         informers,
-        ThrottledLogger("metrics-api", time_s),
         address=options.metrics_api_address,
         cert_dir=options.metrics_api_cert_dir,
         families=options.served_families,

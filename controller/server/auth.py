@@ -10,16 +10,17 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final
 
 import structlog
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from controller.kube.errors import ApiError
+from controller.kube.reviews import AuthResult
 from controller.server.listener import BindError
 from controller.server.routes.common import error_response
-from controller.util.files import FileVersions, describe_error, get_file_versions, reject_passphrase
+from controller.util.files import describe_error, get_file_versions, reject_passphrase
 
 RELOAD_INTERVAL_S: Final = 10.0
 """Time between checks for a renewed certificate."""
@@ -34,7 +35,7 @@ _HEADERS: Final = {
     "X-Content-Type-Options": "nosniff",
 }
 
-Authorize = Callable[[str, str], Awaitable[Literal["allowed", "unknown", "forbidden"]]]
+Authorize = Callable[[str, str], Awaitable[AuthResult]]
 """Function that checks whether a token may get a path. Raises ApiError if the review request fails."""
 
 _log = structlog.get_logger(__name__)
@@ -54,7 +55,7 @@ class CertificateWatcher:
         """Load the certificate. Raises BindError, which names `flag`, if the files are missing or invalid."""
         self._certificate, self._key = Path(directory) / "tls.crt", Path(directory) / "tls.key"
         self.context = create_server_context()
-        self._versions = self._read_versions()
+        self._versions = get_file_versions((self._certificate, self._key))
         try:
             self._load(self.context)
         except (OSError, ValueError) as error:
@@ -68,7 +69,7 @@ class CertificateWatcher:
 
     def refresh(self) -> None:
         """Reload the files if they changed. If they are invalid, keep the current certificate."""
-        versions = self._read_versions()
+        versions = get_file_versions((self._certificate, self._key))
         if versions == self._versions:
             return
         self._versions = versions
@@ -92,9 +93,6 @@ class CertificateWatcher:
 
     def _load(self, context: ssl.SSLContext) -> None:
         context.load_cert_chain(self._certificate, self._key, reject_passphrase(str(self._key)))
-
-    def _read_versions(self) -> FileVersions:
-        return get_file_versions((self._certificate, self._key))
 
 
 def require_authorization(handler: Handler, authorize: Authorize) -> Handler:

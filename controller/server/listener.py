@@ -4,7 +4,7 @@ import asyncio
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Final, cast
 
 import structlog
 from aiohttp import web
@@ -13,6 +13,7 @@ from aiohttp.typedefs import Handler
 from controller.kube.errors import ConfigurationError
 from controller.util.files import describe_error
 from controller.util.flags import split_host_port
+from controller.util.http_server import tolerate_malformed_requests
 
 Check = Callable[[], str | None]
 """A health check. It returns None on success, or a short description of the failure."""
@@ -22,6 +23,7 @@ IDLE_TIMEOUT_S: Final = 90.0
 """The same idle timeout as kube-apiserver. It exceeds the default Prometheus scrape interval."""
 
 WRITE_TIMEOUT_S: Final = 60.0
+_WRITE_TIMEOUT_KEY: Final = web.AppKey("write_timeout_s", float)
 
 _HEADERS_MAX: Final = 1000
 """The API server's front proxy sends one header for each group of a user."""
@@ -57,7 +59,7 @@ class HttpListener:
             context: TLS configuration, or None for plain HTTP.
             flag: The flag that set the address, for error messages.
             idle_timeout_s: Time after which a connection without requests is closed.
-            write_timeout_s: Time a client has to read the rest of a response after its handler returns.
+            write_timeout_s: Time a client has to read a response, or one part of a streamed response.
         """
         self._address = address
         self._host, self._port = split_host_port(address)
@@ -83,6 +85,7 @@ class HttpListener:
         if not self._address or self._address == "0":
             return
         app = web.Application(middlewares=[self._finish_response])
+        app[_WRITE_TIMEOUT_KEY] = self._write_timeout_s
         for path, handler in {"/": self._index, **self._routes}.items():
             app.router.add_get(path, handler)
         self._runner = web.AppRunner(
@@ -91,8 +94,10 @@ class HttpListener:
             shutdown_timeout=SHUTDOWN_S,
             keepalive_timeout=self._idle_timeout_s,
             max_headers=_HEADERS_MAX,
+            auto_decompress=False,  # No route reads a body, but aiohttp would decompress it before discarding it.
         )
         await self._runner.setup()
+        tolerate_malformed_requests(cast("web.Server", self._runner.server))
         site = web.TCPSite(self._runner, self._host or None, self._port, reuse_address=True, ssl_context=self._context)
         try:
             await site.start()
@@ -121,7 +126,7 @@ class HttpListener:
             request.transport.set_write_buffer_limits(0)
         try:
             response = await handler(request)
-            async with write_deadline(request, self._write_timeout_s):
+            async with write_deadline(request):
                 await response.prepare(request)
                 await response.write_eof()
         except ConnectionError:
@@ -130,10 +135,10 @@ class HttpListener:
 
 
 @asynccontextmanager
-async def write_deadline(request: web.Request, write_timeout_s: float) -> AsyncIterator[None]:
-    """Abort the connection and raise ConnectionAbortedError if the enclosed writes take too long."""
+async def write_deadline(request: web.Request) -> AsyncIterator[None]:
+    """Abort the connection and raise ConnectionAbortedError if the enclosed writes exceed the write timeout."""
     try:
-        async with asyncio.timeout(write_timeout_s):
+        async with asyncio.timeout(request.app[_WRITE_TIMEOUT_KEY]):
             yield
     except TimeoutError as error:
         if request.transport is not None:

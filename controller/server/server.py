@@ -14,7 +14,7 @@ from prometheus_client.samples import Sample
 from controller.kube.rest.client import RestClient
 from controller.kube.reviews import DelegatingAuthorizer
 from controller.server.auth import CertificateWatcher, protect_routes, require_authorization
-from controller.server.listener import WRITE_TIMEOUT_S, Check, HttpListener, build_health_route, write_deadline
+from controller.server.listener import Check, HttpListener, build_health_route, write_deadline
 from controller.server.metrics_api.server import MetricsApiServer
 from controller.telemetry.monitor import CallbackCollector
 
@@ -85,14 +85,14 @@ class Server:
         await asyncio.gather(*(certificate.follow() for certificate in self.certificates))
 
 
-def build_metrics_route(registry: CollectorRegistry, *, write_timeout_s: float = WRITE_TIMEOUT_S) -> Handler:
+def build_metrics_route(registry: CollectorRegistry) -> Handler:
     """Build the handler. It streams small batches, so that rendering many series does not block the event loop."""
 
     async def handle_metrics(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": CONTENT_TYPE_LATEST})
         await response.prepare(request)
         for batch in render_batches(registry.collect()):
-            async with write_deadline(request, write_timeout_s):
+            async with write_deadline(request):
                 await response.write(batch)
             await asyncio.sleep(0)
         return response

@@ -52,11 +52,9 @@ def make_sync(
     return SyncRecord(cached, observed, past, at, decision, write, result, at, blocked)
 
 
-def make_broadcaster(heartbeat_s: float = 0.001, write_timeout_s: float = 60.0) -> SyncBroadcaster:
+def make_broadcaster(heartbeat_s: float = 0.001) -> SyncBroadcaster:
     """Build the `/record` broadcaster of a controller that started a day ago."""
-    return SyncBroadcaster(
-        RecordingEncoder(15.0, now(-86_400)), now, Settings, heartbeat_s=heartbeat_s, write_timeout_s=write_timeout_s
-    )
+    return SyncBroadcaster(RecordingEncoder(15.0, now(-86_400)), now, Settings, heartbeat_s=heartbeat_s)
 
 
 class FakeController:
@@ -112,9 +110,9 @@ def respond(body: bytes, status: int = 200) -> Handler:
 
 
 @asynccontextmanager
-async def listen(routes: Mapping[str, Handler]) -> AsyncIterator[int]:
+async def listen(routes: Mapping[str, Handler], write_timeout_s: float = 60.0) -> AsyncIterator[int]:
     """Serve routes on loopback and yield the port."""
-    listener = HttpListener("127.0.0.1:0", routes)
+    listener = HttpListener("127.0.0.1:0", routes, write_timeout_s=write_timeout_s)
     await listener.start()
     try:
         yield listener.port

@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
-from controller.server.listener import WRITE_TIMEOUT_S, HttpListener
+from controller.server.listener import HttpListener
 
 
 async def disconnects_stalled_client(
-    handler: Callable[[web.Request], Awaitable[web.StreamResponse]], write_timeout_s: float = WRITE_TIMEOUT_S
+    handler: Callable[[web.Request], Awaitable[web.StreamResponse]], write_timeout_s: float
 ) -> bool:
     """Return whether the server closes the stalled connection within 30 seconds."""
     transports: list[asyncio.Transport] = []

@@ -1,5 +1,6 @@
 """The listener of the metrics APIs, which authenticates, limits and authorizes each request before it is served."""
 
+import asyncio
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
@@ -12,11 +13,12 @@ from prometheus_client.core import Metric
 from controller.api.limits import REQUESTS_IN_FLIGHT_MAX
 from controller.informer.factory import InformerFactory
 from controller.kube.errors import ApiError
+from controller.kube.rest.client import RestClient
 from controller.kube.reviews import DelegatingAuthorizer, UserInfo
 from controller.metrics.options import Family
 from controller.metrics.throttled_log import ThrottledLogger
 from controller.server.auth import CertificateWatcher
-from controller.server.listener import WRITE_TIMEOUT_S, HttpListener, write_deadline
+from controller.server.listener import HttpListener, write_deadline
 from controller.server.metrics_api.front_proxy import FrontProxyAuthenticator, UnauthenticatedError
 from controller.server.metrics_api.provider import MetricsProvider
 from controller.server.metrics_api.requests import MetricsApiError, RequestInfo, parse_path
@@ -37,18 +39,18 @@ class MetricsApiServer:
     def __init__(
         self,
         provider: MetricsProvider,
-        authorizer: DelegatingAuthorizer,
+        client: RestClient,
         informers: InformerFactory,
-        logger: ThrottledLogger,
         *,
         address: str,
         cert_dir: str,
         families: Collection[Family],
     ) -> None:
         """Build the listener. Raise BindError if the serving certificate is missing or invalid."""
+        time_s = asyncio.get_running_loop().time
         self._provider = provider
-        self._authorizer = authorizer
-        self._logger = logger
+        self._authorizer = DelegatingAuthorizer(client, time_s)
+        self._logger = ThrottledLogger("metrics-api", time_s)
         self._families = families
         self._in_flight: Counter[str] = Counter()
         self._responses: Counter[int] = Counter()
@@ -72,7 +74,7 @@ class MetricsApiServer:
                     response.headers["Retry-After"] = "1"
             self._responses[response.status] += 1
             # A response that the client does not read stays in memory, so it still counts as in flight.
-            async with write_deadline(request, WRITE_TIMEOUT_S):
+            async with write_deadline(request):
                 await response.prepare(request)
                 await response.write_eof()
         return response

@@ -14,7 +14,7 @@ from controller.algorithm.result import Path
 from controller.api.conditions import ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import known_sample_times
-from controller.telemetry.families import Samples, counter, gauge
+from controller.telemetry.families import counter, gauge
 from controller.util.timestamps import NANOSECONDS
 
 STALE_S: Final = 120.0
@@ -26,6 +26,8 @@ _METRIC_PATHS: Final = (Path.METRICS, Path.UNDECIDED)
 """The decision paths that evaluate metrics, successfully or not."""
 
 _LABELS: Final = ("namespace", "hpa_name")
+_Name = tuple[str, str]
+"""An HPA's values for `_LABELS`."""
 
 
 class _Problems(msgspec.Struct, gc=False):
@@ -52,13 +54,13 @@ class AlertMetrics:
     """Sync observer and HPA event handler that tracks inactive, limited, stale and flapping HPAs."""
 
     def __init__(self) -> None:
-        self._last: dict[str, _Problems] = {}
-        self._extensions: dict[str, set[str]] = {}
-        self._rescales: dict[str, _Rescales] = {}
+        self._last: dict[_Name, _Problems] = {}
+        self._extensions: dict[_Name, set[str]] = {}
+        self._rescales: dict[_Name, _Rescales] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
         """Update the state of the synced HPA."""
-        key = sync.autoscaler.key
+        key = sync.autoscaler.namespace, sync.autoscaler.name
         problems = _Problems(_find_false_condition(sync), _is_limited_by_max(sync), _get_stale_age_s(sync))
         if problems.inactive is None and not problems.held_at_max and problems.age_s is None:
             self._last.pop(key, None)
@@ -74,13 +76,12 @@ class AlertMetrics:
     def on_change(self, old: HorizontalPodAutoscaler | None, new: HorizontalPodAutoscaler | None) -> None:
         """Drop the state of a deleted HPA, and mark an undecodable HPA as inactive."""
         if old is not None and not old.same_uid(new):
-            self._last.pop(old.key, None)
-            self._rescales.pop(old.key, None)
-            self._extensions.pop(old.key, None)
+            for states in (self._last, self._rescales, self._extensions):
+                states.pop((old.namespace, old.name), None)
         if new is not None and new.problem is not None:
-            self._last[new.key] = _UNDECODABLE
+            self._last[new.namespace, new.name] = _UNDECODABLE
 
-    def _count_rescale(self, key: str, *, up: bool) -> None:
+    def _count_rescale(self, key: _Name, *, up: bool) -> None:
         rescales = self._rescales.setdefault(key, _Rescales())
         if up:
             rescales.up += 1
@@ -93,52 +94,37 @@ class AlertMetrics:
     def collect(self, *, syncing: bool) -> Iterable[Metric]:
         """Yield the metrics. On a standby (`syncing` is False), the gauges would be stale and have no series."""
         last = list(self._last.items()) if syncing else []
-        inactive: Samples = [
-            ((*_split_key(key), *state.inactive), 1.0) for key, state in last if state.inactive is not None
-        ]
         yield gauge(
             "hpa_controller_inactive",
             "1 for each HPA whose AbleToScale or ScalingActive condition is False.",
-            inactive,
+            [((*key, *state.inactive), 1.0) for key, state in last if state.inactive is not None],
             (*_LABELS, "condition", "reason"),
         )
-        held: Samples = [(_split_key(key), 1.0) for key, state in last if state.held_at_max]
         yield gauge(
             "hpa_controller_held_at_max",
             "1 for each HPA whose recommendation exceeds maxReplicas, unless minReplicas equals maxReplicas.",
-            held,
+            [(key, 1.0) for key, state in last if state.held_at_max],
             _LABELS,
         )
-        ages: Samples = [(_split_key(key), state.age_s) for key, state in last if state.age_s is not None]
         yield gauge(
             "hpa_controller_stale_metric_age_seconds",
             f"Age of an HPA's stalest metric, if above {STALE_S:g} seconds.",
-            ages,
+            [(key, state.age_s) for key, state in last if state.age_s is not None],
             _LABELS,
         )
         extensions = list(self._extensions.items()) if syncing else []
         yield gauge(
             "hpa_controller_extension_active",
             "1 for each extension that was active in an HPA's last sync.",
-            [((*_split_key(key), name), 1.0) for key, names in extensions for name in sorted(names)],
+            [((*key, name), 1.0) for key, names in extensions for name in sorted(names)],
             (*_LABELS, "extension"),
         )
         rescales = list(self._rescales.items())
-        by_direction = [((*_split_key(key), "up"), float(state.up)) for key, state in rescales]
-        by_direction += [((*_split_key(key), "down"), float(state.down)) for key, state in rescales]
+        by_direction = [((*key, "up"), state.up) for key, state in rescales]
+        by_direction += [((*key, "down"), state.down) for key, state in rescales]
         yield counter("hpa_controller_rescales", "Scale operations per HPA.", by_direction, (*_LABELS, "direction"))
-        reversals: Samples = [(_split_key(key), float(state.reversals)) for key, state in rescales]
-        yield counter(
-            "hpa_controller_reversals",
-            "Changes of scaling direction per HPA.",
-            reversals,
-            _LABELS,
-        )
-
-
-def _split_key(key: str) -> tuple[str, str]:
-    namespace, _, name = key.partition("/")
-    return namespace, name
+        reversals = [(key, state.reversals) for key, state in rescales]
+        yield counter("hpa_controller_reversals", "Changes of scaling direction per HPA.", reversals, _LABELS)
 
 
 def _find_false_condition(sync: SyncRecord) -> tuple[str, str] | None:

@@ -13,7 +13,7 @@ from controller.algorithm.record import SyncRecord
 from controller.analysis.explain.response import ErrorResponse
 from controller.analysis.recording.format_v2 import RecordingEncoder
 from controller.api.spec import Settings
-from controller.server.listener import WRITE_TIMEOUT_S, write_deadline
+from controller.server.listener import write_deadline
 from controller.server.routes.common import error_response
 from controller.util.timestamps import Now
 
@@ -38,13 +38,11 @@ class SyncBroadcaster:
         get_settings: Callable[[], Settings],
         *,
         heartbeat_s: float = HEARTBEAT_S,
-        write_timeout_s: float = WRITE_TIMEOUT_S,
     ) -> None:
         self._encoder = encoder
         self._now = now
         self._get_settings = get_settings
         self._heartbeat_s = heartbeat_s
-        self._write_timeout_s = write_timeout_s
         self._subscriptions: dict[asyncio.Queue[SyncRecord | None], str] = {}
 
     def __call__(self, sync: SyncRecord) -> None:
@@ -68,7 +66,7 @@ class SyncBroadcaster:
                 response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
                 await response.prepare(request)
                 async for line in self._stream(key, queue, check_hpa):
-                    async with write_deadline(request, self._write_timeout_s):
+                    async with write_deadline(request):
                         await response.write(line)
             finally:
                 del self._subscriptions[queue]

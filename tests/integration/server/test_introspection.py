@@ -99,7 +99,7 @@ async def test_record_filters_by_hpa_and_ends_on_overflow() -> None:
 
 
 async def test_record_disconnects_stalled_client() -> None:
-    broadcaster, sync, finished = make_broadcaster(write_timeout_s=0.05), make_sync(), asyncio.Event()
+    broadcaster, sync, finished = make_broadcaster(), make_sync(), asyncio.Event()
 
     def send_more(_: str) -> str:
         for _index in range(PENDING_MAX):
@@ -114,7 +114,7 @@ async def test_record_disconnects_stalled_client() -> None:
         finally:
             finished.set()
 
-    async with listen({RECORD: handle}) as port:
+    async with listen({RECORD: handle}, write_timeout_s=0.05) as port:
         _, writer = await asyncio.open_connection("127.0.0.1", port, limit=1024)
         writer.write(b"GET /record/shop/web HTTP/1.1\r\nHost: x\r\n\r\n")
         await asyncio.wait_for(finished.wait(), DEADLINE_S)

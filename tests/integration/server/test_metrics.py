@@ -38,5 +38,5 @@ async def test_stalled_client_is_disconnected_without_logging_an_error(caplog: p
 
     registry = CollectorRegistry()
     registry.register(CallbackCollector(collect))
-    assert await disconnects_stalled_client(build_metrics_route(registry, write_timeout_s=0.1))
+    assert await disconnects_stalled_client(build_metrics_route(registry), 0.1)
     assert caplog.records == []

@@ -6,6 +6,7 @@ import ssl
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from itertools import product
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -426,3 +427,42 @@ def test_served_namespace_is_the_one_that_the_api_server_authorized(prefix: str,
 def test_unusable_flags_are_rejected(flags: tuple[str, ...], fragment: str) -> None:
     with pytest.raises(OptionsError, match=fragment):
         parse_options(*flags)
+
+
+ODD_TARGETS = (
+    *(b"/" + b"a" * 9_000, b"/\xff", b"/%ff%00?%ff=%ed%a0%80", b"//[", b"*"),
+    *(b"http://[", b"http://a:99999/", b"http://xn--a/"),
+    *(b"/explain/%ff/%00?at=1e999", b"/top?labelSelector=%ff", b"/record/%ff/a", b"/hpa/a/b?at=%ff&tz=%00"),
+    f"{PODS}?labelSelector=".encode() + b"a" * 9_000,
+)
+ODD_HEADERS = (
+    *(b"Expect: \xff", b"Host: [", b"Cookie: hpa-controller-tz=\xff;;,", b"Content-Length: -1", b"no colon"),
+    b"Authorization: Bearer secret" + b"a" * 9_000,
+    b"Content-Encoding: gzip\r\nContent-Length: 4\r\n\r\nabcd",
+    b"Transfer-Encoding: chunked\r\n\r\nzz",
+)
+
+
+async def test_malformed_request_gets_a_response_and_costs_at_most_one_short_log_line(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    flags = (f"--{name}-bind-address=127.0.0.1:0" for name in ("metrics", "health-probe", "introspection"))
+    requests = [(target, b"Accept: */*") for target in ODD_TARGETS] + [(b"/", header) for header in ODD_HEADERS]
+    async with run_controller(tmp_path, *flags) as env:
+        server, context = env.manager.server, create_client_context(env.authority.certificate)
+        context.load_cert_chain(env.proxy.certificate, env.proxy.key)
+        assert server.metrics_api is not None
+        plain = (server.metrics.port, server.health.port, server.introspection.port, URL(env.lab.url).port)
+        listeners = {**dict.fromkeys(plain), server.metrics_api.port: context}
+        for (port, tls), (target, header) in product(listeners.items(), requests):
+            with capture_logs() as lines:
+                reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)
+                start = b"GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nX-Remote-User: alice" % target
+                writer.write(b"%s\r\n%s\r\n\r\n" % (start, header))
+                response = await asyncio.wait_for(reader.read(), 60)
+                writer.transport.abort()
+            logged = [str(line) for line in lines if "request" in line["event"] or "exc_info" in line]
+            assert response.startswith(b"HTTP/1."), (target, header)
+            assert len(logged) <= 1, logged
+            assert all(len(line) < 250 and "secret" not in line and "exc_info" not in line for line in logged), logged
+            assert not caplog.records, (target, header)
