@@ -11,6 +11,7 @@ from controller.algorithm.history import History
 from controller.algorithm.record import ForeignWrite, SyncInputs, SyncRecord
 from controller.analysis.recording.timeline import format_reasons
 from controller.analysis.shadow import (
+    Difference,
     Kind,
     StatusComparison,
     compare_status,
@@ -21,7 +22,7 @@ from controller.analysis.shadow import (
 )
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.status import Status
-from controller.util.timestamps import NANOSECONDS
+from controller.util.timestamps import NANOSECONDS, format_rfc3339_ms
 
 DISAGREEMENTS_MAX: Final = 200
 """Number of disagreements kept for `/shadow`."""
@@ -33,21 +34,6 @@ STABLE_SYNCS: Final = 3
 """Number of syncs with unchanged inputs after which a missing status update counts as a disagreement."""
 
 _log = structlog.get_logger(__name__)
-
-
-class Disagreement(msgspec.Struct, frozen=True):
-    """A decision on which the two controllers differ.
-
-    `at_ns` is wall-clock time. `theirs` joins the other controller's condition messages, and `ours` summarizes this
-    controller's reasons.
-    """
-
-    key: str
-    manager: str
-    at_ns: int
-    comparison: StatusComparison
-    theirs: str = ""
-    ours: str = ""
 
 
 class _Pending(msgspec.Struct):
@@ -103,7 +89,7 @@ class ShadowComparator:
         self.by_key: dict[str, Counter[Kind]] = {}
         self.replica_differences: Counter[str] = Counter()
         self.replica_differences_total = 0  # Like `counts`, this includes deleted HPAs.
-        self.latest: deque[Disagreement] = deque(maxlen=DISAGREEMENTS_MAX)
+        self.latest: deque[Difference] = deque(maxlen=DISAGREEMENTS_MAX)
 
     def on_foreign_write(self, autoscaler: HorizontalPodAutoscaler, write: ForeignWrite) -> None:
         """Start comparing a foreign write, after finishing any pending comparison for the HPA."""
@@ -181,8 +167,7 @@ class ShadowComparator:
             comparison = StatusComparison(
                 "logic", "the other controller did not update the status although the inputs were stable", fields
             )
-            theirs, ours = _join_messages(sync.autoscaler.status), format_reasons(sync.decision)
-            self._record(Disagreement(sync.autoscaler.key, manager, sync.now.wall_ns, comparison, theirs, ours))
+            self._record(sync.autoscaler.key, manager, sync.now.wall_ns, comparison, sync.autoscaler.status, sync)
 
     def _has_full_history(self, state: _State | None, candidate: SyncInputs) -> bool:
         if state is None:
@@ -208,32 +193,31 @@ class ShadowComparator:
         )
         if comparison.kind != "agree" and not final:
             return False
-        ours = "" if state is None else format_reasons(state.last.decision)
         at_ns = pending.candidates[-1].now.wall_ns
-        self._record(Disagreement(key, write.manager, at_ns, comparison, _join_messages(write.after), ours))
+        self._record(key, write.manager, at_ns, comparison, write.after, None if state is None else state.last)
         return True
 
-    def _record(self, outcome: Disagreement) -> None:
-        comparison = outcome.comparison
-        self.counts[comparison.kind] += 1
-        self.by_key.setdefault(outcome.key, Counter())[comparison.kind] += 1
-        if comparison.kind == "agree":
+    def _record(
+        self, key: str, manager: str, at_ns: int, comparison: StatusComparison, theirs: Status, ours: SyncRecord | None
+    ) -> None:
+        """Count a comparison at the wall-clock time `at_ns`. Keep and log it if the controllers disagree."""
+        kind, reason, fields = comparison.kind, comparison.reason, comparison.fields
+        self.counts[kind] += 1
+        self.by_key.setdefault(key, Counter())[kind] += 1
+        if kind == "agree":
             return
-        if comparison.kind != "extension":
-            self.replica_differences[outcome.key] += comparison.replicas_differ
+        if kind != "extension":
+            self.replica_differences[key] += comparison.replicas_differ
             self.replica_differences_total += comparison.replicas_differ
-        self.latest.append(outcome)
-        write = _log.warning if comparison.kind == "logic" else _log.info
+        messages = "; ".join(condition.message for condition in theirs.conditions if condition.message)
+        reasons = "" if ours is None else format_reasons(ours.decision)
+        self.latest.append(Difference(key, manager, format_rfc3339_ms(at_ns), reason, kind, fields, messages, reasons))
+        write = _log.warning if kind == "logic" else _log.info
         write(
             "decision differs from another controller",
-            hpa=outcome.key,
-            writer=outcome.manager,
-            difference=comparison.kind,
-            because=comparison.reason,
-            theirs_and_ours={field.name: f"{field.theirs} / {field.ours}" for field in comparison.fields},
+            hpa=key,
+            writer=manager,
+            difference=kind,
+            because=reason,
+            theirs_and_ours={field.name: f"{field.theirs} / {field.ours}" for field in fields},
         )
-
-
-def _join_messages(status: Status) -> str:
-    """Join the condition messages of a status."""
-    return "; ".join(condition.message for condition in status.conditions if condition.message)

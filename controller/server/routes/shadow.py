@@ -9,11 +9,10 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 from prometheus_client.core import Metric
 
-from controller.analysis.shadow import ComparisonCounts, Difference, Differences, Kind, ShadowResponse
-from controller.server.observers.shadow import Disagreement, ShadowComparator
+from controller.analysis.shadow import ComparisonCounts, Differences, Kind, ShadowResponse
+from controller.server.observers.shadow import ShadowComparator
 from controller.server.routes.common import json_response
 from controller.telemetry.families import counter, gauge
-from controller.util.timestamps import format_rfc3339_ms
 
 
 class ForeignWriterStatus(Protocol):
@@ -40,7 +39,7 @@ def build_shadow_route(comparator: ShadowComparator, writers: ForeignWriterStatu
                 for key, counts in sorted(comparator.by_key.items())
             ),
             left_to_others=dict(writers.yielded),
-            latest=tuple(map(_serialize, comparator.latest)),
+            latest=tuple(comparator.latest),
         )
         return json_response(msgspec.json.encode(response))
 
@@ -67,17 +66,3 @@ def collect(comparator: ShadowComparator, writers: ForeignWriterStatus) -> Itera
 
 def _count_differences(counts: Counter[Kind]) -> Differences:
     return Differences(counts["input"], counts["logic"], counts["extension"])
-
-
-def _serialize(difference: Disagreement) -> Difference:
-    comparison = difference.comparison
-    return Difference(
-        hpa=difference.key,
-        writer=difference.manager,
-        time=format_rfc3339_ms(difference.at_ns),
-        because=comparison.reason,
-        kind=comparison.kind,
-        fields=comparison.fields,
-        theirs=difference.theirs,
-        ours=difference.ours,
-    )

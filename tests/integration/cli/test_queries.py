@@ -8,8 +8,7 @@ import pytest
 import yaml
 
 from controller.algorithm.record import BlockReason
-from controller.analysis.shadow import FieldDifference, Kind, StatusComparison
-from controller.server.observers.shadow import Disagreement
+from controller.analysis.shadow import Difference, FieldDifference, Kind
 from controller.util.localtime import TIME_OF_DAY, format_local
 from tests.integration.cli.fakes import FakeCluster
 from tests.support.cli import run_cli, run_with_broken_pipe
@@ -91,8 +90,9 @@ def test_top_reports_empty_namespace(cluster: FakeCluster) -> None:
 
 def test_shadow_filters_comparisons(cluster: FakeCluster, controller: FakeController) -> None:
     cluster.responses["/namespaces/sho"] = {}
-    comparison = StatusComparison("logic", "same input", (FieldDifference("desiredReplicas", "3", "2"),))
-    controller.shadow.latest.append(Disagreement("shop/web", "kcm", 0, comparison, "their reason", "our reason"))
+    time, fields = "1970-01-01T00:00:00.000Z", (FieldDifference("desiredReplicas", "3", "2"),)
+    difference = Difference("shop/web", "kcm", time, "same input", "logic", fields, "their reason", "our reason")
+    controller.shadow.latest.append(difference)
     for key in ("shop/web", "mail/web"):
         controller.shadow.by_key[key] = Counter[Kind](["logic"])
     assert "theirs  their reason" in run_cli("shadow", cluster.flag()).output

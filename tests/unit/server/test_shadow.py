@@ -71,11 +71,9 @@ async def test_same_inputs_give_logic_difference() -> None:
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
     [difference] = fixture.shadow.latest
-    assert (difference.key, difference.manager) == (KEY, "kube-controller-manager")
-    assert difference.comparison.kind == "logic"
-    assert [(field.name, field.theirs, field.ours) for field in difference.comparison.fields] == [
-        ("desiredReplicas", "3", "2")
-    ]
+    assert (difference.hpa, difference.writer) == (KEY, "kube-controller-manager")
+    assert difference.kind == "logic"
+    assert [(field.name, field.theirs, field.ours) for field in difference.fields] == [("desiredReplicas", "3", "2")]
 
 
 async def test_different_metrics_give_input_difference() -> None:
@@ -83,7 +81,7 @@ async def test_different_metrics_give_input_difference() -> None:
     fixture.set_usage(150, 150)
     await write_and_sync(fixture, replicas_current=2, replicas_desired=3, conditions=shadow_status(fixture).conditions)
     [difference] = fixture.shadow.latest
-    assert difference.comparison.kind == "input"
+    assert difference.kind == "input"
 
 
 async def start_paused_shadow() -> tuple[ControllerFixture, Status]:
@@ -116,7 +114,7 @@ async def test_pause_gives_extension_difference(usage: int, desired: int, kind: 
     )
     [difference] = fixture.shadow.latest
     assert dict(fixture.shadow.counts) == {kind: 1}
-    assert ("pause" in difference.comparison.reason) == (kind == "extension")
+    assert ("pause" in difference.because) == (kind == "extension")
     assert fixture.shadow.replica_differences_total == (kind == "logic")
 
 
@@ -130,7 +128,7 @@ async def test_unknown_earlier_history_gives_input_difference() -> None:
         fixture, replicas_current=5, replicas_desired=4, metrics=ours.metrics, conditions=ours.conditions
     )
     [difference] = fixture.shadow.latest
-    assert difference.comparison.kind == "input"
+    assert difference.kind == "input"
 
 
 async def test_missing_update_is_ignored_while_other_controller_is_silent() -> None:
@@ -231,7 +229,7 @@ async def test_only_last_write_before_first_sync_is_compared() -> None:
     assert [line["event"] for line in logs if line["log_level"] == "error"] == []
     assert dict(fixture.shadow.counts) == {"input": 1}
     [difference] = fixture.shadow.latest
-    assert [(field.name, field.theirs) for field in difference.comparison.fields] == [("desiredReplicas", "4")]
+    assert [(field.name, field.theirs) for field in difference.fields] == [("desiredReplicas", "4")]
 
 
 async def test_history_is_known_for_new_hpa_but_not_for_recreated_hpa() -> None:
@@ -247,7 +245,7 @@ async def test_history_is_known_for_new_hpa_but_not_for_recreated_hpa() -> None:
         )
         await fixture.sync()
         await fixture.sync_periods(1)
-        kinds.append(fixture.shadow.latest[-1].comparison.kind)
+        kinds.append(fixture.shadow.latest[-1].kind)
         fixture.autoscalers.remove(KEY)
     assert kinds == ["logic", "input"]
 
@@ -265,7 +263,7 @@ async def test_uid_change_resets_observation() -> None:
     await write_and_sync(
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
-    assert fixture.shadow.latest[-1].comparison.kind == "logic"
+    assert fixture.shadow.latest[-1].kind == "logic"
 
 
 async def test_uid_change_discards_pending_write() -> None:
@@ -297,7 +295,7 @@ async def test_write_mode_interrupts_observation() -> None:
         fixture, replicas_current=2, replicas_desired=3, metrics=ours.metrics, conditions=ours.conditions
     )
     [difference] = fixture.shadow.latest
-    assert difference.comparison.kind == "input"
+    assert difference.kind == "input"
 
 
 async def run_without_updates(fixture: ControllerFixture, *loads: int) -> None:
@@ -316,7 +314,7 @@ async def test_missing_update_is_reported_once_per_change_of_inputs() -> None:
     fixture = ControllerFixture(shadow=True)
     fixture.add(autoscaler(), scale(2))
     await run_without_updates(fixture, *[200] * 6, *[300] * 6)
-    assert [(item.key, item.comparison.kind) for item in fixture.shadow.latest] == [(KEY, "logic")] * 2
+    assert [(item.hpa, item.kind) for item in fixture.shadow.latest] == [(KEY, "logic")] * 2
 
 
 async def test_correct_unchanged_status_is_not_reported() -> None:
@@ -357,7 +355,7 @@ async def test_missing_update_is_reported_only_after_stabilization_window() -> N
     await run_without_updates(fixture, *[200] * 8)
     assert list(fixture.shadow.latest) == []
     await run_without_updates(fixture, *[200] * round(300 / PERIOD_S))
-    assert [item.comparison.kind for item in fixture.shadow.latest] == ["logic"]
+    assert [item.kind for item in fixture.shadow.latest] == ["logic"]
 
 
 async def test_status_difference_is_not_a_replica_difference() -> None:
