@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 import yaml
 from aiohttp import web
+from aiohttp.http import HttpProcessingError
 
 from controller.kube.rest.config import CLUSTER_EXTENSION
 from controller.lab.apiserver import discovery, errors, verbs
@@ -80,6 +81,8 @@ class LabServer(LoopbackServer):
             response = _build_error_response(error)
         except errors.UnknownPathError:
             response = web.Response(status=404, text="404 page not found\n")
+        except (web.RequestPayloadError, HttpProcessingError):
+            response = web.Response(status=400, text="malformed request body\n")
         except ConnectionError:
             response = web.Response(status=503)
         except Exception:
