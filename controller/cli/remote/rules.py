@@ -8,7 +8,7 @@ import msgspec
 from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.analysis.diagnosis.prometheus import check_queries
-from controller.analysis.diagnosis.snapshot import DecidedSync, parse_selector
+from controller.analysis.diagnosis.snapshot import DecidedSync
 from controller.analysis.diagnosis.syncs import check_value
 from controller.analysis.explain.metrics import explain_queries
 from controller.analysis.explain.response import CauseExplanation, QueryExplanation
@@ -163,9 +163,7 @@ async def evaluate_hpa(
     discovery, clock = Discovery(client, asyncio.get_running_loop().time), SystemClock()
     scale = await ScaleClient(client, discovery).get(hpa.namespace, hpa.spec.target)
     result = EvaluatedHPA(hpa.key, [], [] if isinstance(scale, Scale) else [f"cannot find pods: {scale.message}"])
-    selector = (parse_selector(scale) if isinstance(scale, Scale) else None) or selectors.parse("")
-    if isinstance(scale, Scale) and not selector.requirements:
-        result.notes.append("cannot find pods: the target's selector is missing or invalid")
+    selector = selectors.parse(scale.selector if isinstance(scale, Scale) else "")
     pods: tuple[Pod, ...] = ()
     if selector.requirements:
         bodies = list_objects(client, Collection("pods", hpa.namespace))

@@ -6,7 +6,6 @@ import shutil
 from pathlib import Path
 
 import pytest
-import yaml
 
 from controller.lab.scenario import load_scenario
 from tests.integration.lab.harness import Harness, start_lab
@@ -139,23 +138,5 @@ def test_rule_with_wrong_labels_is_corrected(tmp_path: Path) -> None:
         (tmp_path / "rules.yaml").write_text(f"rules:\n{finding['snippet']}\n")
         async with start_lab(load_scenario(tmp_path / "scenario.yaml")) as harness:
             await harness.wait_for_replicas(api=3)
-
-    run_in_virtual_time(main)
-
-
-def test_rules_reports_an_invalid_selector_of_the_target() -> None:
-    case, custom = CASES / "prometheus-query-never-shown", CASES / "scale-selector-matches-no-pods"
-    target, _, hpa = yaml.safe_load_all((custom / "objects.yaml").read_text().replace("team=blue", "team in blue"))
-
-    async def main() -> None:
-        async with fake_prometheus() as fake, start_lab(load_scenario(case / "scenario.yaml")) as harness:
-            cluster = harness.lab.cluster
-            cluster.create(
-                "customresourcedefinitions.apiextensions.k8s.io", yaml.safe_load((custom / "crd.yaml").read_text())
-            )
-            cluster.create("planes.cases.example.com", target)
-            cluster.create("horizontalpodautoscalers.autoscaling", hpa)
-            server = f"--prometheus-url={fake.url}", f"--prometheus-rules={case / 'rules.yaml'}"
-            assert "the target's selector is missing or invalid" in await run(harness, "rules", "app", *server)
 
     run_in_virtual_time(main)
