@@ -59,6 +59,8 @@ def _build_root_parser(words: Sequence[str]) -> argparse.ArgumentParser:
         for action in parser._actions:  # noqa: SLF001  # argparse has no public list of flags.
             if action.dest == "hpa":
                 action.completer = _complete_hpa  # type: ignore[attr-defined]  # argcomplete reads this attribute.
+                # argcomplete skips the actions that it does not know, and the same action stores --namespace.
+                argcomplete.safe_actions.add(type(action))
     return root
 
 

@@ -108,7 +108,13 @@ def build_location(args: argparse.Namespace) -> ControllerLocation:
 class _StoreHpaArgument(argparse.Action):
     """Stores the HPA's name or namespace, and rejects two different namespaces."""
 
-    def __call__(self, parser: argparse.ArgumentParser, args: argparse.Namespace, value: Any, _: Any = None) -> None:
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        args: argparse.Namespace,
+        value: Any,
+        option_string: str | None = None,  # noqa: ARG002 - argcomplete passes it by name
+    ) -> None:
         setattr(args, self.dest, value)
         if (
             args.namespace

@@ -15,7 +15,8 @@ def test_commands_resolve_workloads_names_and_unknown_namespaces() -> None:
         run_cli("explain", "sts/web", kubeconfig).assert_error(1, "no HPA in this namespace scales StatefulSet/web")
         for word, completion in (("", "web"), ("hpa/w", "hpa/web"), ("default/", "default/web")):
             assert run_cli("__complete", "explain", kubeconfig, word).lines == [completion, ":4"]
-        assert run_cli("__complete", "explain", kubeconfig, "gone/").lines == [":4"]
+        for words, names in ((("gone/",), []), (("-n", "gone", ""), []), (("-n", "default", ""), ["web"])):
+            assert run_cli("__complete", "explain", kubeconfig, *words).lines == [*names, ":4"]
         for command in ("top", "doctor", "freeze", "modes", "explain web", "pause web", "explain deploy/web"):
             run_cli(*command.split(), "-n=gone", kubeconfig).assert_error(2, "namespace gone not found")
 
