@@ -148,6 +148,10 @@ class Cluster:
         )
         return dict(json.loads(output or "{}"))
 
+    def delete(self, *arguments: str, namespace: str = NAMESPACE) -> None:
+        """Delete objects and name them. This hides kubectl's warning that some are not in the namespace."""
+        print(self.kubectl("delete", *arguments, "--ignore-not-found", namespace=namespace, is_quiet=True), flush=True)
+
     def get_hpa_status(self) -> dict[str, Any]:
         """Return the status of the demo's HPA."""
         return dict(self.get("hpa", "web").get("status", {}))
@@ -186,7 +190,7 @@ class Cluster:
         """Delete the demo's objects of some comma-separated kinds, in kube-system and at the cluster scope."""
         items = self.get(kinds, f"--selector={LABEL}", namespace="kube-system").get("items", ())
         if names := [f"{item['kind'].lower()}/{item['metadata']['name']}" for item in items if is_demo_object(item)]:
-            self.kubectl("delete", "--ignore-not-found", *names, namespace="kube-system")
+            self.delete(*names, namespace="kube-system")
 
     def delete_demo(self) -> None:
         """Delete the demo, also after a failed installation. Helm keeps its records in the namespace."""
@@ -194,7 +198,7 @@ class Cluster:
         self.delete_release_objects("apiservices,flowschemas,clusterrolebindings,clusterroles,rolebindings")
         if not self.has_demo_namespace():
             return
-        self.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found", "--wait=false")
+        self.delete("namespace", NAMESPACE, "--wait=false")
         if not wait_until(lambda: not self.get("namespace", NAMESPACE), SHORT_TIMEOUT_S):
             conditions = self.get("namespace", NAMESPACE).get("status", {}).get("conditions", ())
             causes = "".join(f"\n  {item['message']}" for item in conditions if item["status"] == "True")
@@ -286,7 +290,7 @@ def install_chart(cluster: Cluster, values: dict[str, Any]) -> None:
             is_quiet=True,
         )
         if "metricsApi" in values:
-            # This fails if a firewall keeps the API server from reaching the pod.
+            announce("Waiting until the API server reaches port 6443 of the pod, which a firewall can prevent")
             selector = f"--selector={LABEL},app.kubernetes.io/instance=hpa-controller"
             cluster.kubectl(
                 "wait", "apiservices", selector, "--for=condition=Available", f"--timeout={SHORT_TIMEOUT_S}s"
