@@ -330,18 +330,20 @@ def run_demo(cluster: Cluster, args: argparse.Namespace, image: str, loader: lis
         cluster.kubectl("get", "pods,hpa")
         cluster.kubectl("get", "events", "--field-selector=type=Warning")
         raise DemoError(f"{error}\nRun the command again, or remove the demo with `{cluster.removal}`.") from error
-    print_result(cluster, args, is_own_cluster=is_own_cluster)
+    print_result(cluster, args, is_shadow=is_shadow, is_own_cluster=is_own_cluster)
 
 
-def print_result(cluster: Cluster, args: argparse.Namespace, *, is_own_cluster: bool) -> None:
-    """Explain the last decision, and print the commands to try next."""
+def print_result(cluster: Cluster, args: argparse.Namespace, *, is_shadow: bool, is_own_cluster: bool) -> None:
+    """Explain the scale-up, and print the commands to try next."""
     flags = [f"--context={cluster.context}"]
     if not is_own_cluster:
         flags += [f"--lease-namespace={NAMESPACE}", f"--lease-name={NAMESPACE}"]
     cluster.kubectl("get", "hpa", "web")
     # In shadow mode, the last sync can already be the one after the scale-up, so show the event too.
     cluster.kubectl("get", "events", "--field-selector=reason=SuccessfulRescale")
-    run(args.program, "explain", f"{NAMESPACE}/web", *flags)
+    scaled_at = cluster.get_hpa_status().get("lastScaleTime")
+    moment = [f"--at={scaled_at}"] if scaled_at and not is_shadow else []
+    run(args.program, "explain", f"{NAMESPACE}/web", *moment, *flags)
     announce("The demo is running. Its load falls and rises every few minutes")
     print(f"Open the dashboard:\n  {shlex.join([args.program, 'dashboard', *flags])}")
     print(f"Remove the demo:\n  {cluster.removal}")

@@ -114,6 +114,7 @@ async def test_make_kind_scales_with_hpa_controller(tmp_path: Path) -> None:
         result = await terminal.make("kind", "DEMO=--detection-timeout-s=1")
         sys.stdout.write(result.output)
         await assert_scaled_by(plane, result.checked_output(), "hpa-controller")
+        assert "\nScaled from " in result.output
         (await terminal.make("kind-delete", "KIND_CLUSTER=")).checked_output()
     assert terminal.list_logged_commands() == [
         "docker info",
