@@ -13,7 +13,6 @@ from controller.analysis.summary import find_disabled_direction, limited_by
 from controller.api.conditions import SCALING_LIMITED
 from controller.api.objects import HorizontalPodAutoscaler
 from controller.api.observed import Scale
-from controller.api.spec import Autoscaler
 from controller.util.timestamps import NANOSECONDS
 
 _FAR_FACTOR: Final = 1.3
@@ -21,8 +20,6 @@ _GRACE_PERIOD_NS: Final = 180 * NANOSECONDS
 """The time without progress, after any stabilization window, that counts as staying."""
 _REVERSALS_MIN: Final = 4
 _REVERSALS_NS: Final = 30 * 60 * NANOSECONDS
-_CYCLE_WINDOWS: Final = 3
-"""A cycle that lasts more than this many of the controller's default scale-down windows is expected."""
 _REBOUND_NS: Final = 120 * NANOSECONDS
 _REBOUND_SYNCS: Final = 3
 """A jump in demand within this time and this many syncs after a scale-down suggests that the scale-down caused it."""
@@ -85,7 +82,6 @@ def _has_spare_replicas(ratio: float, replicas: int, replicas_min: int) -> bool:
 
 
 def check_reversals(
-    hpa: Autoscaler,
     now_ns: int,
     findings: Sequence[Finding],
     workload: Workload = UNKNOWN_WORKLOAD,
@@ -99,13 +95,11 @@ def check_reversals(
     counts = [past.replicas for past in syncs]
     moves = [(index, new > old) for index, (old, new) in enumerate(pairwise(counts), 1) if new != old]
     turns = [(start, is_up) for (start, was_up), (_, is_up) in pairwise(moves) if is_up != was_up]
-    cycle_ns = _CYCLE_WINDOWS * hpa.settings.downscale_stabilization_ns
     repeating = {
         direction: f'"{event.message}" {event.count} times'
         for event in workload.rescales
         if (direction := get_event_direction(event))
         and is_repeating(event.count, event.first_ns, event.last_ns, now_ns)
-        and event.last_ns - event.first_ns <= (event.count - 1) * cycle_ns
     }
     remedy = (
         "lengthen behavior.scaleDown.stabilizationWindowSeconds beyond one cycle, or scale down in smaller steps; "
@@ -116,7 +110,7 @@ def check_reversals(
         text = f"the replica count reversed {len(turns)} times in {duration}, between {min(counts)} and {max(counts)}"
         if all(_has_rebounded(syncs[start:], max(counts)) for start, is_up in turns if is_up):
             yield Finding("flapping", f"{text}, and each scale-down was taken back at once", remedy)
-        elif now_ns - syncs[turns[-_REVERSALS_MIN][0]].at_ns <= 2 * cycle_ns:
+        else:
             yield Finding("flapping", text, f"if the load does not change that often, {remedy}", "advice")
     elif len(repeating) > 1:
         text = f"the replica count keeps reversing: the events show {' and '.join(repeating.values())}"

@@ -32,7 +32,7 @@ async def take_screenshots(url: str) -> None:
 
 async def main() -> None:
     async with start_lab(load_scenario(BUILT_IN)) as harness:
-        await asyncio.sleep(215)  # Let the scenario go through a few waves of load.
+        await asyncio.sleep(170)  # Let the scenario go through two waves of load.
         # Virtual time stands still while a thread is running.
         await asyncio.to_thread(asyncio.run, take_screenshots(f"http://{harness.activity.introspection_address()}/"))
 

@@ -233,14 +233,14 @@ def test_reversals_are_a_problem_only_if_demand_rebounds(
     assert [(item.code, item.severity) for item in diagnose(syncs)] == [("flapping", severity)]
 
 
-@pytest.mark.parametrize(("demands", "codes"), [((2, 2, 2, 8), ["flapping"]), ((2,) * 14 + (8,) * 14, [])])
-def test_short_default_window_expects_short_cycles(demands: tuple[int, ...], codes: list[str]) -> None:
-    """The lab's default scenario has a window of 15 s, and loads with cycles of about 80 s."""
+@pytest.mark.parametrize("window_s", [0, 15])
+@pytest.mark.parametrize("demands", [(2, 2, 2, 8), (2,) * 14 + (8,) * 14])
+def test_short_default_window_does_not_hide_flapping(demands: tuple[int, ...], window_s: int) -> None:
     *earlier, last = (serve(new, old, 3 * step) for step, (old, new) in enumerate(pairwise(demands * 4)))
-    hpa = replace(last.hpa, settings=replace(last.hpa.settings, downscale_stabilization_ns=15 * 10**9))
+    hpa = replace(last.hpa, settings=replace(last.hpa.settings, downscale_stabilization_ns=window_s * 10**9))
     workload = replace(TEMPLATE, rescales=(event(UP, 4, 90, 330), event(DOWN, 3, 130, 290)))
     findings = diagnose_hpa(Evidence(hpa, status=Status(), workload=workload, sync=last, earlier=earlier))
-    assert [item.code for item in findings] == codes
+    assert [item.code for item in findings] == ["flapping"]
 
 
 @given(st.lists(st.integers(1, 20), min_size=1, max_size=5))
