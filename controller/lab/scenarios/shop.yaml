@@ -90,7 +90,7 @@ spec:
     perPod: 5
     externalMetric: {name: queue_messages_ready, labels: {queue: orders}}
 ---
-# An API that scales on a request rate from Prometheus. Its behavior adds four pods or removes three every 15 seconds.
+# An API that scales on a request rate from Prometheus. Its behavior adds four pods or removes three every 20 seconds.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: api, namespace: shop}
@@ -116,8 +116,8 @@ spec:
   - type: Pods
     pods: {metric: {name: http_requests_per_second}, target: {type: AverageValue, averageValue: "10"}}
   behavior:
-    scaleUp: {policies: [{type: Pods, value: 4, periodSeconds: 15}]}
-    scaleDown: {stabilizationWindowSeconds: 9, policies: [{type: Pods, value: 3, periodSeconds: 15}]}
+    scaleUp: {policies: [{type: Pods, value: 4, periodSeconds: 20}]}
+    scaleDown: {stabilizationWindowSeconds: 9, policies: [{type: Pods, value: 3, periodSeconds: 20}]}
 ---
 apiVersion: lab.hpa-controller.io/v1alpha1
 kind: Load

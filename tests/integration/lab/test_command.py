@@ -127,8 +127,8 @@ def test_api_scales_on_prometheus_within_behavior_limits(lines: Lines) -> None:
     assert lines[0]["prometheus"] in lines[0]["sources"]
     rescales = [sync for sync in select_syncs(lines, "shop/api") if sync["scaledTo"]]
     for last in rescales:
-        # The policies allow four pods more or three pods fewer than at the start of the last 15 seconds.
-        first = next(sync for sync in rescales if last["t"] - sync["t"] < 15)
+        # The policies allow four pods more or three pods fewer than at the start of the last 20 seconds.
+        first = next(sync for sync in rescales if last["t"] - sync["t"] < 20)
         assert -3 <= last["scaledTo"] - first["replicas"] <= 4
     assert "ScaleUpLimit" in {sync["conditions"]["ScalingLimited"]["reason"] for sync in rescales}
 
