@@ -156,8 +156,8 @@ def _format_resource(name: str) -> str:
 
 def describe_source(trace: QueryTrace) -> str:
     """Name the place that defines a query."""
-    if trace.probe is not None and trace.probe.location:
-        return f"the rule {trace.probe.location}"
+    if trace.rule_location:
+        return f"the rule {trace.rule_location}"
     return "the HPA's annotation" if trace.rule_line is None else f"the rule at line {trace.rule_line}"
 
 

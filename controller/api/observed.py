@@ -157,6 +157,7 @@ class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
 
     Attributes:
         rule_line: The rule's line in the rules file, or None for a query annotation.
+        rule_location: The rule's place at the time of the sync, like `QueryProbe.location`, or "" if it is unknown.
         is_shared: Whether the query selected all objects of the namespace. The other fields then describe only the
             part of the result that belongs to this HPA.
         series_count: The size of the result, or None if the request failed.
@@ -174,6 +175,7 @@ class QueryTrace(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     ignored: Mapping[str, str] = {}
     is_shared: bool = False
     probe: QueryProbe | None = None
+    rule_location: str = ""
 
 
 class ResourceReading(msgspec.Struct, frozen=True, tag="ResourceReading", omit_defaults=True, gc=False):

@@ -252,7 +252,8 @@ def _build_matchers(definition: MetricDefinition, query: NamedQuery) -> Matchers
     if rule.mapping.namespaced or not isinstance(query, ExternalQuery):
         with attribute_to_rule(rule.line):
             label = definition.mapping.label_of(NAMESPACES)
-    return Matchers(Scope(query.namespace, label, rule.line, rule.template.text), query.metric.parse_selector())
+    scope = Scope(query.namespace, label, rule.line, rule.template.text, rule.location)
+    return Matchers(scope, query.metric.parse_selector())
 
 
 def _build_result_error(line: int, problem: str, cause: str) -> PrometheusError:
@@ -292,7 +293,8 @@ async def _query_points(
     """Return the points and scrape times by pod and container."""
     with attribute_to_rule(rule.line):
         mapping = LabelMapping(rule.mapping, names)
-        matchers = Matchers(Scope(namespace, mapping.label_of(NAMESPACES), rule.line, rule.template.text))
+        scope = Scope(namespace, mapping.label_of(NAMESPACES), rule.line, rule.template.text, rule.location)
+        matchers = Matchers(scope)
         label = mapping.label_of(PODS)
     matchers.add_objects(label, pods)
     labels = (label, rule.container_label)

@@ -139,7 +139,7 @@ class _Inspection:
                     is_shared = isinstance(rule, DiscoveryRule) and not rule.series_name
                     probe = QueryProbe(rule.location, fields, is_shared, get_source_name(metric), subject.series)
                     if isinstance(rule, DiscoveryRule) and not trace.promql:
-                        trace = QueryTrace(rule.series_query.strip(), rule.line, 0)
+                        trace = QueryTrace(rule.series_query.strip(), rule.line, 0, rule_location=rule.location)
                         matchers = [item for item in parse_series_selector(trace.promql) if item.label != NAME]
                         matchers += (Matcher(NAME, "=", subject.series), *_build_own_matchers(subject))
                         probe = replace(probe, is_undiscovered=True)

@@ -128,13 +128,13 @@ class QueryRunner:
         needs_times = self._settings.sample_times
         if needs_times is None:
             needs_times = uses_times or self._settings.sample_age_max_s > 0
+        add_to_trace(query.text, rule_line=query.scope.rule_line, rule_location=query.scope.rule_location)
         shared = self._shared.choose(query, names) if self._settings.share_queries else None
         if shared is not None and (result := await self._run_shared(shared, names, needs_times=needs_times)):
             add_to_trace(query.text, promql=shared.text, is_shared=True)
             _trace_result(query, result[0], names)
             return result
         _log.debug("querying Prometheus", query=query.text)
-        add_to_trace(query.text, rule_line=query.scope.rule_line)
         try:
             vector = await self._cache.get(query)
         except PrometheusError as error:
@@ -185,7 +185,7 @@ async def read_times(
 
 def _trace_result(query: ScopedQuery, vector: Vector, names: Sequence[str]) -> None:
     non_finite = _find_non_finite(vector, query, names)
-    add_to_trace(query.text, rule_line=query.scope.rule_line, series_count=len(vector.points), non_finite=non_finite)
+    add_to_trace(query.text, series_count=len(vector.points), non_finite=non_finite)
 
 
 def _find_non_finite(vector: Vector, query: ScopedQuery, names: Iterable[str]) -> dict[str, str]:

@@ -28,12 +28,14 @@ class Scope(msgspec.Struct, frozen=True, gc=False):
         label: The label that holds the namespace. It is empty if the administrator allows reading all namespaces.
         rule_line: The line of the rule that the query comes from, or None.
         template: The query template of that rule. Only the administrator can write selectors into it.
+        rule_location: The place where users edit that rule.
     """
 
     namespace: str
     label: str = NAMESPACE
     rule_line: int | None = None
     template: str = ""
+    rule_location: str = ""
 
 
 UNRESTRICTED: Final = Scope("", "")

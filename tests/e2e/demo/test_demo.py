@@ -104,7 +104,9 @@ async def assert_scaled_by(plane: ControlPlane, output: str, manager: str) -> No
     assert {item["manager"] for item in hpa["metadata"]["managedFields"] if item.get("subresource")} == {manager}
     assert web["spec"]["replicas"] > 1
     # Only the controller in the pod knows that the samples came from Prometheus. A local estimate would not.
-    assert "from prometheus" in " ".join(output.partition(" explain ")[2].lower().split())
+    explanation = " ".join(output.partition(" explain ")[2].split())
+    assert "from prometheus" in explanation.lower()
+    assert "the rule in the Helm value rules.custom[0]" in explanation
     assert "hpa-controller dashboard --context=" in output
 
 
