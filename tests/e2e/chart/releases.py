@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
 KUBE_VERSION = "--kube-version=1.37.3"
 _HOOK = "helm.sh/hook"
+_CANCELED_WATCH = re.compile(r'.*"Warning: watch ended with error".*context canceled.*')
+"""Helm 4 sometimes logs this line when it stops its own watch of a hook. It is not a warning from the API server."""
 
 # All resources that the chart can create.
 NAMESPACED = (
@@ -64,7 +67,7 @@ class Helm:
     async def run(self, *arguments: str | Path, timeout_s: float = 60.0) -> str:
         """Run Helm and return its standard output. Raises HelmError on failures and warnings."""
         result = await run_process(self._program, *arguments, environment=self._environment, timeout_s=timeout_s)
-        stderr = result.errors
+        stderr = _CANCELED_WATCH.sub("", result.errors)
         # Helm relays API server warnings, such as Pod Security violations.
         if result.status != 0 or "Warning:" in stderr or "WARNING:" in stderr:
             raise HelmError(f"{stderr.strip()}\n{result.output}".strip())
