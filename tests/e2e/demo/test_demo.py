@@ -21,7 +21,7 @@ from tests.support.chart import ROOT
 from tests.support.cluster.control_plane import ControlPlane
 from tests.support.cluster.install_helm import find_helm
 from tests.support.cluster.programs import find_program
-from tests.support.cluster.server_process import ProcessResult, run_process
+from tests.support.cluster.server_process import ProcessResult, run_process, tethered
 
 NAMESPACE = "hpa-demo"
 IMAGE = "hpa-controller:demo"
@@ -60,7 +60,7 @@ class Terminal:
     async def make(self, *arguments: str, answer: str = "") -> ProcessResult:
         """Run make in the repository, with this environment's Python packages."""
         environment = (f"VENV={sys.prefix}", f"PYTHON={sys.executable}", f"--old-file={sys.prefix}/.runtime")
-        command = ("make", f"--directory={ROOT}", *environment, *arguments)
+        command = tethered("make", f"--directory={ROOT}", *environment, *arguments)
         process = await asyncio.create_subprocess_exec(
             *command, env=self._environment, stdin=PIPE, stdout=PIPE, stderr=PIPE, process_group=0
         )

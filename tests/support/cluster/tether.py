@@ -22,7 +22,9 @@ def main() -> None:
     # The parent may have exited before prctl took effect.
     if os.getppid() != int(parent):
         sys.exit("tether: the parent is gone")
-    os.execv(program, [program, *arguments])  # noqa: S606  # replaces this process, no shell wanted
+    # A test run that a shell started in the background ignores SIGINT, and the program would inherit that.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    os.execvp(program, [program, *arguments])  # noqa: S606  # replaces this process, no shell wanted
 
 
 if __name__ == "__main__":
