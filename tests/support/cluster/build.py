@@ -72,9 +72,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 0
 
 
-def build_missing(tool: Tool) -> Path:
-    """Build the tool unless it is cached, and return its path."""
-    directory = cache_directory()
+def build_missing(tool: Tool, directory: Path | None = None) -> Path:
+    """Build the tool unless it is in `directory` (default: the tool cache), and return its path."""
+    directory = directory or cache_directory()
     path = directory / tool.name
     try:
         directory.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""Install the servers of an older Kubernetes release from conda-forge into the tool cache.
+"""Install the servers of a Kubernetes release into the tool cache, from conda-forge or else from Go modules.
 
 `make e2e-tools` installs the oldest release. `make side-by-side KUBERNETES=1.33` installs another one.
 """
@@ -7,19 +7,26 @@ import os
 import sys
 from pathlib import Path
 
+from tests.support.cluster.build import build_missing
 from tests.support.cluster.conda import install_programs
-from tests.support.cluster.programs import ProgramError, cache_directory
+from tests.support.cluster.programs import ProgramError, Tool, cache_directory, pinned_tools, read_pins
 
-VERSIONS = {"1.29": "1.29.4", "1.30": "1.30.3", "1.31": "1.31.4", "1.32": "1.32.3", "1.33": "1.33.4", "1.34": "1.34.3"}
-"""The patch release to install for each minor release, oldest first."""
+PREBUILT = {"1.29": "1.29.4", "1.30": "1.30.3", "1.31": "1.31.4", "1.32": "1.32.3", "1.33": "1.33.4", "1.34": "1.34.3"}
+"""The patch release on conda-forge for each minor release, oldest first."""
 
-OLDEST = next(iter(VERSIONS))
+OLDEST = next(iter(PREBUILT))
 _SERVERS = ("kube-apiserver", "kube-controller-manager")
+_MODULES = Path(__file__).parent / "releases"
+
+
+def list_releases() -> list[str]:
+    """Return the minor releases that can be installed, oldest first."""
+    return sorted([*PREBUILT, *_read_built_releases()])
 
 
 def find_server(name: str, release: str) -> Path:
     """Return the path of a cached server of a minor release such as `1.29`. Raise ProgramError if it is missing."""
-    path = _get_paths(release)[name]
+    path = _get_directory(release) / name
     if not os.access(path, os.X_OK):
         raise ProgramError(f"{path} is missing: run `python3 -m tests.support.cluster.install_kubernetes {release}`")
     return path
@@ -29,20 +36,35 @@ def install_kubernetes(release: str) -> Path:
     """Install the servers of a minor release unless they are cached, and return their directory.
 
     Raises:
-        ProgramError: The release is not in `VERSIONS`, or micromamba is missing or failed.
+        ProgramError: The release is unknown, or micromamba or Go is missing or failed.
     """
-    paths = _get_paths(release)
-    directory = paths[_SERVERS[0]].parent
-    if not all(os.access(path, os.X_OK) for path in paths.values()):
-        alternative = f"copy {' and '.join(_SERVERS)} {VERSIONS[release]} to {directory}"
-        install_programs(f"kubernetes-server={VERSIONS[release]}", paths, alternative)
+    directory = _get_directory(release)
+    paths = {name: directory / name for name in _SERVERS}
+    if release not in PREBUILT:
+        for tool in _read_built_releases()[release]:
+            build_missing(tool, directory)
+    elif not all(os.access(path, os.X_OK) for path in paths.values()):
+        alternative = f"copy {' and '.join(_SERVERS)} {PREBUILT[release]} to {directory}"
+        install_programs(f"kubernetes-server={PREBUILT[release]}", paths, alternative)
     return directory
 
 
-def _get_paths(release: str) -> dict[str, Path]:
-    if release not in VERSIONS:
-        raise ProgramError(f"Kubernetes {release} is not available prebuilt: choose one of {', '.join(VERSIONS)}")
-    return {name: cache_directory() / f"kubernetes-{VERSIONS[release]}" / name for name in _SERVERS}
+def _read_built_releases() -> dict[str, list[Tool]]:
+    """Return the servers by minor release: the modules under `releases/`, and the release of all other tests."""
+    groups = [[pinned_tools()[name] for name in _SERVERS]]
+    for path in _MODULES.glob("*/go.mod"):
+        groups.append([read_pins(path, f"k8s.io/kubernetes/cmd/{name}") for name in _SERVERS])
+    return {".".join(tools[0].version.removeprefix("v").split(".")[:2]): tools for tools in groups}
+
+
+def _get_directory(release: str) -> Path:
+    if release in PREBUILT:
+        return cache_directory() / f"kubernetes-{PREBUILT[release]}"
+    if (tools := _read_built_releases().get(release)) is None:
+        raise ProgramError(f"unknown Kubernetes release {release}: choose one of {', '.join(list_releases())}")
+    if tools[0] in pinned_tools().values():
+        return cache_directory()
+    return cache_directory() / f"kubernetes-{tools[0].version.removeprefix('v')}"
 
 
 if __name__ == "__main__":

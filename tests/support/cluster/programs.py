@@ -58,8 +58,10 @@ class ProgramError(Exception):
 class Tool:
     """A binary pinned by a Go module under `tools/`."""
 
+    name: str
+    """The binary's file name."""
     directory: Path
-    """The directory with go.mod and go.sum, named after the binary."""
+    """The directory with go.mod and go.sum."""
     package: str
     """The import path of the main package, or `.` for a local tool."""
     module: str
@@ -68,11 +70,6 @@ class Tool:
     """The module version, such as `v1.37.3`."""
     go_version: tuple[int, int]
     """The minimum Go version."""
-
-    @property
-    def name(self) -> str:
-        """The binary's file name."""
-        return self.directory.name
 
     @property
     def on_demand(self) -> bool:
@@ -132,7 +129,7 @@ DEBIAN_PACKAGES = {package.name: package for package in _PACKAGES}
 
 def pinned_tools() -> dict[str, Tool]:
     """Return the tools under `tools/` by name."""
-    return {path.parent.name: _read_pins(path) for path in sorted(TOOLS.glob("*/go.mod"))}
+    return {path.parent.name: read_pins(path) for path in sorted(TOOLS.glob("*/go.mod"))}
 
 
 def cache_directory() -> Path:
@@ -210,10 +207,11 @@ def _check_version(tool: Tool, path: Path) -> str | None:
     return f"not {tool.version} (it printed {repr(reported[0]) if reported else 'nothing'})"
 
 
-def _read_pins(path: Path) -> Tool:
+def read_pins(path: Path, package: str | None = None) -> Tool:
+    """Read a go.mod file. `package` selects the main package, if the file has several `tool` directives."""
     text = path.read_text()
-    name = path.parent.name
-    tool_lines = re.findall(r"^tool (\S+)$", text, re.MULTILINE)
+    name = package.rpartition("/")[2] if package else path.parent.name
+    tool_lines = [package] if package else re.findall(r"^tool (\S+)$", text, re.MULTILINE)
     go_line = re.search(r"^go (\d+)\.(\d+)", text, re.MULTILINE)
     if name in _LOCAL_TOOLS:
         if tool_lines or go_line is None:
@@ -229,4 +227,4 @@ def _read_pins(path: Path) -> Tool:
         raise ProgramError(f"{path}: no require line for the module of {about}; run `go mod tidy` there")
     module = max(holders, key=len)
     go_version = (int(go_line[1]), int(go_line[2]))
-    return Tool(path.parent, package, module, required[module], go_version)
+    return Tool(name, path.parent, package, module, required[module], go_version)
