@@ -23,13 +23,13 @@ def run(args: argparse.Namespace) -> int:
     # PID 1 in a container ignores SIGTERM by default, so handle it until the event loop does.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(EXIT_OK))
     # The remaining imports are slow. Do them after the flags are validated and SIGTERM is handled.
-    import uvloop
+    from controller.manager.event_loop import new_event_loop
 
     log.configure(options.log_level, options.log_format)
     pin_mmap_threshold()
     # While a thread decodes a large response, the event loop waits this long for the GIL after every system call.
     sys.setswitchinterval(_GIL_SWITCH_S)
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(_run_until_signal(options))
     return EXIT_OK
 
