@@ -121,16 +121,28 @@ e2e: $(VENV)/.development e2e-tools chromium ## Run the tests against the real c
 image-check: $(VENV)/.development e2e-tools ## Test the Dockerfile without a container engine (needs root or subordinate IDs)
 	$(BIN)/python -m pytest tests/e2e/image
 
-.PHONY: e2e-long
-e2e-long: $(VENV)/.development e2e-tools ## Run the fault injection, isolation, soak and KEDA tests (about two hours; needs Go)
+# Separate targets, so that `make -k` runs the rest after a failure, and `make -j2` overlaps them.
+E2E_LONG_PARTS := e2e-faults e2e-soak e2e-isolation e2e-slow
+.PHONY: e2e-long $(E2E_LONG_PARTS)
+e2e-long: $(E2E_LONG_PARTS) ## Run the fault injection, soak, isolation and KEDA tests (about two hours; needs Go)
+
+$(E2E_LONG_PARTS): $(VENV)/.development e2e-tools
+
+e2e-faults:
 	$(BIN)/python -m tests.e2e.chaos.faults $(E2E_LONG)
-	$(BIN)/python -m tests.e2e.isolation $(ISOLATION)
+
+e2e-soak:
 	$(BIN)/python -m tests.e2e.chaos.soak $(SOAK)
+
+e2e-isolation:
+	$(BIN)/python -m tests.e2e.isolation $(ISOLATION)
+
+e2e-slow:
 	$(BIN)/python -m tests.support.cluster.build keda-operator keda-metrics-apiserver
 	$(BIN)/python -m pytest tests/e2e/keda tests/e2e/long $(SLOW_DEMO_TEST)
 
 .PHONY: side-by-side
-side-by-side: $(VENV)/.development e2e-tools ## Compare scenarios with the built-in controller (needs Go; KUBERNETES=1.29 selects an older release)
+side-by-side: $(VENV)/.development e2e-tools ## Compare scenarios with the built-in controller (needs Go; KUBERNETES=1.29 to 1.38 selects a release)
 ifdef KUBERNETES
 	$(PYTHON) -m tests.support.cluster.install_kubernetes $(KUBERNETES)
 	$(BIN)/python -m pytest --capture=no tests/conformance/side_by_side/test_releases.py --kubernetes=$(KUBERNETES) $(SIDE_BY_SIDE)
