@@ -16,6 +16,7 @@ PREBUILT = {"1.29": "1.29.4", "1.30": "1.30.3", "1.31": "1.31.4", "1.32": "1.32.
 
 OLDEST = next(iter(PREBUILT))
 _SERVERS = ("kube-apiserver", "kube-controller-manager")
+_PACKAGES = "k8s.io/kubernetes/cmd/"
 _MODULES = Path(__file__).parent / "releases"
 
 
@@ -52,8 +53,7 @@ def install_kubernetes(release: str) -> Path:
 def _read_built_releases() -> dict[str, list[Tool]]:
     """Return the servers by minor release: the modules under `releases/`, and the release of all other tests."""
     groups = [[pinned_tools()[name] for name in _SERVERS]]
-    for path in _MODULES.glob("*/go.mod"):
-        groups.append([read_pins(path, f"k8s.io/kubernetes/cmd/{name}") for name in _SERVERS])
+    groups += [[read_pins(path, _PACKAGES + name) for name in _SERVERS] for path in _MODULES.glob("*/go.mod")]
     return {".".join(tools[0].version.removeprefix("v").split(".")[:2]): tools for tools in groups}
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from controller.api.gates import RELEASES
+from tests.support.cluster.install_kubernetes import find_server, install_kubernetes, list_releases
 from tests.support.cluster.programs import pinned_tools
 
 PROJECT = Path(__file__).parents[3]
@@ -193,3 +195,21 @@ def test_download_retries_with_private_index(directory: Path, tmp_path: Path) ->
     assert fetched.returncode == 0, fetched.stderr
     assert (directory / "updated").exists()
     assert (directory / ".prometheus.debian").exists()
+
+
+def test_every_supported_release_can_be_installed() -> None:
+    assert list_releases() == list(RELEASES)
+
+
+def test_release_without_package_is_built_from_its_module(
+    directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LAB_BIN", str(directory))
+    monkeypatch.setenv("PATH", write_go(tmp_path))
+    install_kubernetes("1.36")
+    calls = (directory / "calls").read_text().splitlines()
+    for name, call in zip(("kube-apiserver", "kube-controller-manager"), calls, strict=True):
+        assert "/releases/1.36 build " in call
+        assert "gitVersion=v1.36." in call
+        assert call.endswith(f" k8s.io/kubernetes/cmd/{name}")
+        assert find_server(name, "1.36").parent.name.startswith("kubernetes-1.36.")
