@@ -29,12 +29,14 @@ from controller.api.spec import (
 )
 from controller.metrics.prometheus.matchers import Matchers, QueryError
 from controller.metrics.prometheus.promql.literals import PromqlError
+from controller.metrics.prometheus.promql.selectors import Matcher, parse_series_selector
 from controller.metrics.prometheus.rules import QUERY_FIELDS, SAFE_SERIES_NAME, AdapterRules, parse_rules
 from controller.metrics.prometheus.scope import UNRESTRICTED
 from controller.metrics.prometheus.templates import Template
 from controller.tools.client.create import choose_name, find_obstacle, format_rule_steps
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding, Severity
+from controller.tools.diagnosis.prometheus import report_ignored_selector
 from controller.tools.diagnosis.snapshot import Review
 from controller.tools.formatting import format_replicas
 from controller.tools.introspection.routes.sources import Sources
@@ -133,6 +135,7 @@ class _MetricReviewer:
         self._index, self._metric, self._name, self._review = index, metric, metric.metric.name, review
         self._target = str(quantity.from_milli(get_effective_target(metric).amount or 1))
         self._is_trigger = False
+        self._ignored: Sequence[Matcher] = ()
         self.proposed: int | None = None
         self.cause = ""
 
@@ -151,14 +154,16 @@ class _MetricReviewer:
     async def review_query(self, trace: QueryTrace, *, has_value: bool, measured: int = 0) -> None:
         """Review a query as it was sent."""
         is_per_pod, query = isinstance(self._metric, PodsMetric), trace.promql
+        if ignored := trace.ignored.get("selector"):
+            self._ignored = parse_series_selector(f"{{{ignored}}}")
         if not has_value:
             await self._repair_missing(Shape(query))
             return
         check = await check_query(self._resolver, self._workload, query, is_per_pod=is_per_pod)
         self._review.queries.extend(f"{self._name} reads {text}" for text in check.describe_series())
         faults = [Finding(code, f"the query for {self._name} is wrong: {text}", "") for code, text in check.faults]
-        if trace.ignored.get("selector") and not faults:
-            return  # The sync's own finding has the cause, and the series are not the intended ones.
+        if ignored:
+            faults.insert(0, report_ignored_selector(f"the query for {self._name}", ignored))
         if not any(plan.is_counter or plan.selection.owner_label for _, plan in check.plans):
             # A worker may well drain other queues than the one that has its name.
             faults = [
@@ -266,7 +271,7 @@ class _MetricReviewer:
 
     async def _derive(self, shape: Shape) -> tuple[Plan, Definition, Trial]:
         """Repair a query, and run the result. Raise UnresolvedError if that gives no value."""
-        plan, definition = await repair_query(self._resolver, self._workload, shape)
+        plan, definition = await repair_query(self._resolver, self._workload, shape, self._ignored)
         if self._is_trigger:  # KEDA adds no matchers, and needs a single value.
             if plan.selection.is_written and definition.is_per_pod:
                 raise UnresolvedError("the query returns one value per pod, but KEDA needs a single value")

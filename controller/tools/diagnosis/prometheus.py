@@ -93,9 +93,7 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
             trace.probe or _NO_PROBE,
         )
         if matchers := trace.ignored.get("selector"):
-            text = f"{query} does not use the metric's selector ({matchers}), so other series can count too"
-            remedy = "add <<.LabelMatchers>> to the rule's metricsQuery, as in <<.Series>>{<<.LabelMatchers>>}"
-            yield Finding(Code.PROMETHEUS_SELECTOR_IGNORED, text, remedy)
+            yield report_ignored_selector(query, matchers, RUN_DOCTOR)
         if trace.colliding:
             used, *others = trace.colliding
             text = f"{query} reads the series {used}, but {' and '.join(others)} would have the same metric name"
@@ -116,6 +114,12 @@ def check_queries(inputs: SyncInputs, index: int) -> Iterator[Finding]:
                 text = f"{query} returns its fallback value{_describe_empty(metric, probe)}"
                 remedy = "this is expected while the workload is idle; otherwise, correct the query or the exporter"
                 yield Finding(Code.PROMETHEUS_FALLBACK_ONLY, text, remedy, "advice")
+
+
+def report_ignored_selector(query: str, matchers: str, remedy: str = "") -> Finding:
+    """Report that the query with this description lacks the matchers of the metric's selector."""
+    text = f"{query} does not use the metric's selector ({matchers}), so other series can count too"
+    return Finding(Code.PROMETHEUS_SELECTOR_IGNORED, text, remedy)
 
 
 def _check_failure(query: str, trace: QueryTrace, reading: Reading) -> Iterator[Finding]:

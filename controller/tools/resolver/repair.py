@@ -1,6 +1,7 @@
 """Derive a working metric from a written query that returns nothing, or a wrong value."""
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from controller.metrics.prometheus.promql.literals import STRING
@@ -21,16 +22,19 @@ _SELECTOR: Final = re.compile(
 """A string or a selector in a normalized query, in which every selector has braces."""
 
 
-async def repair_query(resolver: Resolver, workload: Workload, shape: Shape) -> tuple[Plan, Definition]:
+async def repair_query(
+    resolver: Resolver, workload: Workload, shape: Shape, missing: Sequence[Matcher] = ()
+) -> tuple[Plan, Definition]:
     """Return the plan of the query's first series, and the repaired metric. Raise UnresolvedError if there is none.
 
     A query that only adds up one series or its rate is derived again. Any other query keeps its arithmetic, because
-    the HPA's target has its unit, and gets new matchers, ranges and grouping labels.
+    the HPA's target has its unit, and gets new matchers, ranges and grouping labels. `missing` has the matchers of
+    the metric's selector that the query lacks.
     """
     if not 0 < len(shape.main_uses) <= USES_MAX:
         raise UnresolvedError(f"the query must read between 1 and {USES_MAX} series by name")
     if len(shape.main_uses) == 1 and shape.keeps_unit:
-        plan = await _infer_again(resolver, workload, shape.main_uses[0].selector, is_written=False)
+        plan = await _infer_again(resolver, workload, shape.main_uses[0].selector.add(*missing), is_written=False)
         for label in list_parts(plan):
             if (merge := shape.main_uses[0].find_merge(label)) in ("max", "min", "avg") and not plan.is_average:
                 raise UnresolvedError(
@@ -38,8 +42,16 @@ async def repair_query(resolver: Resolver, workload: Workload, shape: Shape) -> 
                 )
         return plan, define(plan, workload, resolver.settings)
     selectors = dict.fromkeys(use.selector for use in shape.main_uses)
-    plans = {item: await _infer_again(resolver, workload, item, is_written=True) for item in selectors}
+    if missing and len(selectors) > 1:
+        raise UnresolvedError("the query reads several series, and the selector may be meant for only some of them")
+    plans = {item: await _infer_again(resolver, workload, item.add(*missing), is_written=True) for item in selectors}
     first, pods = next(iter(plans.values())), {pod.name for pod in workload.pods}
+    if (
+        missing
+        and first.selection.may_be_shared
+        and shape.main_uses[0].find_merge(first.selection.owner_label) == "sum"
+    ):
+        raise UnresolvedError("the pods may all report one shared queue, which the query would count once per pod")
 
     def rewrite(found: re.Match[str]) -> str:
         name, *matchers = parse_series_selector(found["selector"]) if found["selector"] else [Matcher("", "", "")]
