@@ -22,21 +22,18 @@ async def check_selected_namespace(args: argparse.Namespace) -> None:
                 await check_namespace(client, namespace)
 
 
-async def list_hpas(
-    args: argparse.Namespace, *, all_namespaces: bool = False, selector: str = ""
-) -> list[HorizontalPodAutoscaler]:
-    """List the HPAs in `--namespace`, in the kubeconfig's namespace or in all, that match a label selector.
+async def list_hpas(args: argparse.Namespace) -> list[HorizontalPodAutoscaler]:
+    """List the HPAs in `--namespace`, or else in the kubeconfig's namespace.
 
     Raises:
         ConfigurationError, UnreachableError, UsageError: The HPAs cannot be listed.
     """
     async with connect_cluster(build_location(args)) as (connection, client):
         namespace, hpas = args.namespace or connection.config.namespace or "default", []
-        collection = Collection("horizontalpodautoscalers", "" if all_namespaces else namespace)
-        async for body in list_objects(client, collection, label_selector=selector):
+        async for body in list_objects(client, Collection("horizontalpodautoscalers", namespace)):
             with suppress(DecodeError):
                 hpas.append(decode_watched_autoscaler(body)[0])
-        if not hpas and not all_namespaces:
+        if not hpas:
             await check_namespace(client, namespace)
         return hpas
 

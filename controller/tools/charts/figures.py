@@ -121,19 +121,6 @@ def build_comparison_figure(times_ms: Sequence[int], replicas: Mapping[str, Valu
     return _stack(times_ms, [("Replicas", traces)], elapsed=elapsed)
 
 
-def build_scatter_figure(
-    x_title: str, y_title: str, series: Mapping[str, Sequence[tuple[float, float, str]]]
-) -> Figure:
-    """Plot named series of (x, y, hover label). The first series is muted, and the others are highlighted."""
-    styles = zip(cycle(("--blue", *_COLORS)), cycle(("square", "star", "diamond", "triangle-up")))
-    traces: list[Trace] = []
-    for name, rows in series.items():
-        color, symbol = next(styles) if traces else ("--muted", "circle-open")
-        traces.append(_build_markers(name, rows, color, symbol, 15 if traces else 6))
-    axes = {axis: _AXIS | {"title": {"text": _escape(text)}} for axis, text in (("xaxis", x_title), ("yaxis", y_title))}
-    return {"data": traces, "layout": {"height": 480, **axes}}
-
-
 def _escape(text: str) -> str:
     return html.escape(text, quote=False)
 

@@ -17,14 +17,13 @@ class Table(msgspec.Struct, frozen=True):
 
 
 class Section(msgspec.Struct, frozen=True):
-    """A part of a report. `definitions` explains the terms in the table, and `code` is preformatted text."""
+    """A part of a report. `definitions` explains the terms in the table."""
 
     title: str
     paragraphs: Sequence[str] = ()
     figure: Figure | None = None
     table: Table | None = None
     definitions: Mapping[str, str] = {}
-    code: str = ""
 
 
 def render_report(title: str, sections: Sequence[Section], notes: Sequence[str] = ()) -> str:

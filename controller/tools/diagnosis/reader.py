@@ -138,7 +138,7 @@ class ClusterReader:
             workload = await self._add_custom_resource(key, workloads[key])
             pods = tuple(
                 replace(item, warning=reports.quote_event(found[-1]))
-                if (found := (warnings or {}).get((namespace, ("Pod", item.pod.name))))
+                if (found := warnings.get((namespace, ("Pod", item.pod.name))))
                 else item
                 for item in workload.pods
             )
@@ -146,10 +146,9 @@ class ClusterReader:
                 workload,
                 autoscalers=tuple(autoscalers[namespace, (kind, name)]),
                 pods=pods,
-                warnings=tuple((warnings or {}).get((namespace, (kind, name)), ())),
-                rescales=tuple((rescales or {}).get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
+                warnings=tuple(warnings.get((namespace, (kind, name)), ())),
+                rescales=tuple(rescales.get((namespace, ("HorizontalPodAutoscaler", hpa.name)), ())),
                 hpa_metadata=msgspec.json.decode(hpa.metadata),
-                has_listed_events=rescales is not None,
             )
 
         owners = {get_target_key(hpa): hpa for hpa in snapshot.hpas if hpa.problem is None}
@@ -195,14 +194,14 @@ class ClusterReader:
                             unavailable[version] = str(error)
         return ServedApis(served, unavailable, providers, metrics)
 
-    async def _list_events(self, selector: str) -> dict[_Subject, list[PostedEvent]] | None:
-        """Return the events that match a field selector by subject, oldest first, or None after an error."""
+    async def _list_events(self, selector: str) -> dict[_Subject, list[PostedEvent]]:
+        """Return the events that match a field selector by subject, oldest first, or nothing after an error."""
         events: defaultdict[_Subject, list[PostedEvent]] = defaultdict(list)
         try:
             items = await self._list_reports(("api", "v1"), "events", fieldSelector=selector)
         except ApiError as error:
             self._skip(f"cannot list Events: {self._describe(error)}")
-            return None
+            return {}
         for raw in items:
             kind, name = (get_field(raw, f"involvedObject.{key}", str) for key in ("kind", "name"))
             events[get_field(raw, "metadata.namespace", str), (kind, name)].append(reports.decode_event(raw))

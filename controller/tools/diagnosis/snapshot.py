@@ -119,7 +119,6 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True):
     rescales: tuple[PostedEvent, ...] = ()
     hpa_metadata: Mapping[str, Any] | None = None
     has_listed_pods: bool = False
-    has_listed_events: bool = False
 
     def as_seen_by(self, sync: "DecidedSync") -> "Workload":
         """Return the workload with the scale and the pods of a sync, which may differ from the current state."""

@@ -53,9 +53,9 @@ class Definition(msgspec.Struct, frozen=True):
         kind = "Pods" if self.is_per_pod else "External"
         return {"type": kind, kind.lower(): {"metric": {"name": self.name}, "target": goal}}
 
-    def build_annotations(self, others: Mapping[str, str] | None = None) -> dict[str, str]:
-        """Return the HPA's annotation with this query and the other ones, or nothing if there is a rule."""
-        return {} if self.rule else {ANNOTATION: dump_yaml({**(others or {}), self.name: self.query}) + "\n"}
+    def build_annotations(self) -> dict[str, str]:
+        """Return the HPA's annotation with this query, or nothing if there is a rule."""
+        return {} if self.rule else {ANNOTATION: dump_yaml({self.name: self.query}) + "\n"}
 
     def build_rules(self) -> dict[str, Any]:
         """Return the rule as the chart's `rules` value."""

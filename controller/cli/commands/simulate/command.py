@@ -14,7 +14,7 @@ from controller.api.spec import Autoscaler, has_value_target, load_key
 from controller.cli.commands.simulate.inputs import load_subject, read_model, uses_prometheus
 from controller.cli.commands.simulate.options import (
     PODS_MAX,
-    add_shared_flags,
+    add_input_flags,
     build_configurations,
     duration_ns,
     parse_factor,
@@ -51,7 +51,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
     _add_simulation_flags(parser.add_argument_group("simulation"))
     configs = parser.add_argument_group("what-if", "Each configuration is simulated separately under the same load.")
     add_variant_flags(configs, "it inherits --set")
-    add_shared_flags(parser, since="7d")
+    add_input_flags(parser)
 
 
 def _add_simulation_flags(group: argparse._ArgumentGroup) -> None:

@@ -12,7 +12,7 @@ from controller.api.spec import (
     MetricSpec,
     is_cpu,
 )
-from controller.cli.commands.simulate.options import Subject, select_hpa
+from controller.cli.commands.simulate.options import SINCE_DEFAULT_NS, Subject, select_hpa
 from controller.tools.errors import UsageError
 from controller.tools.manifest.load import FILE_BYTES_MAX
 from controller.tools.simulation.curve import Curve, parse_amount, parse_curve, parse_history
@@ -60,7 +60,7 @@ def read_model(
         start_up_ns=args.start_up,
         sync_period_ns=args.horizontal_pod_autoscaler_sync_period,
         resolution_ns=args.metric_resolution,
-        history_ns=(args.since or args.default_since) if uses_prometheus(args) else None,
+        history_ns=(args.since or SINCE_DEFAULT_NS) if uses_prometheus(args) else None,
     )
     spec = subject.pod_spec or subject.manifest.pod_spec(baseline.namespace, baseline.spec.target)
     pods = ObservedPods(spec, subject.pod_spec is not None, subject.start_up_ns)

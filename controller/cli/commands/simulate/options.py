@@ -26,6 +26,7 @@ from controller.util.duration import format_duration, parse_long_duration
 from controller.util.flags import Flag, add_all, duration, file_name, number, output_file, positive_duration
 
 DAYS_MAX: Final = 90
+SINCE_DEFAULT_NS: Final = 7 * DAY_NS
 _FACTOR_MAX: Final = 1e12
 BASELINE: Final = "baseline"
 NAMESPACE: Final = "default"
@@ -122,8 +123,8 @@ def _build_autoscaler(key: str, manifest: HpaManifest, settings: Settings, varia
     return Autoscaler(namespace, name, spec, settings, generation=int(settings.gates.generation))
 
 
-def add_shared_flags(parser: argparse.ArgumentParser, *, since: str) -> None:
-    """Add the flags that select an HPA and describe its load and its pods. `since` is the default of `--since`."""
+def add_input_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that select an HPA and describe its load and its pods."""
     add_hpa_arguments(parser, nargs="?", help="the HPA in the cluster, such as hpa/web; with -f, the HPA in the file")
     parser.add_argument(
         "-f",
@@ -157,7 +158,7 @@ def add_shared_flags(parser: argparse.ArgumentParser, *, since: str) -> None:
     ):
         group.add_argument(name, action="append", default=[], metavar=f"[METRIC=]{value}", help=text)
     load.add_argument(
-        "--since", type=parse_period, metavar="DURATION", help=f"history to read from Prometheus (default {since})"
+        "--since", type=parse_period, metavar="DURATION", help="history to read from Prometheus (default 7d)"
     )
     Flag("--load-scale", parse_factor, "1", "multiply the load by this factor", "NUMBER").add_to(load)
     Flag(
@@ -188,7 +189,6 @@ def add_shared_flags(parser: argparse.ArgumentParser, *, since: str) -> None:
         help="label to add to every selector, such as cluster=prod for a central Prometheus (repeatable)",
     )
     add_connection_flags(parser, allow_address=False)
-    parser.set_defaults(default_since=parse_period(since))
 
 
 def _parse_label(text: str) -> tuple[str, str]:

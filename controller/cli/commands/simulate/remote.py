@@ -17,7 +17,7 @@ from controller.api.codec.pods import decode_pod
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.observed import Scale
 from controller.api.spec import Autoscaler, MetricSpec
-from controller.cli.commands.simulate.options import Subject
+from controller.cli.commands.simulate.options import SINCE_DEFAULT_NS, Subject
 from controller.cli.connection_flags import build_location, resolve_hpa
 from controller.cli.prometheus_flags import find_prometheus
 from controller.cli.variants import HpaManifest
@@ -104,7 +104,7 @@ class _HistoryReader:
     def __init__(self, args: argparse.Namespace, settings: ServerSettings) -> None:
         self._args, self._settings = args, settings
         self._end_s = SystemClock().now().wall_ns // NANOSECONDS // STEP_S * STEP_S
-        self._start_s = self._end_s - (args.since or args.default_since) // NANOSECONDS
+        self._start_s = self._end_s - (args.since or SINCE_DEFAULT_NS) // NANOSECONDS
         self.history = LoadHistory(PrometheusServer(settings), self._render_rule)
 
     async def read(self, query: ScopedQuery) -> tuple[Samples, str]:
