@@ -3,10 +3,14 @@
 import asyncio
 from collections.abc import Iterable
 
+import msgspec
+from aiohttp import web
+from aiohttp.typedefs import Handler
 from prometheus_client.core import Metric
 
 from controller.algorithm.record import SyncRecord
 from controller.manager.addon import Addon, Components, skip_deleted
+from controller.server.responses import json_response
 from controller.telemetry.families import gauge
 from controller.tools.dashboard.model import ControllerStatus
 from controller.tools.dashboard.routes import build_dashboard_routes
@@ -20,10 +24,10 @@ from controller.tools.introspection.preflight import PreflightChecks
 from controller.tools.introspection.routes import shadow
 from controller.tools.introspection.routes.common import Availability
 from controller.tools.introspection.routes.explain import build_explain_route
-from controller.tools.introspection.routes.modes import MODES_PATH, ModesSource, build_modes_route
+from controller.tools.introspection.routes.modes import MODES_PATH, ModesSource
 from controller.tools.introspection.routes.record import PATH as RECORD_PATH
 from controller.tools.introspection.routes.record import SyncBroadcaster
-from controller.tools.introspection.routes.sources import SOURCES_PATH, build_sources_route
+from controller.tools.introspection.routes.sources import SOURCES_PATH, build_sources
 from controller.tools.introspection.routes.top import build_top_route
 from controller.tools.recording.format_v2 import RecordingEncoder
 from controller.tools.resolver.probe import build_prober
@@ -97,10 +101,10 @@ class Introspection(Addon):
             ),
             SHADOW_PATH: shadow.build_shadow_route(self._comparator, foreign_writers, autoscalers),
             RECORD_PATH: broadcaster.route(availability.check_hpa),
-            MODES_PATH: build_modes_route(
+            MODES_PATH: _build_constant_route(
                 ModesSource(options.lease_namespace, options.modes_configmap, options.shadow)
             ),
-            SOURCES_PATH: build_sources_route(options),
+            SOURCES_PATH: _build_constant_route(build_sources(options)),
             **build_dashboard_routes(self.dashboard),
         }
 
@@ -146,3 +150,10 @@ class Introspection(Addon):
         compared, failed = self._comparator.counts.total(), self._comparator.counts["failed"]
         agreeing = compared - failed - self._comparator.replica_differences_total
         return ControllerStatus(role, name, notes, compared, agreeing)
+
+
+def _build_constant_route(response: msgspec.Struct) -> Handler:
+    async def handle(_: web.Request) -> web.StreamResponse:
+        return json_response(msgspec.json.encode(response))
+
+    return handle

@@ -6,7 +6,7 @@ Tenants can create Leases and pods with any name and label, so only the namespac
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -27,6 +27,7 @@ from controller.tools.errors import UnreachableError
 from controller.util.clock import SystemClock
 from controller.util.timestamps import NANOSECONDS, parse_rfc3339
 
+_Item = TypeVar("_Item")
 PORT_DEFAULT: Final = 8082
 _PART_OF: Final = "app.kubernetes.io/part-of=hpa-controller"
 _CONTROLLER_PODS: Final = f"{_PART_OF},app.kubernetes.io/component=controller"
@@ -89,8 +90,8 @@ class _Binding(msgspec.Struct):
     subjects: list[_NamedMetadata] | None = None
 
 
-class _Bindings(msgspec.Struct):
-    items: list[_Binding] | None = None
+class _List(msgspec.Struct, Generic[_Item]):
+    items: list[_Item] | None = None
 
 
 class NoControllerError(UnreachableError):
@@ -98,14 +99,6 @@ class NoControllerError(UnreachableError):
 
     has_lease = False
     may_run_elsewhere = False
-
-
-class _Leases(msgspec.Struct):
-    items: list[_ControllerLease] | None = None
-
-
-class _Pods(msgspec.Struct):
-    items: list[_ControllerPod] | None = None
 
 
 class LeaseInfo(msgspec.Struct, frozen=True):
@@ -173,7 +166,7 @@ async def _read_bound_namespaces(client: RestClient) -> set[str] | None:
         body = await client.get(path, RequestClass.DISCOVERY, query=query)
     except (AuthError, NotFound) as error:
         return None if isinstance(error, AuthError) else set()
-    items = decode_response(body, _Bindings, RESPONSE).items or ()
+    items = decode_response(body, _List[_Binding], RESPONSE).items or ()
     names = {(item.metadata.annotations or {}).get(_LEASE_NAMESPACE, "") for item in items}
     return (names | {subject.namespace for item in items for subject in item.subjects or ()}) - {""}
 
@@ -259,7 +252,7 @@ async def find_lease(client: RestClient, location: ControllerLocation) -> LeaseI
     """
     name, namespace = location.lease_name, location.lease_namespace
     bodies = await _list_installed(client, "leases", namespace, field_selector=f"metadata.name={name}")
-    items = [item for body in bodies for item in decode_response(body, _Leases, RESPONSE).items or ()]
+    items = [item for body in bodies for item in decode_response(body, _List[_ControllerLease], RESPONSE).items or ()]
     leases = [await _describe_lease(client, item) for item in items if item.metadata.name == name]
     # Ignore the Leases of earlier installations, which were released or expired before another Lease was renewed.
     held = [lease for lease in leases if lease.identity]
@@ -337,7 +330,7 @@ def _pod_key(pod: _ControllerPod) -> tuple[bool, str, str]:
 async def _list_pods(client: RestClient, namespace: str) -> list[_ControllerPod]:
     """List the chart's pods in a namespace, or in the installations' namespaces if it is empty."""
     bodies = await _list_installed(client, "pods", namespace, label_selector=_CONTROLLER_PODS)
-    return [item for body in bodies for item in decode_response(body, _Pods, RESPONSE).items or ()]
+    return [item for body in bodies for item in decode_response(body, _List[_ControllerPod], RESPONSE).items or ()]
 
 
 def _get_introspection_port(pod: _ControllerPod) -> PodPort:

@@ -7,7 +7,6 @@ from typing import Final
 
 import msgspec
 
-from controller.api import selectors
 from controller.api.codec.errors import DecodeError
 from controller.api.codec.watched import decode_watched_pod
 from controller.api.observed import Scale
@@ -20,6 +19,7 @@ from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.server import PrometheusServer
 from controller.tools.client.prometheus import Cluster, open_prometheus
 from controller.tools.diagnosis.reports import get_field
+from controller.tools.diagnosis.snapshot import parse_selector
 from controller.tools.errors import CommandError, UsageError
 from controller.tools.resolver.model import Workload
 from controller.tools.resolver.resolver import Resolver
@@ -45,11 +45,7 @@ async def read_workload(cluster: Cluster, namespace: str, target: Reference) -> 
     scale = await ScaleClient(client, Discovery(client, asyncio.get_running_loop().time)).get(namespace, target)
     if not isinstance(scale, Scale):
         raise CommandError(f"cannot read {target.kind} {namespace}/{target.name}: {scale.message}")
-    try:
-        is_empty = not selectors.parse(scale.selector).requirements
-    except selectors.SelectorError:
-        is_empty = True
-    if is_empty:
+    if (selector := parse_selector(scale)) is None or not selector.requirements:
         raise CommandError(f"the scale of {target.kind} {namespace}/{target.name} has no valid pod selector")
     pods, addresses, services = [], dict[str, str](), []
     async for body in list_objects(client, Collection("pods", namespace), label_selector=scale.selector):

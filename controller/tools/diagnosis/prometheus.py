@@ -17,8 +17,9 @@ from controller.metrics.prometheus.promql.queries import restrict_to_namespace
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.metrics_apis import NOT_INSTALLED
+from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import DecidedSync, Review
-from controller.tools.diagnosis.spec import ANNOTATIONS_PATH, get_annotations
+from controller.tools.diagnosis.spec import ANNOTATIONS_PATH
 from controller.tools.formatting import describe_source, format_replicas, metric_name, resource_name
 from controller.util.timestamps import NANOSECONDS
 
@@ -42,7 +43,7 @@ RUN_DOCTOR: Final = "run `kubectl hpa doctor`, which derives a query from the se
 
 def check_query_annotation(hpa: Autoscaler, manifest: Mapping[str, Any]) -> Iterator[Finding]:
     """Report queries that the controller rejects, and queries that no metric uses."""
-    written, path = get_annotations(manifest).get(ANNOTATION), (*ANNOTATIONS_PATH, ANNOTATION)
+    written, path = get_field(manifest, "metadata.annotations", dict).get(ANNOTATION), (*ANNOTATIONS_PATH, ANNOTATION)
     if not isinstance(written, str):
         return
     queries = read_queries(written)

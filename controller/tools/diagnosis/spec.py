@@ -30,6 +30,7 @@ from controller.api.spec import (
 from controller.api.status import Status
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import FieldPath, Finding
+from controller.tools.diagnosis.reports import get_field
 from controller.tools.formatting import format_amount, resource_name
 from controller.util.timestamps import NANOSECONDS
 
@@ -61,12 +62,6 @@ def list_metrics(hpa: Autoscaler) -> Iterator[tuple[FieldPath, KnownMetric]]:
     for index, metric in enumerate(hpa.spec.metrics):
         if not isinstance(metric, UnknownMetric):
             yield ("spec", "metrics", index, SOURCE_KEYS[metric_type(metric)]), metric
-
-
-def get_annotations(manifest: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the annotations of an HPA's manifest."""
-    annotations = manifest["metadata"].get("annotations")
-    return annotations if isinstance(annotations, dict) else {}
 
 
 def check_replicas(hpa: Autoscaler) -> Iterator[Finding]:
@@ -262,7 +257,7 @@ def check_extensions(hpa: Autoscaler) -> Iterator[Finding]:
 
 def check_annotation_keys(manifest: Mapping[str, Any]) -> Iterator[Finding]:
     """Report annotations whose prefix is a misspelling of `hpa-controller.io/`."""
-    for key in islice(get_annotations(manifest), _ANNOTATIONS_MAX):
+    for key in islice(get_field(manifest, "metadata.annotations", dict), _ANNOTATIONS_MAX):
         if not key.startswith(PREFIX) and (similar := _find_similar_key(key)):
             yield _report_annotation(Code.INVALID_ANNOTATION, key, "is ignored", f"did you mean {similar}?")
 

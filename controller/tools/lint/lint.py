@@ -44,7 +44,7 @@ from controller.tools.manifest.tree import (
     get_string,
     to_json,
 )
-from controller.util.text import printable
+from controller.util.text import escape_controls, printable
 
 UNDECODABLE = "Undecodable"
 """The error kind for syntax errors and type mismatches."""
@@ -406,18 +406,14 @@ def format_json_lines(results: Sequence[LintResult]) -> Iterator[str]:
     """
     for result in results:
         errors, warnings = (tuple(map(_escape_finding, findings)) for findings in (result.errors, result.warnings))
-        escaped = msgspec.structs.replace(result, file=_escape(result.file), errors=errors, warnings=warnings)
+        escaped = msgspec.structs.replace(result, file=escape_controls(result.file), errors=errors, warnings=warnings)
         yield msgspec.json.encode(_to_dict(escaped)).decode()
 
 
 def _escape_finding(finding: LintMessage) -> LintMessage:
     """Escape invalid UTF-8 in file names and quoted input, which JSON cannot encode."""
-    file, field, message = map(_escape, (finding.file, finding.field, finding.message))
+    file, field, message = map(escape_controls, (finding.file, finding.field, finding.message))
     return msgspec.structs.replace(finding, file=file, field=field, message=message)
-
-
-def _escape(written: str) -> str:
-    return printable(written, len(written))
 
 
 def _format_finding(finding: LintMessage, severity: str) -> str:
@@ -426,7 +422,7 @@ def _format_finding(finding: LintMessage, severity: str) -> str:
     kind = f"{finding.kind.removeprefix(_ERROR_PREFIX)}: " if severity == "error" else ""
     code = f" [{finding.kind}]" if severity == "warning" else ""
     return (
-        f"{_escape(finding.file)}:{finding.line}: {severity}: {field}{kind}"
+        f"{escape_controls(finding.file)}:{finding.line}: {severity}: {field}{kind}"
         f"{printable(finding.message, _MESSAGE_CHARACTERS_MAX)}{code}"
     )
 

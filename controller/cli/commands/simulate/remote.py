@@ -160,38 +160,28 @@ async def read_history(
         usage per pod of each of several `containers`, unless one of them has no history.
     """
     async with find_prometheus(args) as (settings, _):
-        return await _read_history(_HistoryReader(args, settings), subject, autoscaler, metrics, queries, containers)
-
-
-async def _read_history(
-    reader: _HistoryReader,
-    subject: Subject,
-    autoscaler: Autoscaler,
-    metrics: Mapping[str, MetricSpec],
-    queries: Mapping[str, str],
-    containers: Sequence[str],
-) -> tuple[dict[str, tuple[Samples, str]], Samples | None, dict[str, float]]:
-    text = subject.manifest.annotations(subject.key).get(ANNOTATION)
-    annotation = Queries() if text is None else read_queries(text)
-    found, peaks = {}, {}
-    try:
-        for key, metric in metrics.items():
-            if text := queries.get(key):
-                query = ScopedQuery(text, UNRESTRICTED)
-            else:
-                query = await reader.history.build_query(autoscaler, metric, annotation)
-            found[key] = await reader.read(query)
-        for name in containers if len(containers) > 1 else ():
-            if usage := await reader.read_optional(build_container_query(autoscaler, name)):
-                peaks[name] = sorted(usage.values)[int(SUSTAINED_QUANTILE * len(usage.values))]
-        replicas = await reader.read_optional(build_replicas_query(autoscaler))
-    except PromqlError as error:
-        raise UsageError(f"cannot add --prometheus-label to the query for {key}: {error}") from error
-    except PrometheusError as error:
-        if error.is_query_error or error.cause in ("query", "undefined"):
-            rules = "--prometheus-rules FILE or " if error.cause == "undefined" else ""
-            raise UsageError(f"{error}; use {rules}--query {key}=PROMQL for the total load") from error
-        raise UnreachableError(str(error)) from error
-    finally:
-        await reader.history.close()
-    return found, replicas, peaks if len(peaks) == len(containers) else {}
+        reader = _HistoryReader(args, settings)
+        text = subject.manifest.annotations(subject.key).get(ANNOTATION)
+        annotation = Queries() if text is None else read_queries(text)
+        found, peaks = {}, {}
+        try:
+            for key, metric in metrics.items():
+                if text := queries.get(key):
+                    query = ScopedQuery(text, UNRESTRICTED)
+                else:
+                    query = await reader.history.build_query(autoscaler, metric, annotation)
+                found[key] = await reader.read(query)
+            for name in containers if len(containers) > 1 else ():
+                if usage := await reader.read_optional(build_container_query(autoscaler, name)):
+                    peaks[name] = sorted(usage.values)[int(SUSTAINED_QUANTILE * len(usage.values))]
+            replicas = await reader.read_optional(build_replicas_query(autoscaler))
+        except PromqlError as error:
+            raise UsageError(f"cannot add --prometheus-label to the query for {key}: {error}") from error
+        except PrometheusError as error:
+            if error.is_query_error or error.cause in ("query", "undefined"):
+                rules = "--prometheus-rules FILE or " if error.cause == "undefined" else ""
+                raise UsageError(f"{error}; use {rules}--query {key}=PROMQL for the total load") from error
+            raise UnreachableError(str(error)) from error
+        finally:
+            await reader.history.close()
+        return found, replicas, peaks if len(peaks) == len(containers) else {}

@@ -3,10 +3,6 @@
 from typing import Final
 
 import msgspec
-from aiohttp import web
-from aiohttp.typedefs import Handler
-
-from controller.server.responses import json_response
 
 MODES_PATH: Final = "/modes"
 
@@ -17,12 +13,3 @@ class ModesSource(msgspec.Struct, frozen=True):
     namespace: str
     name: str
     has_shadow_flag: bool = False
-
-
-def build_modes_route(source: ModesSource) -> Handler:
-    """Build the handler."""
-
-    async def handle(_: web.Request) -> web.StreamResponse:
-        return json_response(msgspec.json.encode(source))
-
-    return handle

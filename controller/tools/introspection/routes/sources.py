@@ -4,12 +4,9 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from aiohttp import web
-from aiohttp.typedefs import Handler
 
 from controller.manager.options import Options
 from controller.metrics.options import DEFAULT_POLICY, Family, QueryPolicy
-from controller.server.responses import json_response
 
 SOURCES_PATH: Final = "/sources"
 
@@ -48,10 +45,10 @@ class Sources(msgspec.Struct, frozen=True, rename="camel"):
         return "" if self.serves_annotations else "shards do not serve annotations; set the chart value shards=1"
 
 
-def build_sources_route(options: Options) -> Handler:
-    """Build the handler. The URL contains no credentials, because the flag rejects them."""
+def build_sources(options: Options) -> Sources:
+    """Build the response. The URL contains no credentials, because the flag rejects them."""
     settings, server = options.sources, options.sources.prometheus
-    sources = Sources(
+    return Sources(
         settings.prometheus.url if settings.prometheus else "",
         settings.query_annotations,
         settings.query_policy,
@@ -63,8 +60,3 @@ def build_sources_route(options: Options) -> Handler:
         tuple(item for item in (server.headers if server else ()) if item[0].lower() == "x-scope-orgid"),
         bool(server and server.nan_as_zero),
     )
-
-    async def handle(_: web.Request) -> web.StreamResponse:
-        return json_response(msgspec.json.encode(sources))
-
-    return handle
