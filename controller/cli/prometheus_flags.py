@@ -15,7 +15,7 @@ from controller.tools.errors import EXIT_OK, UnreachableError, UsageError
 from controller.util.flags import add_all, namespace
 
 if TYPE_CHECKING:
-    from controller.tools.client.prometheus import Cluster
+    from controller.tools.client.prometheus import ClusterAccess
     from controller.tools.introspection.routes.sources import Sources
     from controller.tools.resolver.model import Workload
 
@@ -70,7 +70,7 @@ def print_note(message: str) -> None:
 @asynccontextmanager
 async def open_workload(
     args: argparse.Namespace, *, may_write: bool = False
-) -> AsyncIterator[tuple["Cluster", "Workload"]]:
+) -> AsyncIterator[tuple["ClusterAccess", "Workload"]]:
     """Connect to the cluster and read the workload. A failure of Prometheus in the block becomes UnreachableError."""
     from controller.kube.leaderelection.elector import AlwaysLeading  # noqa: PLC0415 - too slow for help
     from controller.metrics.prometheus.responses import PrometheusError  # noqa: PLC0415

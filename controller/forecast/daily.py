@@ -48,7 +48,7 @@ _SYNCS_PER_MINUTE: Final = 2
 _MISSING: Final = -1.0
 
 
-class Plan(msgspec.Struct, frozen=True):
+class DailyPlan(msgspec.Struct, frozen=True):
     """The floor for each minute of the next day and its back-test result, or else the reason for having no floor."""
 
     floors: tuple[int, ...] = ()
@@ -64,7 +64,7 @@ class Plan(msgspec.Struct, frozen=True):
         )
 
 
-def build_plan(autoscaler: Autoscaler, loads: Sequence[Sequence[float]], start_up_ns: int) -> Plan:
+def build_plan(autoscaler: Autoscaler, loads: Sequence[Sequence[float]], start_up_ns: int) -> DailyPlan:
     """Plan the 24 hours after `loads`. Takes about half a second of CPU time.
 
     Args:
@@ -76,15 +76,15 @@ def build_plan(autoscaler: Autoscaler, loads: Sequence[Sequence[float]], start_u
     load = [max((max(value, 0.0) for value in row if math.isfinite(value)), default=_MISSING) for row in minutes]
     days, required = (len(load) - load.count(_MISSING)) // DAY_MINUTES, SEASON_DAYS_MIN + BACK_TEST_DAYS_MIN
     if days < required:
-        return Plan(problem=f"not enough history: {days} of {required} days")
+        return DailyPlan(problem=f"not enough history: {days} of {required} days")
     floors = [min(floor, autoscaler.spec.replicas_max) for floor in compute_floors(load, start_up_ns)]
     start = len(load) - min(days - SEASON_DAYS_MIN, SEASON_DAYS) * DAY_MINUTES
     unserved, cost = back_test(autoscaler, load[start:], floors[start:], start_up_ns)
     stock_unserved, stock_cost = back_test(autoscaler, load[start:], [0] * len(load), start_up_ns)
     result = f"{unserved / stock_unserved - 1:+.0%} overload, {cost / stock_cost - 1:+.0%} pod-hours"
     if unserved > (1 - BENEFIT_MIN) * stock_unserved:
-        return Plan(problem=f"the back-test shows too little benefit ({result})")
-    return Plan(tuple(floors[-DAY_MINUTES:]), result)
+        return DailyPlan(problem=f"the back-test shows too little benefit ({result})")
+    return DailyPlan(tuple(floors[-DAY_MINUTES:]), result)
 
 
 def compute_floors(load: Sequence[float], start_up_ns: int) -> list[int]:

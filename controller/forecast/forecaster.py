@@ -26,7 +26,7 @@ from controller.api.spec import (
     get_target_per_pod,
     load_key,
 )
-from controller.forecast.daily import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, Plan, build_plan
+from controller.forecast.daily import DAY_MINUTES, HISTORY_DAYS, NO_METRIC, DailyPlan, build_plan
 from controller.metrics.prometheus.history import STEP_S, LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.scope import ScopedQuery
@@ -56,7 +56,7 @@ class _Entry(msgspec.Struct):
     queries: Queries
     targets: list[tuple[MetricSpec, float]]
     start_up_ns: int = _START_UP_DEFAULT_NS
-    plan: Plan | None = None
+    plan: DailyPlan | None = None
     start_minute: int = 0
     refresh_minute: float = 0
 
@@ -134,9 +134,9 @@ class Forecaster:
             return
         entry.refresh_minute = self._now_minute() + RETRY_MINUTES
         if entry.plan is None or entry.plan.problem or minute - entry.start_minute >= PLAN_AGE_MAX_MINUTES:
-            entry.plan = Plan(problem=problem)
+            entry.plan = DailyPlan(problem=problem)
 
-    async def _compute_plan(self, entry: _Entry, end_s: int) -> Plan:
+    async def _compute_plan(self, entry: _Entry, end_s: int) -> DailyPlan:
         times_s = range(end_s - HISTORY_DAYS * DAY_MINUTES * STEP_S, end_s, STEP_S)
         loads: list[Sequence[float]] = []
         targets: dict[ScopedQuery, tuple[MetricSpec, float]] = {}
@@ -150,7 +150,7 @@ class Forecaster:
                     if query not in targets or target < targets[query][1]:
                         targets[query] = metric, target
             if len(targets) > PREDICTIVE_QUERIES_MAX:
-                return Plan(
+                return DailyPlan(
                     problem=f"the metrics need {len(targets)} queries, and the limit is {PREDICTIVE_QUERIES_MAX}"
                 )
             for query, (metric, target) in targets.items():
@@ -161,7 +161,7 @@ class Forecaster:
             raise next(iter(skipped.values()))
         plan = await asyncio.to_thread(build_plan, entry.autoscaler, loads, entry.start_up_ns)
         note = f", no history for {' and '.join(skipped)}" if skipped else ""
-        return Plan(plan.floors, plan.back_test + note, plan.problem and plan.problem + note)
+        return DailyPlan(plan.floors, plan.back_test + note, plan.problem and plan.problem + note)
 
     def _now_minute(self) -> int:
         return self._clock.now().wall_ns // NANOSECONDS // STEP_S

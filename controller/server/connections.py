@@ -66,9 +66,9 @@ class _Pool:
     def __init__(self, limits: ConnectionLimits, preferred: Container[tuple[str, int]] = ()) -> None:
         self.limits = limits
         self._preferred = preferred
-        self.by_peer: dict[tuple[str, int], dict[Connection, None]] = {}
+        self.by_peer: dict[tuple[str, int], dict[ClientConnection, None]] = {}
 
-    def add(self, connection: "Connection") -> None:
+    def add(self, connection: "ClientConnection") -> None:
         if sum(map(len, self.by_peer.values())) >= self.limits.connections:
             _, candidates = max(
                 self.by_peer.items(), key=lambda item: len(item[1]) - _BONUS * (item[0] in self._preferred)
@@ -83,7 +83,7 @@ class _Pool:
         while _count_unsent(chain.from_iterable(self.by_peer.values())) > UNSENT_BYTES_MAX:
             next(item for item in max(self.by_peer.values(), key=_count_unsent) if item.unsent_bytes).abort()
 
-    def discard(self, connection: "Connection") -> bool:
+    def discard(self, connection: "ClientConnection") -> bool:
         connections = self.by_peer.get(connection.peer, {})
         is_member = connection in connections
         connections.pop(connection, None)
@@ -92,7 +92,7 @@ class _Pool:
         return is_member
 
 
-def _count_unsent(connections: Iterable["Connection"]) -> int:
+def _count_unsent(connections: Iterable["ClientConnection"]) -> int:
     return sum(connection.unsent_bytes for connection in connections)
 
 
@@ -139,11 +139,11 @@ class Acceptor:
         await asyncio.gather(*self._handshakes)
 
     def _admit(self, client: socket.socket, address: tuple[str, int]) -> None:
-        task = asyncio.create_task(self._connect(Connection(self, client, address[0]), client))
+        task = asyncio.create_task(self._connect(ClientConnection(self, client, address[0]), client))
         self._handshakes.add(task)
         task.add_done_callback(self._handshakes.discard)
 
-    async def _connect(self, connection: "Connection", client: socket.socket) -> None:
+    async def _connect(self, connection: "ClientConnection", client: socket.socket) -> None:
         context = self._get_context() if self._get_context else None
         try:
             await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, client, ssl=context)
@@ -151,7 +151,7 @@ class Acceptor:
             connection.abort()
 
 
-class Connection(asyncio.Protocol):
+class ClientConnection(asyncio.Protocol):
     """Passes one request head at a time to aiohttp. Call `begin_request` and `end_request` around each handler.
 
     Attributes:

@@ -14,7 +14,7 @@ from controller.server.connections import (
     HEAD_TIMEOUT_S,
     VERIFIED,
     Acceptor,
-    Connection,
+    ClientConnection,
     ConnectionPools,
     GetContext,
     bind_socket,
@@ -157,9 +157,9 @@ class HttpListener:
         return response
 
 
-def _get_connection(request: web.Request) -> Connection:
+def _get_connection(request: web.Request) -> ClientConnection:
     connection = request.transport and request.transport.get_protocol()
-    if not isinstance(connection, Connection):
+    if not isinstance(connection, ClientConnection):
         raise ConnectionResetError("the client has disconnected")
     return connection
 

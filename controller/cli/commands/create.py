@@ -18,7 +18,7 @@ from controller.util.flags import int_between
 from controller.util.text import escape_controls
 
 if TYPE_CHECKING:
-    from controller.tools.client.prometheus import Cluster
+    from controller.tools.client.prometheus import ClusterAccess
     from controller.tools.resolver.definition import Definition
     from controller.tools.resolver.model import Workload
     from controller.tools.resolver.resolver import Resolver
@@ -181,7 +181,7 @@ def _report(args: argparse.Namespace, label: str, texts: Iterable[str], *, is_wr
 
 
 async def _find_obstacle(
-    cluster: "Cluster", workload: "Workload", definition: "Definition", args: argparse.Namespace
+    cluster: "ClusterAccess", workload: "Workload", definition: "Definition", args: argparse.Namespace
 ) -> str:
     """Return why the active controller could not read the metric, or "". Print the rule if it lacks one."""
     from controller.tools.client import create
@@ -221,7 +221,7 @@ def _confirm(question: str, args: argparse.Namespace) -> None:
     raise CommandError(f"not created: {question}; raise --min, lower --target, or confirm with --yes")
 
 
-async def _create(cluster: "Cluster", manifest: dict[str, Any], *, is_dry_run: bool) -> None:
+async def _create(cluster: "ClusterAccess", manifest: dict[str, Any], *, is_dry_run: bool) -> None:
     from controller.kube.errors import ClientError, Conflict
     from controller.kube.flowcontrol import RequestClass
 

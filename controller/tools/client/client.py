@@ -234,7 +234,7 @@ async def connect_cluster(
         await connection.close()
 
 
-class Fallback(msgspec.Struct, frozen=True):
+class FallbackReason(msgspec.Struct, frozen=True):
     """Why a command works without hpa-controller.
 
     Attributes:
@@ -246,16 +246,16 @@ class Fallback(msgspec.Struct, frozen=True):
     is_absent: bool = False
 
 
-def describe_fallback(error: UnreachableError, location: ControllerLocation) -> Fallback:
+def describe_fallback(error: UnreachableError, location: ControllerLocation) -> FallbackReason:
     """Return the reason for working without a controller, or raise `error` if that cannot help or was not wanted."""
     cause = error.__cause__ if isinstance(error, _ApiServerError) else None
     if location.address or location.lease_namespace or isinstance(cause, TransportError):
         raise error
     if isinstance(error, NoControllerError):
-        return Fallback(str(error) if error.has_lease else "", is_absent=not error.may_run_elsewhere)
+        return FallbackReason(str(error) if error.has_lease else "", is_absent=not error.may_run_elsewhere)
     if isinstance(cause, AuthError):
-        return Fallback("you may not search the cluster for it; if it is installed, pass --lease-namespace")
-    return Fallback(str(error))
+        return FallbackReason("you may not search the cluster for it; if it is installed, pass --lease-namespace")
+    return FallbackReason(str(error))
 
 
 def _wrap_api_error(config: RestConfig, error: ApiError, hint: str = "") -> UnreachableError | ConfigurationError:

@@ -14,7 +14,7 @@ from controller.api.spec import ExternalMetric, ObjectMetric, PodsMetric
 from controller.metrics.prometheus.rules import RulesError, parse_rules
 from controller.tools.client.client import connect_controller
 from controller.tools.client.options import ControllerLocation
-from controller.tools.client.prometheus import Cluster
+from controller.tools.client.prometheus import ClusterAccess
 from controller.tools.client.request import get_json
 from controller.tools.errors import ResponseError, UnreachableError
 from controller.tools.introspection.routes.sources import Sources
@@ -77,7 +77,9 @@ def format_rule_steps(definition: Definition, sources: Sources | None, installed
     return "add this rule after the others in values.yaml, and upgrade the release", f"{download}\n{values}\n{upgrade}"
 
 
-async def is_other_controller_active(cluster: Cluster, location: ControllerLocation, namespace: str) -> bool | None:
+async def is_other_controller_active(
+    cluster: ClusterAccess, location: ControllerLocation, namespace: str
+) -> bool | None:
     """Return whether another controller manages the HPAs of a namespace, or None if no HPA shows it yet."""
     with suppress(UnreachableError, ResponseError):
         async with connect_controller(location, (cluster.connection, cluster.client)) as controller:

@@ -32,7 +32,7 @@ from controller.metrics.options import SourceSettings
 from controller.metrics.registry import Dependencies, build_metrics_router
 from controller.reconciler.fetch import MetricsReader
 from controller.telemetry.monitor import PrometheusMonitor
-from controller.tools.client.client import ControllerClient, Fallback
+from controller.tools.client.client import ControllerClient, FallbackReason
 from controller.tools.diagnosis.reader import ClusterReader
 from controller.tools.diagnosis.snapshot import Snapshot, get_target_key
 from controller.tools.errors import UsageError
@@ -69,7 +69,7 @@ class LocalClient(ControllerClient):
     """Stands in for a controller. It only reads, and at most once per sync period."""
 
     def __init__(
-        self, connection: Connection, client: RestClient, fallback: Fallback, flags: Mapping[str, Any]
+        self, connection: Connection, client: RestClient, fallback: FallbackReason, flags: Mapping[str, Any]
     ) -> None:
         """Create the client. `flags` are those of `build_settings`."""
         super().__init__(f"API server {connection.config.server}", None, connection, None)

@@ -37,7 +37,7 @@ _PORTS: Final = (9090, 10902, 8428, 8429)
 _TIMEOUT_S: Final = 30.0
 
 
-class Cluster(msgspec.Struct, frozen=True):
+class ClusterAccess(msgspec.Struct, frozen=True):
     """An open connection to the API server, and the installation of hpa-controller.
 
     Attributes:
@@ -57,18 +57,18 @@ class Cluster(msgspec.Struct, frozen=True):
         return msgspec.json.decode(await self.client.get(path_of(*path), RequestClass.DISCOVERY, query=query))
 
 
-async def read_installation(location: ControllerLocation, connection: Connection, client: RestClient) -> Cluster:
+async def read_installation(location: ControllerLocation, connection: Connection, client: RestClient) -> ClusterAccess:
     """Ask the running controller how it reads Prometheus."""
     try:
         async with connect_controller(location, (connection, client)) as controller:
-            return Cluster(connection, client, (await get_json(controller, SOURCES_PATH, Sources))[1])
+            return ClusterAccess(connection, client, (await get_json(controller, SOURCES_PATH, Sources))[1])
     except (UnreachableError, ResponseError) as error:
-        return Cluster(connection, client, None, str(error), isinstance(error.__cause__, AuthError))
+        return ClusterAccess(connection, client, None, str(error), isinstance(error.__cause__, AuthError))
 
 
 @asynccontextmanager
 async def open_prometheus(
-    cluster: Cluster, given: ServerSettings | None, report: Callable[[str], object]
+    cluster: ClusterAccess, given: ServerSettings | None, report: Callable[[str], object]
 ) -> AsyncIterator[ServerSettings]:
     """Yield the settings for the user's Prometheus, or else the installation's, or else the cluster's only one.
 
@@ -106,7 +106,7 @@ async def open_prometheus(
             yield replace(settings, url=local, shown_url=settings.url)
 
 
-async def _discover(cluster: Cluster) -> str:
+async def _discover(cluster: ClusterAccess) -> str:
     """Return the URL of the only Prometheus that has a Service."""
     try:
         services = get_field(await cluster.get("api", "v1", "services"), "items", list)
@@ -136,7 +136,7 @@ def _is_query_port(port: Any, service: str) -> bool:
     return port.get("port") in _PORTS or port.get("targetPort") in _PORTS or service.endswith("prometheus-server")
 
 
-async def _find_service(cluster: Cluster, url: URL, default_namespace: str) -> Any:
+async def _find_service(cluster: ClusterAccess, url: URL, default_namespace: str) -> Any:
     """Return the Service that a URL names, or None if the URL is not one of the cluster's DNS."""
     named = re.fullmatch(r"(?!localhost$)([a-z][-a-z0-9]*)(?:\.([-a-z0-9]+)(\.svc(?:\..*)?)?)?", url.host or "")
     if named is None or not (namespace := named[2] or default_namespace):
@@ -150,7 +150,7 @@ async def _find_service(cluster: Cluster, url: URL, default_namespace: str) -> A
 class _Tunnel:
     """Forwards requests to a Service: by a port-forward, which no firewall blocks, or else by the service proxy."""
 
-    def __init__(self, cluster: Cluster, service: Any, url: URL, headers: Sequence[tuple[str, str]]) -> None:
+    def __init__(self, cluster: ClusterAccess, service: Any, url: URL, headers: Sequence[tuple[str, str]]) -> None:
         self._cluster, self._service, self._url, self._headers = cluster, service, url, headers
         self._name, self._namespace = (get_field(service, f"metadata.{key}", str) for key in ("name", "namespace"))
         self._pod: port_forward.PodPort | None = None

@@ -14,7 +14,7 @@ from controller.metrics.options import ServerSettings
 from controller.metrics.prometheus.responses import PrometheusError
 from controller.metrics.prometheus.rules import RulesError
 from controller.tools.client.options import ControllerLocation
-from controller.tools.client.prometheus import Cluster, read_installation
+from controller.tools.client.prometheus import ClusterAccess, read_installation
 from controller.tools.client.review import Context, NamedMetric, review_hpa
 from controller.tools.client.workload import open_resolver, read_workload
 from controller.tools.diagnosis.ecosystem import KEDA
@@ -28,7 +28,7 @@ _TIMEOUT_S: Final = 60.0
 
 
 async def add_reviews(
-    snapshot: Snapshot, cluster: Cluster, location: ControllerLocation, server: ServerSettings | None, name: str
+    snapshot: Snapshot, cluster: ClusterAccess, location: ControllerLocation, server: ServerSettings | None, name: str
 ) -> Snapshot:
     """Review the HPAs whose metrics may come from Prometheus, or only the one called `name`. Failures become notes."""
     hpas = [
@@ -79,7 +79,7 @@ async def add_reviews(
     return replace(snapshot, reviews=reviews)
 
 
-async def _read_triggers(cluster: Cluster, hpa: HorizontalPodAutoscaler) -> list[str]:
+async def _read_triggers(cluster: ClusterAccess, hpa: HorizontalPodAutoscaler) -> list[str]:
     """Return the Prometheus query of each trigger of an HPA's ScaledObject, or "". Other fields can be credentials."""
     labels = get_field(msgspec.json.decode(hpa.metadata), "labels", dict)
     if name := labels.get(KEDA.source_keys[0]):
@@ -93,7 +93,7 @@ async def _read_triggers(cluster: Cluster, hpa: HorizontalPodAutoscaler) -> list
     return []
 
 
-async def _read_adapter_rules(cluster: Cluster, snapshot: Snapshot) -> str:
+async def _read_adapter_rules(cluster: ClusterAccess, snapshot: Snapshot) -> str:
     """Return the configuration of a prometheus-adapter that its chart or kube-prometheus installed, or ""."""
     for version, provider in snapshot.apis.providers.items() if snapshot.apis else ():
         for name in (provider.name, "adapter-config") if not version.startswith("metrics.") else ():

@@ -23,7 +23,7 @@ from controller.tools.client.client import (
 )
 from controller.tools.client.local import PERIOD_S, STATUS_ORIGIN, LocalClient, is_denied, sync_locally
 from controller.tools.client.options import ControllerLocation
-from controller.tools.client.prometheus import Cluster
+from controller.tools.client.prometheus import ClusterAccess
 from controller.tools.client.request import get_json
 from controller.tools.client.reviews import add_reviews
 from controller.tools.diagnosis.codes import Link
@@ -65,7 +65,7 @@ async def collect_snapshot(
     async with connect_cluster(location) as cluster:
         namespace = "" if all_namespaces else namespace or cluster[0].config.namespace
         snapshot = await _collect_with_liveness(location, cluster, namespace, name, on_wait)
-        return await add_reviews(snapshot, Cluster(*cluster), location, server, name)
+        return await add_reviews(snapshot, ClusterAccess(*cluster), location, server, name)
 
 
 async def _collect_with_liveness(

@@ -17,7 +17,7 @@ from controller.kube.list_watch import Collection, list_objects
 from controller.kube.scale import ScaleClient
 from controller.metrics.options import ServerSettings, SourceSettings
 from controller.metrics.prometheus.server import PrometheusServer
-from controller.tools.client.prometheus import Cluster, open_prometheus
+from controller.tools.client.prometheus import ClusterAccess, open_prometheus
 from controller.tools.diagnosis.reports import get_field
 from controller.tools.diagnosis.snapshot import parse_selector
 from controller.tools.errors import CommandError, UsageError
@@ -27,7 +27,7 @@ from controller.tools.resolver.resolver import Resolver
 _SHORT_NAMES: Final = {"deploy": "deployments", "sts": "statefulsets", "rs": "replicasets", "ro": "rollouts"}
 
 
-async def find_target(cluster: Cluster, resource: str, name: str) -> Reference:
+async def find_target(cluster: ClusterAccess, resource: str, name: str) -> Reference:
     """Resolve kubectl's `deployment`, `sts` or `rollouts.argoproj.io`. Raise UsageError if there is no such type."""
     discovery = Discovery(cluster.client, asyncio.get_running_loop().time)
     kind, _, wanted = resource.lower().partition(".")
@@ -39,7 +39,7 @@ async def find_target(cluster: Cluster, resource: str, name: str) -> Reference:
     raise UsageError(f"unknown resource type {resource!r}; expected TYPE/NAME, such as deployment/web")
 
 
-async def read_workload(cluster: Cluster, namespace: str, target: Reference) -> Workload:
+async def read_workload(cluster: ClusterAccess, namespace: str, target: Reference) -> Workload:
     """Read a target's scale, pods and Services. Raise CommandError if it cannot be scaled, or ApiError."""
     client = cluster.client
     scale = await ScaleClient(client, Discovery(client, asyncio.get_running_loop().time)).get(namespace, target)
@@ -64,7 +64,11 @@ async def read_workload(cluster: Cluster, namespace: str, target: Reference) -> 
 
 @asynccontextmanager
 async def open_resolver(
-    cluster: Cluster, given: ServerSettings | None, report: Callable[[str], object], *, has_annotations: bool = True
+    cluster: ClusterAccess,
+    given: ServerSettings | None,
+    report: Callable[[str], object],
+    *,
+    has_annotations: bool = True,
 ) -> AsyncIterator[Resolver]:
     """Open a resolver with the installation's policy. The arguments and errors are those of `open_prometheus`.
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from controller.algorithm.history import History as SyncHistory
+from controller.algorithm.history import History
 from controller.algorithm.record import SyncInputs
 from controller.algorithm.result import Proposal
 from controller.api import selectors
@@ -44,7 +44,7 @@ from controller.tools.resolver.model import (
     match_any,
 )
 from controller.tools.resolver.ownership import INFO, build_mention_pattern, choose_narrowing, select_series
-from controller.tools.resolver.samples import History, classify
+from controller.tools.resolver.samples import ChangeCounts, classify
 from controller.tools.summary import get_values_milli
 from controller.util.clock import SystemClock
 
@@ -149,7 +149,7 @@ class Resolver:
         declared = ""
         with suppress(PrometheusError):  # Many servers have no metadata.
             declared = await self.server.get_type(given.name)
-        history = History() if declared == "counter" else await self._read_history(selection)
+        history = ChangeCounts() if declared == "counter" else await self._read_history(selection)
         kind = classify(given.name, declared, selection.series, history)
         return combine(selection, kind, workload, await self._add_samples(targets, selection))
 
@@ -204,11 +204,11 @@ class Resolver:
                 raise
             return []
 
-    async def _read_history(self, selection: Selection) -> History:
+    async def _read_history(self, selection: Selection) -> ChangeCounts:
         label = "instance" if selection.is_joined else selection.owner_label or "instance"
         selector = selection.selector.add(match_any(label, list_values(selection.series, label)[:_SOURCES_MAX]))
         results = [await self.fetch(f"max({name}({selector}[{HISTORY_S}s]))") for name in ("resets", "changes")]
-        return History(*(round(found[0].samples[0][1]) if found else 0 for found in results))
+        return ChangeCounts(*(round(found[0].samples[0][1]) if found else 0 for found in results))
 
     async def _add_samples(self, targets: list[Series], selection: Selection) -> list[Series]:
         """Replace the `up` series of some selected instances by the same series with their recent samples."""
@@ -279,7 +279,7 @@ async def read_metrics(
         query = build_query(autoscaler, metric, selector, queries)
         readings.append(query if isinstance(query, ReadFailure) else await router.read(query))
     observation = Observation(workload.scale, pods=workload.pods, readings=tuple(readings))
-    return SyncInputs(autoscaler, observation, SyncHistory(recommendations=()), SystemClock().now())
+    return SyncInputs(autoscaler, observation, History(recommendations=()), SystemClock().now())
 
 
 async def run_trial(

@@ -24,7 +24,7 @@ _CACHE_S: Final = 60.0
 Likeness = Literal["different", "same", "unknown"]
 
 
-class History(NamedTuple):
+class ChangeCounts(NamedTuple):
     """The most decreases and the most changes of any selected series in the last hour."""
 
     falls: int = 0
@@ -54,7 +54,7 @@ def drop_ended(series: Sequence[Series]) -> list[Series]:
     return [item for item in series if newest_s - item.samples[-1][0] <= age_max_s]
 
 
-def classify(name: str, declared: str, series: Sequence[Series], history: History) -> SeriesType:
+def classify(name: str, declared: str, series: Sequence[Series], history: ChangeCounts) -> SeriesType:
     """Decide between counter and gauge. `declared` is the type in the metadata, or "".
 
     The name never decides. It only confirms what the samples suggest, or raises a doubt.

@@ -7,7 +7,7 @@ from typing import Final
 
 from controller.api.observed import Forecast
 from controller.api.spec import Autoscaler, get_load_metrics, get_target_per_pod, is_cpu, load_key
-from controller.forecast.daily import DAY_MINUTES, NO_METRIC, Plan, build_plan
+from controller.forecast.daily import DAY_MINUTES, NO_METRIC, DailyPlan, build_plan
 from controller.tools.simulation.curve import MINUTE_NS
 from controller.tools.simulation.model import WorkloadModel
 
@@ -29,7 +29,7 @@ class SimulatedForecaster:
         self._recent: deque[Mapping[str, float]] = deque(maxlen=max(_RATE_NS // model.sync_period_ns, 1))
         self._first_ns: int | None = None
         self._history: list[float] = []
-        self._plan = Plan(problem="not enough history")
+        self._plan = DailyPlan(problem="not enough history")
 
     def observe(self, t_ns: int, totals: Mapping[str, float]) -> Forecast:
         """Record the latest measured totals by `load_key`, and return the forecast for `t_ns`."""

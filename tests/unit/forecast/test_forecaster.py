@@ -10,7 +10,7 @@ from controller.api.limits import PREDICTIVE_QUERIES_MAX, PREDICTIVE_READ_MAX_S
 from controller.api.observed import Forecast, Observation
 from controller.api.spec import Autoscaler, ExternalMetric, MetricIdentifier, Spec, Target
 from controller.api.status import Status
-from controller.forecast.daily import DAY_MINUTES, Plan
+from controller.forecast.daily import DAY_MINUTES, DailyPlan
 from controller.forecast.forecaster import Forecaster
 from controller.metrics.prometheus.history import LoadHistory
 from controller.metrics.prometheus.responses import PrometheusError
@@ -136,8 +136,8 @@ class StubHistory:
         self.forecaster = Forecaster(cast("Any", self), LoopClock(), query_annotations=False)
         monkeypatch.setattr(asyncio, "to_thread", self._make_plan)
 
-    async def _make_plan(self, _: object, __: object, loads: list[list[float]], ___: object) -> Plan:
-        return Plan((round(max(load[0] for load in loads)),) * DAY_MINUTES)
+    async def _make_plan(self, _: object, __: object, loads: list[list[float]], ___: object) -> DailyPlan:
+        return DailyPlan((round(max(load[0] for load in loads)),) * DAY_MINUTES)
 
     async def build_query(self, _: object, metric: ExternalMetric, __: object) -> str:
         return metric.metric.name

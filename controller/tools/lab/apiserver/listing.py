@@ -25,7 +25,7 @@ class _FieldRequirement(msgspec.Struct, frozen=True):
     negated: bool
 
 
-class Selection(msgspec.Struct, frozen=True):
+class ObjectFilter(msgspec.Struct, frozen=True):
     """The namespace and selectors of a list or watch. A `namespace` of None means all namespaces."""
 
     namespace: str | None
@@ -39,7 +39,7 @@ class Selection(msgspec.Struct, frozen=True):
         return all(((get_nested(stored.value, *term.path) or "") == term.value) != term.negated for term in self.fields)
 
 
-def parse_selection(namespace: str | None, query: Mapping[str, str]) -> Selection:
+def parse_selection(namespace: str | None, query: Mapping[str, str]) -> ObjectFilter:
     """Parse the `labelSelector` and `fieldSelector` parameters. Raise a 400 `StatusError` if they are invalid."""
     fields = []
     for term in filter(None, query.get("fieldSelector", "").split(",")):
@@ -47,7 +47,7 @@ def parse_selection(namespace: str | None, query: Mapping[str, str]) -> Selectio
         if match is None:
             raise errors.bad_request(f"unsupported field selector {term!r}: expected a term such as metadata.name=web")
         fields.append(_FieldRequirement(tuple(match[1].split(".")), match[3], negated=match[2] == "!="))
-    return Selection(namespace, parse_selector_param(query, "labelSelector"), tuple(fields))
+    return ObjectFilter(namespace, parse_selector_param(query, "labelSelector"), tuple(fields))
 
 
 def list_objects(

@@ -13,8 +13,8 @@ import promql_parser as ast
 from controller.tools.lab.prometheus.series import (
     NAME_LABEL,
     Labels,
-    Series,
     SeriesStore,
+    StoredSeries,
     find_sample_at,
     list_values_within,
 )
@@ -72,7 +72,7 @@ def evaluate_range_selector(query: str, store: SeriesStore, at_s: float) -> Matr
     return _Evaluator(store, at_s).select_range(node) if isinstance(node, ast.MatrixSelector) else None
 
 
-def select_series(query: str, store: SeriesStore) -> list[Series]:
+def select_series(query: str, store: SeriesStore) -> list[StoredSeries]:
     """Return the series that match a `match[]` parameter. Raise `PromQLError` if it is not a selector."""
     selector = _parse(query)
     if not isinstance(selector, ast.VectorSelector):
@@ -168,7 +168,7 @@ def _parse(query: str) -> ast.Expr:
         raise PromQLError(f"parse error: {error}") from error
 
 
-def _select(selector: ast.VectorSelector, store: SeriesStore) -> Iterator[Series]:
+def _select(selector: ast.VectorSelector, store: SeriesStore) -> Iterator[StoredSeries]:
     if selector.offset or selector.at or selector.matchers.or_matchers:
         raise UnsupportedPromQLError(f"the modifier in {selector}")
     name, matchers = selector.name, selector.matchers.matchers

@@ -40,7 +40,7 @@ class SeriesSample(msgspec.Struct, frozen=True):
     value: float | None
 
 
-class Series(msgspec.Struct, frozen=True):
+class StoredSeries(msgspec.Struct, frozen=True):
     """A series' labels, including `__name__`, and its samples, oldest first."""
 
     labels: Mapping[str, str]
@@ -51,7 +51,7 @@ class SeriesStore:
     """Holds the samples of the last `RETENTION_S` seconds."""
 
     def __init__(self) -> None:
-        self._series: dict[Labels, Series] = {}
+        self._series: dict[Labels, StoredSeries] = {}
         self._present: set[Labels] = set()
 
     def append_scrape(self, at_s: float, samples: Iterable[tuple[Mapping[str, str], float]]) -> None:
@@ -63,7 +63,7 @@ class SeriesStore:
                 continue
             series = self._series.get(key)
             if series is None:
-                series = self._series[key] = Series(dict(labels), deque())
+                series = self._series[key] = StoredSeries(dict(labels), deque())
             series.samples.append(SeriesSample(at_s, value))
             present.add(key)
         for key in self._present - present:
@@ -71,7 +71,7 @@ class SeriesStore:
         self._present = present
         self._expire(at_s - RETENTION_S)
 
-    def __iter__(self) -> Iterator[Series]:
+    def __iter__(self) -> Iterator[StoredSeries]:
         return iter(self._series.values())
 
     def _expire(self, before_s: float) -> None:
@@ -83,7 +83,7 @@ class SeriesStore:
                 self._present.discard(key)
 
 
-def find_sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
+def find_sample_at(series: StoredSeries, at_s: float) -> tuple[float, float] | None:
     """Return the latest (time, value) up to `at_s`, or None if the series is stale or the sample is too old."""
     for sample in reversed(series.samples):
         if sample.at_s <= at_s:
@@ -93,7 +93,7 @@ def find_sample_at(series: Series, at_s: float) -> tuple[float, float] | None:
     return None
 
 
-def list_values_within(series: Series, start_s: float, end_s: float) -> list[tuple[float, float]]:
+def list_values_within(series: StoredSeries, start_s: float, end_s: float) -> list[tuple[float, float]]:
     """Return the (time, value) samples in (`start_s`, `end_s`], without staleness markers."""
     return [
         (sample.at_s, sample.value)
@@ -102,7 +102,7 @@ def list_values_within(series: Series, start_s: float, end_s: float) -> list[tup
     ]
 
 
-def has_samples_between(series: Series, start_s: float, end_s: float) -> bool:
+def has_samples_between(series: StoredSeries, start_s: float, end_s: float) -> bool:
     """Return whether a series has a value in the inclusive range."""
     return any(sample.value is not None and start_s <= sample.at_s <= end_s for sample in series.samples)
 

@@ -13,7 +13,7 @@ from controller.tools.resolver.definition import Definition, define
 from controller.tools.resolver.model import Selector, Series, UnresolvedError, Workload
 from controller.tools.resolver.ownership import select_series
 from controller.tools.resolver.repair import is_typo
-from controller.tools.resolver.samples import History, classify
+from controller.tools.resolver.samples import ChangeCounts, classify
 from controller.tools.resolver.shape import Shape
 from tests.support import builders as b
 
@@ -41,7 +41,7 @@ def moving(step: int) -> float:
 def resolve(text: str, declared: str, found: Sequence[Series], targets: Sequence[Series] = ()) -> Definition:
     name, *matchers = parse_series_selector(text)
     selection = select_series(WORKLOAD, Selector(name.value, tuple(matchers)), found, targets)
-    plan = combine(selection, classify(name.value, declared, selection.series, History()), WORKLOAD, targets)
+    plan = combine(selection, classify(name.value, declared, selection.series, ChangeCounts()), WORKLOAD, targets)
     return define(plan, WORKLOAD, SourceSettings(query_annotations=True))
 
 
