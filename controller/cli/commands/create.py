@@ -96,16 +96,16 @@ async def run(args: argparse.Namespace) -> int:
         target, name = workload.target, args.name or workload.target.name
         bodies = list_objects(cluster.client, Collection("horizontalpodautoscalers", workload.namespace))
         hpas = [decode_watched_autoscaler(body)[0] async for body in bodies]
-        rivals = [hpa for hpa in hpas if (hpa.spec.target.kind, hpa.spec.target.name) == (target.kind, target.name)]
-        if rivals and (args.dry_run == "none" or any(hpa.name != name for hpa in rivals)):
+        current = [hpa for hpa in hpas if (hpa.spec.target.kind, hpa.spec.target.name) == (target.kind, target.name)]
+        if current and (args.dry_run == "none" or any(hpa.name != name for hpa in current)):
             raise CommandError(
-                f"HPA {rivals[0].key} already scales {target.kind} {target.name}, and two HPAs would stop each other; "
-                f"to replace it, add `--name {rivals[0].name} --dry-run -o yaml` and apply the output"
+                f"HPA {current[0].key} already scales {target.kind} {target.name}, and two HPAs would stop each other; "
+                f"to replace it, add `--name {current[0].name} --dry-run -o yaml` and apply the output"
             )
         try:
             async with open_resolver(cluster, server, print_note) as resolver:
                 definition = await _define(resolver, workload, args)
-                definition = choose_name(definition, name, [hpa for hpa in hpas if hpa not in rivals], cluster.sources)
+                definition = choose_name(definition, name, [hpa for hpa in hpas if hpa not in current], cluster.sources)
                 trial = await resolver.run(workload, definition, args.target, others)
         except UnresolvedError as error:
             print_error(str(error), EXIT_FAILED)
@@ -126,7 +126,7 @@ async def run(args: argparse.Namespace) -> int:
         obstacle = await _find_obstacle(cluster, workload, definition, args)
         if not obstacle and args.dry_run == "none" and desired < trial.replicas:
             _confirm(f"this HPA will scale {target.name} down from {trial.replicas} to {desired}", args)
-        if not obstacle and args.dry_run != "client" and not rivals:
+        if not obstacle and args.dry_run != "client" and not current:
             await _create(cluster, manifest, is_dry_run=args.dry_run == "server")
     if not obstacle or args.dry_run != "none":
         _print_result(manifest, args, is_possible=not obstacle)

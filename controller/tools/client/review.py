@@ -56,7 +56,7 @@ _PLAIN: Final = Template("<<.Series>>{<<.LabelMatchers>>}", QUERY_FIELDS)
 
 
 class Context(msgspec.Struct, frozen=True):
-    """What all reviews of a run share.
+    """The inputs that all reviews of a run share.
 
     Attributes:
         rules: The text of the rules that serve the metrics, or "".

@@ -14,7 +14,7 @@ LINKS: Final[tuple[Link, ...]] = get_args(Link)
 
 
 class Fix(Enum):
-    """How far the fix for a kind of finding can be trusted."""
+    """The reliability of the fix for a kind of finding."""
 
     TESTED = auto()
     """A test applies the printed snippet on a real control plane. A finding without a snippet is still a decision."""

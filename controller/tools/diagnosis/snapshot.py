@@ -224,7 +224,7 @@ class MetricReading(msgspec.Struct, frozen=True):
 
 
 class Review(msgspec.Struct):
-    """What the resolver found out about the Prometheus metrics of an HPA.
+    """The resolver's results for the Prometheus metrics of an HPA.
 
     Attributes:
         repairs: For each metric without a value, what its series show, with any fix.

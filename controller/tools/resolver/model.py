@@ -130,7 +130,7 @@ class Selection(msgspec.Struct):
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """How to compute a metric from a selection.
+    """The steps that compute a metric from a selection.
 
     Attributes:
         interval_s: The scrape interval, or 0 if it is unknown.

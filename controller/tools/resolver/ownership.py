@@ -206,8 +206,8 @@ def _select_by_pod(selection: Selection, workload: Workload) -> bool:
         ),
     )
     for other, own in found.items():
-        is_rival = not _CALLER_LABEL.search(other) and any(item.get(label) not in ("", item.get(other)) for item in own)
-        if is_rival and not selection.given.mentions(label) and not any(item in found[label] for item in own):
+        disagree = not _CALLER_LABEL.search(other) and any(item.get(label) not in ("", item.get(other)) for item in own)
+        if disagree and not selection.given.mentions(label) and not any(item in found[label] for item in own):
             choices = (("--metric", selection.given.add(Matcher(item, "!=", ""))) for item in (label, other))
             raise UnresolvedError(f"the pods appear in both {label} and {other}; add a matcher", choices)
     _keep_namespace(selection, workload, "pod" if label == "instance" else label, found[label])
@@ -328,9 +328,9 @@ def _select_by_name(selection: Selection, workload: Workload) -> None:
     labels = [label for label in found if selection.given.mentions(label)]
     labels = labels or [label for label in found if label not in selection.target_labels] or list(found)
     label = min(labels, key=lambda item: (len(found[item]), _rank(item)))
-    if rivals := [other for other in labels if not set(map(id, found[label])) <= set(map(id, found[other]))]:
-        choices = (selection.given.add(match_any(item, list_values(found[item], item))) for item in (label, *rivals))
-        problem = f"both {label} and {rivals[0]} name the workload, in different series; add a matcher"
+    if conflicts := [other for other in labels if not set(map(id, found[label])) <= set(map(id, found[other]))]:
+        choices = (selection.given.add(match_any(item, list_values(found[item], item))) for item in (label, *conflicts))
+        problem = f"both {label} and {conflicts[0]} name the workload, in different series; add a matcher"
         raise UnresolvedError(problem, (("--metric", choice) for choice in choices))
     matcher = match_any(label, list_values(found[label], label))
     if not selection.given.mentions(label) and selection.keep(matcher):

@@ -49,7 +49,7 @@ from controller.tools.summary import get_values_milli
 from controller.util.clock import SystemClock
 
 HISTORY_S: Final = 3600
-"""How far back the resolver looks for a series that is absent now."""
+"""The period in which the resolver searches for a series that is absent now."""
 
 _SAMPLES_S: Final = 600
 _SERIES_MAX: Final = 300

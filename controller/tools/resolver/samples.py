@@ -1,4 +1,4 @@
-"""What samples reveal: the scrape interval, the type of a series, and whether two series measure the same thing."""
+"""Infer the scrape interval and the type of a series from its samples, and compare two series."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -19,7 +19,7 @@ _COUNTER_AGE_S: Final = 20 * 60
 """A backlog can also rise at every scrape, but rarely for this long."""
 
 _CACHE_S: Final = 60.0
-"""How far an exporter that polls its source may lag behind another one."""
+"""The longest delay between two exporters that poll the same source."""
 
 Likeness = Literal["different", "same", "unknown"]
 

@@ -39,7 +39,7 @@ _AGE_KNOWN_S: Final = 300
 
 
 class Check(msgspec.Struct):
-    """What the data says about a written query.
+    """The result of checking a written query against its series.
 
     Attributes:
         plans: The selectors that have series, each with the plan that the resolver would make for it.

@@ -50,7 +50,7 @@ class RecordedUsage(msgspec.Struct, frozen=True):
 
 
 class ModelOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What the user states about a workload. Amounts are by metric, in the metric's unit.
+    """The user's settings for a workload. Amounts are by metric, in the metric's unit.
 
     Attributes:
         start_up_ns: None to use the start-up time of the running pods.

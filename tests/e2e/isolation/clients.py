@@ -16,7 +16,7 @@ _HEAD: Final = b"GET /metrics HTTP/1.1\r\nHost: x\r\n"
 
 
 class ClientAttack(NamedTuple):
-    """What each of a number of clients sends. A client connects again when its connection is closed."""
+    """The data that each of several clients sends. A client connects again when its connection is closed."""
 
     clients: int
     send: Callable[[asyncio.StreamWriter, Random], Awaitable[None]]

@@ -1,4 +1,4 @@
-"""What a hostile pod exports. Prometheus labels every series with the pod's own namespace."""
+"""The series of a hostile pod. Prometheus labels every series with the pod's own namespace."""
 
 from collections.abc import Callable, Iterator
 from random import Random

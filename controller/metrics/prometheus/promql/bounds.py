@@ -15,7 +15,7 @@ STEPS_MAX: Final = 720
 """The evaluations of the innermost subquery. Nested subqueries multiply."""
 
 LABEL_COPIES_MAX: Final = 16
-"""How often label_replace and label_join may copy a value. Prometheus limits samples, but not the size of labels."""
+"""The most copies of a value by label_replace and label_join. Prometheus limits samples, but not label sizes."""
 
 LABEL_TEXT_MAX: Final = 256
 _TEXT_ARGUMENT: Final = 2
