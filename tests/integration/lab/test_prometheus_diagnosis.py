@@ -25,7 +25,12 @@ async def run(harness: Harness, *arguments: str, is_verbatim: bool = False) -> s
     ("case", "cause", "remedy", "promql"),
     [
         ("query-never-shown", "outside the HPA's namespace", "namespaced: false", 'sum(backlog{namespace="default"})'),
-        ("selector-silently-ignored", 'selector (queue="mail")', "<<.LabelMatchers>>", "sum(backlog) by (queue)"),
+        (
+            "selector-silently-ignored",
+            'selector (queue="mail")',
+            'no fix was derived: no series has queue="mail"',
+            "sum(backlog) by (queue)",
+        ),
     ],
 )
 def test_query_cause_and_remedy(case: str, cause: str, remedy: str, promql: str) -> None:
