@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from hypothesis import Phase, settings
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
 
 from tests.support.leaks import check_leaks, freeze_heap  # noqa: F401  # Fixtures for every test.
 
@@ -21,6 +22,18 @@ settings.register_profile(
     phases=[phase for phase in Phase if phase is not Phase.explain],
 )
 settings.load_profile("suite")
+
+
+@pytest.fixture(autouse=True, scope="session")
+def hide_options() -> None:
+    """Keep this run's options from tests that start pytest. The xdist workers have read them by now."""
+    os.environ.pop("PYTEST_ADDOPTS", None)
+
+
+@pytest.fixture(autouse=True, scope="session")
+def start_hypothesis() -> None:
+    """Run Hypothesis once before `freeze_heap`. Its first run searches the heap, and warns if the heap is frozen."""
+    given(st.none())(lambda _: None)()
 
 
 @pytest.fixture(autouse=True, scope="module")
