@@ -128,9 +128,9 @@ async def start_shadow(
         yield controller
 
 
-def start_ours(plane: ControlPlane, name: str) -> AbstractAsyncContextManager[ControllerProcess]:
-    """Run hpa-controller with the shared flags. `name` must be unique in the cluster."""
-    return ControllerProcess.start(plane, name, *_FLAGS)
+def start_ours(plane: ControlPlane, name: str, *flags: str) -> AbstractAsyncContextManager[ControllerProcess]:
+    """Run hpa-controller with the shared flags and `flags`. `name` must be unique in the cluster."""
+    return ControllerProcess.start(plane, name, *_FLAGS, *flags)
 
 
 async def record_ours(

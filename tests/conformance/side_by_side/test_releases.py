@@ -1,4 +1,4 @@
-"""hpa-controller matches the built-in controller of an older release, without flags for the version or its gates.
+"""hpa-controller matches the built-in controller of each release, without a flag for the version.
 
 By default, the oldest release runs the scenarios that differ between releases. With `--kubernetes`, the named release
 runs all scenarios.
@@ -66,10 +66,16 @@ async def test_every_step_matches_builtin_controller(
     if names:
         pending = select_scenarios(names.split(","))
         assert len(pending) == len(names.split(",")), f"unknown scenario in --scenarios={names}"
-    pending = [adapt_scenario(scenario, resolve_gates(release)) for scenario in pending]
+    gates = resolve_gates(release)
+    pending = [adapt_scenario(scenario, gates) for scenario in pending]
+    # In 1.36, this alpha gate also adds a condition to HPAs whose minimum is not zero, where nothing reveals the gate.
+    flags = ["--feature-gates=HPAScaleToZero=true"] if gates.zero_needs_condition and not gates.scale_to_zero else []
     reference: dict[str, Sequence[Observation]] = {}
     recorded: dict[str, Sequence[Observation]] = {}
-    async with start_cluster(tmp_path_factory.mktemp("ours"), release=release) as ours, start_ours(ours[0], "ours"):
+    async with (
+        start_cluster(tmp_path_factory.mktemp("ours"), release=release) as ours,
+        start_ours(ours[0], "ours", *flags),
+    ):
         for attempt in range(ATTEMPTS):
             # The two clusters run at the same time, because scenarios mostly wait.
             async with asyncio.TaskGroup() as group:
@@ -84,7 +90,7 @@ async def test_every_step_matches_builtin_controller(
     assert not pending, report(reference, recorded)
     print(f"\nKubernetes {release}\n{report(reference, recorded)}")  # noqa: T201  # `make side-by-side` shows this.
     # Agreement proves nothing about a switch unless its scenario takes the branch that the table predicts.
-    predicted = {} if names else predict_replicas(resolve_gates(release))
+    predicted = {} if names else predict_replicas(gates)
     assert {name: reference[name][-1].fields["target"] for name in predicted} == predicted
 
 
