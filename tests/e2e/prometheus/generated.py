@@ -61,11 +61,9 @@ def list_breakages(query: str, metric: dict[str, Any]) -> Iterator[tuple[str, st
         if "rate(" in query:
             yield "total with a Value target", query, metric | {"external": metric["external"] | {"target": target}}
     else:
-        yield (
-            "aggregated by another label",
-            re.sub(r"sum by \(\w+\)", "sum by (job)", query.partition(" or ")[0]),
-            metric,
-        )
+        # The fallback can be inside label_replace(), whose other arguments must stay.
+        main = re.sub(r' or .*?(?=, "|$)', "", query, count=1)
+        yield "aggregated by another label", re.sub(r"sum by \(\w+\)", "sum by (job)", main), metric
 
 
 class Run:
@@ -242,7 +240,7 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
             unfixed += [] if snippets else [(scene.layout, breakage)]
             await run.apply("".join(snippets[:1]))
             scene.replicas = 3 + (scene.replicas + 1) % 3  # A count that only stayed where it was proves nothing.
-        assert not unfixed
+        assert not unfixed, unfixed
         await run.restart_controller()
         await run.wait_for_counts(scenes)
         return run.refused
