@@ -10,6 +10,9 @@ ifndef PYTHON
 PYTHON := $(shell for name in python3 $(PYTHONS:%=python%); do $$name $(IS_SUPPORTED) 2>/dev/null && echo $$name && exit; done; echo python3)
 endif
 VENV ?= .venv
+ifneq ($(words $(VENV)),1)
+$(error invalid VENV "$(VENV)": expected a directory name without spaces)
+endif
 PREFIX ?= $(HOME)/.local
 BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
@@ -43,15 +46,18 @@ $(VENV)/.development: $(VENV)/.runtime requirements/development.txt
 	$(PIP) install --require-hashes --requirement requirements/development.txt
 	@touch $@
 
+# The shell must not split the directory's name, because --clear would empty the first part. zsh leaves ~ to make.
+install: export INSTALL_DIR = $(if $(filter ~ ~/%,$(firstword $(PREFIX))),$(HOME)$(patsubst ~%,%,$(PREFIX)),$(PREFIX))
+
 .PHONY: install
 install: ## Install hpa-controller and kubectl-hpa under PREFIX (default ~/.local)
 	@$(CHECK_PYTHON)
-	$(PYTHON) -m venv --clear $(PREFIX)/lib/hpa-controller
-	$(PREFIX)/lib/hpa-controller/bin/python -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements/build.txt --requirement requirements/runtime.txt
-	$(PREFIX)/lib/hpa-controller/bin/python -m pip --quiet --disable-pip-version-check install --no-build-isolation --no-deps .
-	mkdir -p $(PREFIX)/bin
-	ln -sf $(addprefix ../lib/hpa-controller/bin/,hpa-controller kubectl-hpa kubectl_complete-hpa) $(PREFIX)/bin/
-	@$(PREFIX)/bin/hpa-controller version
+	$(PYTHON) -m venv --clear "$$INSTALL_DIR/lib/hpa-controller"
+	"$$INSTALL_DIR/lib/hpa-controller/bin/python" -m pip --quiet --disable-pip-version-check install --require-hashes --requirement requirements/build.txt --requirement requirements/runtime.txt
+	"$$INSTALL_DIR/lib/hpa-controller/bin/python" -m pip --quiet --disable-pip-version-check install --no-build-isolation --no-deps .
+	mkdir -p "$$INSTALL_DIR/bin"
+	ln -sf $(addprefix ../lib/hpa-controller/bin/,hpa-controller kubectl-hpa kubectl_complete-hpa) "$$INSTALL_DIR/bin/"
+	@"$$INSTALL_DIR/bin/hpa-controller" version
 
 # --- demo ----------------------------------------------------------------------------------------
 
@@ -68,6 +74,7 @@ kind: kind-check $(VENV)/.runtime ## Create a kind cluster and watch a real scal
 	@$(RUN_DEMO)
 
 kind-check:
+	@$(CHECK_PYTHON)
 	@$(RUN_DEMO)
 
 kind-delete: ## Delete that kind cluster

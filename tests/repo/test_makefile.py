@@ -44,3 +44,27 @@ def test_only_a_stale_environment_is_cleared(directory: Path, state: str) -> Non
         (directory / "venv/bin/python").unlink()
     arguments = {"other-python": ["PYTHON=/bin/echo"], "removed-python": []}.get(state, [f"PYTHON={sys.executable}"])
     assert ("-m venv --clear" in run_make(directory, "--dry-run", *arguments).stdout) == (state != "complete")
+
+
+@pytest.mark.parametrize("prefix", ["{}/my prefix", "{}/a';b*", "~/my prefix", None])
+def test_install_clears_only_its_own_directory(tmp_path: Path, prefix: str | None) -> None:
+    # This Python passes the checks, records the arguments of `-m venv`, and then fails.
+    (python := tmp_path / "python").write_text(
+        '#!/bin/sh\n[ "$1" = -c ] && exit\nprintf "%s\\n" "$@" > "$0.log"; exit 1\n'
+    )
+    python.chmod(0o755)
+    home = f"{tmp_path}/first last"
+    variables = [f"PYTHON={python}", *([f"PREFIX={prefix.format(tmp_path)}"] if prefix else [])]
+    command = [str(shutil.which("make")), *variables, "install"]
+    subprocess.run(command, cwd=ROOT, env={"HOME": home}, capture_output=True, check=False)  # noqa: S603
+    expected = (prefix or "~/.local").format(tmp_path).replace("~", home)
+    assert (tmp_path / "python.log").read_text().splitlines() == [
+        "-m",
+        "venv",
+        "--clear",
+        f"{expected}/lib/hpa-controller",
+    ]
+
+
+def test_environment_with_a_space_is_rejected(directory: Path) -> None:
+    assert "without spaces" in run_make(directory, "--dry-run", "VENV=my venv").stderr
