@@ -172,7 +172,7 @@ class _MetricReviewer:
             ]
         if faults:
             self._review.findings += [await self._add_fix(faults[0], check.shape), *faults[1:]]
-        elif not check.plans and len(check.shape.main_uses) == 1 and " or " in query:
+        elif not check.plans and len(check.shape.main_uses) == 1 and check.shape.has_fallback:
             await self._repair_missing(check.shape, has_fallback=True)
         elif not await self._check_target_type(check):
             await self._check_against_derived(check, measured)

@@ -337,7 +337,7 @@ def _add_guard(plan: Plan, workload: Workload, targets: Sequence[Series]) -> Pla
             )
         return plan
     # A counter with labels does not exist until its first event.
-    can_be_absent = any(has_gap(series, up) for up in own)
+    can_be_absent = selection.may_be_absent or any(has_gap(series, up) for up in own)
     is_needed = can_be_absent or (plan.is_counter and bool(_list_dimensions(selection)))
     if label:
         pods = {pod.name for pod in workload.pods}

@@ -87,6 +87,7 @@ class Selection(msgspec.Struct):
         namespace_label: The label that holds the workload's namespace, or "".
         is_joined: Whether the pod and namespace labels come from `target_info`.
         sampled_from: If `series` has only a sample of the pods, the number of pods that have series; otherwise 0.
+        may_be_absent: Whether the author of a query expected idle series to be absent.
         may_be_shared: Whether the pods may all report the same external value.
         type_doubt: The reason that the series may be a counter or a gauge, or "".
         doubled: The reasons for matchers that exclude second measurements of the same load.
@@ -104,6 +105,7 @@ class Selection(msgspec.Struct):
     namespace_label: str = ""
     is_joined: bool = False
     sampled_from: int = 0
+    may_be_absent: bool = False
     may_be_shared: bool = False
     type_doubt: str = ""
     doubled: list[str] = []

@@ -34,7 +34,9 @@ async def repair_query(
     if not 0 < len(shape.main_uses) <= USES_MAX:
         raise UnresolvedError(f"the query must read between 1 and {USES_MAX} series by name")
     if len(shape.main_uses) == 1 and shape.keeps_unit:
-        plan = await _infer_again(resolver, workload, shape.main_uses[0].selector.add(*missing), is_written=False)
+        # Keep the fallback. A broken query may have left one busy pod, whose series show no need for it.
+        selector = shape.main_uses[0].selector.add(*missing)
+        plan = await _infer_again(resolver, workload, selector, is_written=False, may_be_absent=shape.has_fallback)
         for label in list_parts(plan):
             if (merge := shape.main_uses[0].find_merge(label)) in ("max", "min", "avg") and not plan.is_average:
                 raise UnresolvedError(
@@ -70,7 +72,9 @@ async def repair_query(
     return first, await define_query(resolver, workload, query)
 
 
-async def _infer_again(resolver: Resolver, workload: Workload, written: Selector, *, is_written: bool) -> Plan:
+async def _infer_again(
+    resolver: Resolver, workload: Workload, written: Selector, *, is_written: bool, may_be_absent: bool = False
+) -> Plan:
     """Find the workload's series without the query's matchers for its pods and namespace, or those that fail."""
     kept, dropped, notes, pods = Selector(written.name), [], [], {pod.name for pod in workload.pods}
     for matcher in written.matchers:
@@ -84,7 +88,7 @@ async def _infer_again(resolver: Resolver, workload: Workload, written: Selector
             notes.append(f"{format_matchers([matcher])} is probably meant to be {format_matchers([corrected])}")
         else:
             dropped.append(matcher)
-    plan = await resolver.infer(workload, kept, is_written=is_written)
+    plan = await resolver.infer(workload, kept, is_written=is_written, may_be_absent=may_be_absent)
     selection = plan.selection
     selection.evidence[:0] = notes
     is_identified = bool(selection.owner_label or selection.name_label)

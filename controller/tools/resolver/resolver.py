@@ -133,7 +133,9 @@ class Resolver:
         """Derive a metric from a series selector. Raise UnresolvedError if the data does not determine one."""
         return define(await self.infer(workload, selector), workload, self.settings)
 
-    async def infer(self, workload: Workload, given: Selector, *, is_written: bool = False) -> Plan:
+    async def infer(
+        self, workload: Workload, given: Selector, *, is_written: bool = False, may_be_absent: bool = False
+    ) -> Plan:
         """Read the series of a selector and plan their metric. Raise UnresolvedError if the data is ambiguous."""
         # The administrator's matchers say which of several clusters this is.
         local = given.add(*(Matcher(label, "=", value) for label, value in self.settings.query_policy.matchers))
@@ -145,7 +147,7 @@ class Resolver:
         selection.matchers[:0] = (*forced, *narrowing)
         if pod_count and not selection.pod_label:
             raise UnresolvedError(f"{given} has too many series; add a matcher")
-        selection.sampled_from = pod_count
+        selection.sampled_from, selection.may_be_absent = pod_count, may_be_absent
         declared = ""
         with suppress(PrometheusError):  # Many servers have no metadata.
             declared = await self.server.get_type(given.name)

@@ -64,12 +64,13 @@ class Shape:
         kind: What the result is.
         keeps_unit: Whether the result has the unit of its series, or that unit per second.
         has_offset: Whether a selector reads the past.
+        has_fallback: Whether `or` replaces an absent result.
     """
 
     def __init__(self, query: str) -> None:
         """Parse a query. Raise PromqlError if it is invalid."""
         self.uses: list[Use] = []
-        self.keeps_unit, self.has_offset = True, False
+        self.keeps_unit, self.has_offset, self.has_fallback = True, False, False
         self.text = parse_query(query).text
         self.kind = self._visit(ast.parse(self.text), Use())
 
@@ -128,6 +129,7 @@ class Shape:
         left = self._visit(node.lhs, use)
         right = self._visit(node.rhs, msgspec.structs.replace(use, is_auxiliary=True) if is_filter else use)
         self.keeps_unit &= use.is_auxiliary or operator == "or" or is_join
+        self.has_fallback |= operator == "or"
         if is_filter or right == "number" or operator not in "+-*/":
             return left
         if operator == "/":

@@ -108,3 +108,14 @@ async def test_repair_does_not_turn_another_aggregation_into_a_sum(operation: st
             await repair_query(resolver, WORKLOAD, Shape(f'{operation}(depth{{queue="Mail"}})'))
         _, repaired = await repair_query(resolver, WORKLOAD, Shape('sum(depth{queue="Mail"})'))
         assert (await resolver.run(WORKLOAD, repaired, "10")).values == {"": 33}
+
+
+@pytest.mark.parametrize("fallback", ["", " or 0 * min by (pod) (up)"])
+async def test_repair_keeps_a_fallback_that_the_current_pods_do_not_need(fallback: str) -> None:
+    labels = [{"pod": pod.name, "instance": pod.name} for pod in WORKLOAD.pods]
+    gauges = [(item, 10 + index) for index, item in enumerate(labels)] + [
+        (item | {"__name__": "up"}, 1) for item in labels
+    ]
+    async with open_resolver(gauges) as resolver:
+        _, repaired = await repair_query(resolver, WORKLOAD, Shape(f'sum by (pod) (depth{{other="x"}}){fallback}'))
+    assert Shape(repaired.query).has_fallback is bool(fallback)
