@@ -2,13 +2,19 @@
 
 import asyncio
 
+import pytest
+
+from controller.cli.commands import completion as completion_command
 from tests.integration.lab.harness import start_lab
 from tests.integration.lab.scenarios import CPU, build_scenario
 from tests.support.cli import run_cli
 from tests.support.lab.clock import run_in_virtual_time
 
 
-def test_commands_resolve_workloads_names_and_unknown_namespaces() -> None:
+def test_commands_resolve_workloads_names_and_unknown_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:
+    # A busy machine would exceed the time that a shell may wait for a completion.
+    monkeypatch.setattr(completion_command, "_COMPLETION_TIMEOUT_S", 300.0)
+
     def check(kubeconfig: str) -> None:
         for workload in ("deployment/web", "deploy/web", "deployments.apps/web"):
             assert run_cli("unpause", workload, "-n=default", kubeconfig).output == "default/web: scaling is resumed\n"

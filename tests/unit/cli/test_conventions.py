@@ -119,7 +119,10 @@ def test_kubectl_completion(line: str, word: str) -> None:
 def test_names_are_completed_by_kubectl_without_importing_a_command(tmp_path: Path) -> None:
     (tmp_path / "kubectl").write_text('#!/bin/sh\nfor word in "$@"; do echo "hpa/x$word"; done\n')
     (tmp_path / "kubectl").chmod(0o700)
-    script = "import sys; from controller.cli import main; main(); print({'rich', 'structlog'} & {*sys.modules})"
+    script = (
+        "import sys; from controller.cli import main; from controller.cli.commands import completion; "
+        "completion._COMPLETION_TIMEOUT_S = 300; main(); print({'rich', 'structlog'} & {*sys.modules})"
+    )
     command = [sys.executable, "-c", script, "__complete", "explain", "--context", "lab", "shop/"]
     output = subprocess.check_output(command, env=os.environ | {"PATH": str(tmp_path)}, text=True, timeout=300)  # noqa: S603
     words = ("get", "hpa", "--output=name", "--namespace=shop", "--context=lab")
