@@ -128,7 +128,7 @@ e2e: $(VENV)/.development e2e-tools chromium ## Run the tests against the real c
 image-check: $(VENV)/.development e2e-tools ## Test the Dockerfile without a container engine (needs root or subordinate IDs)
 	$(BIN)/python -m pytest tests/e2e/image
 
-# Separate targets, so that `make -k` runs the rest after a failure, and `make -j2` overlaps them.
+# Separate targets, so that each can run alone, and `make -k` runs the rest after a failure.
 E2E_LONG_PARTS := e2e-faults e2e-soak e2e-isolation e2e-slow
 .PHONY: e2e-long $(E2E_LONG_PARTS)
 e2e-long: $(E2E_LONG_PARTS) ## Run the fault injection, soak, isolation and KEDA tests (about two hours; needs Go)

@@ -30,7 +30,7 @@ jobs:
         with:
           path: ~/.cache/hpa-controller
           key: e2e-tools-${{ hashFiles('tests/support/cluster/tools/**', 'tests/support/cluster/install_*.py') }}
-      - run: make e2e-long
+      - run: make --keep-going e2e-long
 
   newest-client:
     runs-on: ubuntu-24.04
