@@ -41,7 +41,6 @@ _TIMING_FLAGS = (
     "--horizontal-pod-autoscaler-downscale-stabilization=15s",
 )
 _SCRAPES_NEEDED = 12
-_DIAGNOSES_MAX = 15
 
 
 def list_breakages(query: str, metric: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
@@ -234,13 +233,7 @@ async def check_scenes(directory: Path, seed: int, count: int, *, is_built_in: b
         await run.restart_controller()
         unfixed: list[tuple[str, str]] = []
         for scene, breakage in zip(scenes, breakages, strict=True):
-            # A fallback of 0 scales the workload down, and doctor may derive no fix until the old series have ended.
-            for _ in range(_DIAGNOSES_MAX):
-                problems = await run.diagnose(scene)
-                if any(item["snippet"] for item in problems):
-                    break
-                print(f"--- {scene.layout}: no fix yet, with {len(scene.pods)} pods")  # noqa: T201
-                await asyncio.sleep(2)
+            problems = await run.diagnose(scene)
             texts = (item[key] for item in problems for key in ("code", "text", "remedy", "snippet"))
             print(f"--- {scene.layout}: {breakage}", *texts, sep="\n")  # noqa: T201
             snippets = [item["snippet"] for item in problems if item["snippet"]]
