@@ -194,13 +194,14 @@ async def test_changing_load_and_rollout_cause_no_problem(cluster: BrokenCluster
         assert not get_headlines(await cluster.doctor(f"--namespace={HEALTHY}", is_local=queue == 50))
         await cluster.wait_for_ready(HEALTHY, "deployments", queue // 10)
 
-    async def is_healthy() -> bool:
+    async def is_checked() -> dict[str, Any] | None:
         report = await cluster.doctor(f"--namespace={HEALTHY}")
-        assert not get_headlines(report)
-        return bool(report["healthy"] == [f"{HEALTHY}/app"])
+        assert not report["findings"]
+        return None if report["unchecked"] else report
 
     # The pods can be ready before the sync that finds the metric at its target.
-    await wait_until(is_healthy, "every link to be checked", timeout_s=TIMEOUT_S, poll_s=1)
+    report = await wait_until(is_checked, "every link to be checked", timeout_s=TIMEOUT_S, poll_s=1)
+    assert report and report["healthy"] == [f"{HEALTHY}/app"]
 
 
 async def wait_for_expected_findings(cluster: BrokenCluster, *, is_local: bool = False) -> dict[str, dict[str, Any]]:
@@ -214,7 +215,7 @@ async def wait_for_expected_findings(cluster: BrokenCluster, *, is_local: bool =
         assert not [item for name, item in found.items() if EXPECTED[name][2] not in item["text"] or item["inferred"]]
         # This controller has no Lease, so without its address only a recent status update shows that it runs.
         gaps = [gap["links"] for gap in report["unchecked"] if gap["hpas"] == [f"{HEALTHY}/app"]]
-        assert report["healthy"] == [f"{HEALTHY}/app"] or (is_local and gaps == [["write"]])
+        assert report["healthy"] == [f"{HEALTHY}/app"] or (is_local and gaps == [["write"]]), report
         return found
 
     return await wait_until(matches, "the findings", timeout_s=TIMEOUT_S, poll_s=5, ignoring=(AssertionError,))

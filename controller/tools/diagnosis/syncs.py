@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from controller.algorithm.details import PerPodDetails, Rule, SingleValueDetails
+from controller.algorithm.details import PerPodDetails, SingleValueDetails
 from controller.algorithm.replica_calculator.pods import list_containers_and_sidecars
 from controller.algorithm.result import Path, Proposal
 from controller.api.gates import RULES_SINCE
@@ -171,7 +171,8 @@ def _check_startup(sync: DecidedSync) -> Iterator[Finding]:
         average = fmean(used[name] for name in starting)
         others = [value for name, value in used.items() if name not in starting]
         # Without pods to compare with, only CPU used before readiness is evidence.
-        if average > fmean(others) * _SIGNIFICANT_FACTOR if others else resource == "cpu" and not warm_up_ns:
+        is_spike = average > fmean(others) * _SIGNIFICANT_FACTOR if others else resource == "cpu" and not warm_up_ns
+        if is_spike and _is_inflated(sync, warm_up_ns):
             comparison = f", other pods {format_amount(round(fmean(others)), resource)}" if others else ""
             yield Finding(
                 Code.STARTUP_USAGE,
@@ -199,12 +200,12 @@ def _check_surge(sync: DecidedSync) -> Iterator[Finding]:
     if details is None or sync.proposed <= sync.replicas or not sync.replicas or "rollout" in sync.hpa.safeguards:
         return
     if isinstance(details, SingleValueDetails):
-        counted = (details.replicas if details.rule is Rule.WITHIN_TOLERANCE else details.pods_ready) or 0
+        counted = details.replicas or details.pods_ready or 0
     elif sync.is_above_target:
         return  # The HPA would also scale up without the extra pods.
     else:
         counted = details.samples or details.grouping.ready
-    if (extra := counted - sync.replicas) <= 0:
+    if (extra := counted - sync.replicas) <= 0 or not _is_inflated(sync):
         return
     pods = f"surge {plural('pod', extra)} of a rollout"
     if count_revisions(sync.pods) <= 1:
@@ -216,6 +217,20 @@ def _check_surge(sync: DecidedSync) -> Iterator[Finding]:
         + (", or lower maxSurge" if extra > 1 and count_revisions(sync.pods) > 1 else "")
         + suggest_safeguard(sync.hpa, "rollout"),
     )
+
+
+def _is_inflated(sync: DecidedSync, warm_up_ns: int = 0) -> bool:
+    """Return whether the sync asks for fewer replicas with the rollout safeguard. If not, the load needs them."""
+    hpa, extensions = sync.hpa, sync.hpa.spec.extensions
+    extensions = replace(
+        extensions,
+        safeguards=(*hpa.safeguards, "rollout"),
+        algorithm="standard",
+        warm_up_ns=max(warm_up_ns, extensions.warm_up_ns),
+    )
+    guarded = replace(hpa, spec=replace(hpa.spec, extensions=extensions))
+    needed = DecidedSync(replace(sync.inputs, autoscaler=guarded)).proposed
+    return needed <= sync.replicas or needed < min(sync.proposed, hpa.spec.replicas_max)
 
 
 def _check_not_falling(sync: DecidedSync, workload: Workload, earlier: Sequence[DecidedSync]) -> Iterator[Finding]:

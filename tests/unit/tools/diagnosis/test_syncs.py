@@ -1,6 +1,8 @@
 """Each diagnosis rule, on variations of its fault and on similar healthy inputs."""
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from controller.algorithm.record import SyncInputs
@@ -45,6 +47,7 @@ def owned(kind: str, name: str, pod: Pod | None = None) -> Pod:
 
 OWN = owned("ReplicaSet", "web-x", b.pod())
 NEW = b.pods(2, first=2, started_s=-100, ready_since_s=-70)
+LATE = b.pods(2, first=16, started_s=-100, ready_since_s=-70)
 SURGE = sync(MEMORY, b.usage(*[680] * 6, resource="memory"), b.pods(6), 4)
 FAULTS = {
     "belongs to Deployment web-canary": sync(CPU, b.usage(1, 1), (OWN, owned("ReplicaSet", "web-canary-x"))),
@@ -64,7 +67,7 @@ FAULTS = {
     "no pod is ready (0 of 2)": sync(CPU, b.usage(1, 1), b.pods(2, ready="False")),
     "hpa-controller.io/warm-up": sync(CPU, b.usage(400, 400, 2000, 2000), (*b.pods(2), *NEW)),
     "6 pods counted, but spec.replicas is 4": SURGE,
-    "5 pods counted": sync(AVERAGE, b.series(480), b.pods(5), 4),
+    "11 pods counted": sync(AVERAGE, b.series(1050), b.pods(11), 10),
     "3 pods counted": sync(TOTAL, b.series(80), (*b.pods(2), b.pod("old", deleted=True)), 2),
     "often does not fall": sync(MEMORY, b.usage(*[990] * 20, resource="memory"), b.pods(20)),
 }
@@ -75,6 +78,8 @@ HEALTHY = {
     "failed foreign pod": sync(CPU, b.usage(1), (OWN, owned("Job", "backup", b.pod("backup", phase="Failed")))),
     "safeguard excludes foreign pods": sync(CPU, b.usage(1, 1), (OWN, owned("Job", "x")), safeguards=("owned-pods",)),
     "real load during a rollout": sync(CPU, b.usage(*[800] * 4), (*b.pods(2), *NEW), 2),
+    "load that needs the surge pod": sync(AVERAGE, b.series(480), b.pods(5), 4),
+    "warm pods that need the maximum": sync(CPU, b.usage(*[900] * 16, 2000, 2000), (*b.pods(16), *LATE)),
     "starting from zero": sync(AVERAGE, b.series(500), b.pods(1, ready="False", ready_since_s=-10)),
     "CPU at the maximum": sync(CPU, b.usage(*[800] * 20), b.pods(20)),
 }
@@ -136,6 +141,24 @@ def test_scale_down_after_outage() -> None:
 def test_past_surge_is_reported_until_its_replicas_are_gone() -> None:
     assert "last scale-up" in diagnose(SURGE, sync(MEMORY, b.usage(*[680] * 6, resource="memory"), b.pods(6)))
     assert not diagnose(SURGE, sync(MEMORY, b.usage(*[680] * 4, resource="memory"), b.pods(4)))
+
+
+@given(
+    metric=st.sampled_from([AVERAGE, TOTAL]),
+    replicas=st.integers(1, 19),
+    extra=st.integers(1, 4),
+    load=st.floats(0.5, 1.6),
+)
+def test_surge_is_blamed_only_if_it_raises_the_count(
+    metric: MetricSpec, replicas: int, extra: int, load: float
+) -> None:
+    reading = b.series(round(100 * load * (replicas if metric == AVERAGE else 1)))
+    surging, settled = (sync(metric, reading, b.pods(pods), replicas) for pods in (replicas + extra, replicas))
+    is_raised = min(surging.proposed, 20) > max(settled.proposed, replicas)
+    assert ("rollout-surge" in diagnose(surging)) == is_raised
+    count = replicas + surging.change
+    steady = sync(metric, b.series(100 * (count if metric == AVERAGE else 1)), b.pods(count), at_s=15)
+    assert ("rollout-surge" in diagnose(surging, steady)) == is_raised
 
 
 def test_remedy_keeps_enabled_safeguards() -> None:
