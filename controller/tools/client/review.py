@@ -173,11 +173,11 @@ class _MetricReviewer:
         if faults:
             self._review.findings += [await self._add_fix(faults[0], check.shape), *faults[1:]]
         elif not check.plans and len(check.shape.main_uses) == 1 and check.shape.has_fallback:
-            await self._repair_missing(check.shape, has_fallback=True)
+            await self._repair_fallback(check.shape)
         elif not await self._check_target_type(check):
             await self._check_against_derived(check, measured)
             for text in dict.fromkeys(check.warnings):
-                self._review.findings.append(Finding(Code.PROMETHEUS_DOUBTFUL, f"{self._name}: {text}", "", "advice"))
+                self._warn(text)
 
     async def review_unknown(self, rules: AdapterRules) -> None:
         """Look for the series of a failing metric that no query was sent for."""
@@ -202,12 +202,19 @@ class _MetricReviewer:
                 await self._repair_missing(shape)
                 return
 
-    async def _repair_missing(self, shape: Shape, *, has_fallback: bool = False) -> None:
-        cause = "no series matches, so the query returns its fallback" if has_fallback else self.cause
-        repair = await self._add_fix(Finding(Code.PROMETHEUS_NO_DATA, cause, ""), shape)
-        # An idle series and its fallback are no fault, unless other series show the load.
-        if repair.remedy or not has_fallback:
-            self._review.repairs[self._name] = repair
+    async def _repair_missing(self, shape: Shape) -> None:
+        self._review.repairs[self._name] = await self._add_fix(Finding(Code.PROMETHEUS_NO_DATA, self.cause, ""), shape)
+
+    async def _repair_fallback(self, shape: Shape) -> None:
+        finding = Finding(Code.PROMETHEUS_NO_DATA, "no series matches, so the query returns its fallback", "")
+        try:
+            self._review.repairs[self._name] = self._with_fix(finding, *await self._derive(shape))
+        except UnresolvedError as error:
+            # An idle series and its fallback are no fault, but nothing shows that the query is right either.
+            self._warn(f"not checked: {error}")
+
+    def _warn(self, text: str) -> None:
+        self._review.findings.append(Finding(Code.PROMETHEUS_DOUBTFUL, f"{self._name}: {text}", "", "advice"))
 
     async def _check_target_type(self, check: Check) -> bool:
         """Report an average that is divided again, or a total that is not. Return whether there is a finding."""

@@ -25,7 +25,7 @@ from controller.tools.resolver.model import (
     list_varying,
     match_any,
 )
-from controller.tools.resolver.samples import drop_ended
+from controller.tools.resolver.samples import SCRAPES_PER_WINDOW, drop_ended, measure_interval_s
 
 INFO: Final = "target_info"
 """The series in which OpenTelemetry stores the pod and namespace of a `job` and `instance`."""
@@ -286,9 +286,12 @@ def _select_by_address(selection: Selection, workload: Workload) -> bool:
         if {get_pod(item) for item in own if item.get(label) == value} == pods
     ]
     if not candidates:
+        # Until its series end, a deleted pod looks like a pod of another workload.
+        wait_s = SCRAPES_PER_WINDOW * measure_interval_s(selection.series) or 60
         raise UnresolvedError(
             "the series identify pods only by address, and no other label separates them from other workloads; "
-            "add the pod's name as a target label in the scrape configuration"
+            f"if the workload has just scaled, try again in {wait_s}s; "
+            "otherwise, add the pod's name as a target label in the scrape configuration"
         )
     is_unnamed, _, label, value = min(candidates)
     selection.keep(matcher := Matcher(label, "=", value))

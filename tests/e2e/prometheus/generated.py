@@ -41,6 +41,7 @@ _TIMING_FLAGS = (
     "--horizontal-pod-autoscaler-downscale-stabilization=15s",
 )
 _SCRAPES_NEEDED = 12
+_RESCALES_MAX = 4
 
 
 def list_breakages(query: str, metric: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
@@ -182,7 +183,13 @@ class Run:
 
     async def diagnose(self, scene: Scene) -> list[dict[str, Any]]:
         """Return the problems that `doctor` finds with a scene's metric or its value."""
-        result = await self.run_command("doctor", f"--namespace={scene.namespace}", "--output=json")
+        command = "doctor", f"--namespace={scene.namespace}", "--output=json"
+        result = await self.run_command(*command)
+        # A broken query can rescale the target several times. Only the printed advice justifies another attempt.
+        for _ in range(_RESCALES_MAX):
+            if advice := re.search(r"has just scaled, try again in (\d+)s", result.output):
+                await asyncio.sleep(int(advice[1]))
+                result = await self.run_command(*command)
         findings = json.loads(result.output)["findings"]
         return [item for item in findings if item["severity"] == "problem" and item["link"] in ("metric", "value")]
 

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
+from controller.algorithm.record import SyncInputs
 from controller.api.annotations import get_queries
 from controller.api.codec.watched import decode_watched_autoscaler
 from controller.api.spec import Autoscaler, Reference
@@ -16,6 +17,7 @@ from controller.tools.client.review import Context, review_hpa
 from controller.tools.diagnosis.codes import Code
 from controller.tools.diagnosis.finding import Finding
 from controller.tools.diagnosis.prometheus import RUN_DOCTOR, apply_reviews, check_queries
+from controller.tools.diagnosis.snapshot import Review
 from controller.tools.lab.apiserver.server import LabServer
 from controller.tools.lab.clock import LabClock
 from controller.tools.lab.prometheus.series import SeriesStore
@@ -54,8 +56,8 @@ async def open_resolver(gauges: Gauges) -> AsyncIterator[Resolver]:
             await server.close()
 
 
-async def diagnose_ignored_selector(gauges: Gauges, query: str) -> tuple[Finding, Finding]:
-    """Return the finding of a sync, and that of `doctor`, for an HPA that selects the queue `mail`."""
+async def review_query(gauges: Gauges, query: str) -> tuple[SyncInputs, Review]:
+    """Return a sync and the review of an HPA that selects the queue `mail`, through a rule with this query."""
     rule = {"seriesQuery": "depth", "resources": {"template": "<<.Resource>>"}, "metricsQuery": query}
     rules = json.dumps({"externalRules": [rule]})
     metric = {"name": "depth", "selector": {"matchLabels": {"queue": "mail"}}}
@@ -69,9 +71,14 @@ async def diagnose_ignored_selector(gauges: Gauges, query: str) -> tuple[Finding
             inputs = await read_metrics(
                 router, WORKLOAD, Autoscaler("shop", "web", hpa.spec), get_queries(hpa.metadata)
             )
-        review = await review_hpa(Context(resolver, rules, None, [hpa]), hpa, WORKLOAD, [])
-    [of_sync] = [replace(item, about=hpa.key) for item in check_queries(inputs, 0)]
-    [of_doctor] = [item for item in apply_reviews([of_sync], {hpa.key: review}) if item.code is of_sync.code]
+        return inputs, await review_hpa(Context(resolver, rules, None, [hpa]), hpa, WORKLOAD, [])
+
+
+async def diagnose_ignored_selector(gauges: Gauges, query: str) -> tuple[Finding, Finding]:
+    """Return the finding of a sync, and that of `doctor`."""
+    inputs, review = await review_query(gauges, query)
+    [of_sync] = [replace(item, about=inputs.autoscaler.key) for item in check_queries(inputs, 0)]
+    [of_doctor] = [item for item in apply_reviews([of_sync], {of_sync.about: review}) if item.code is of_sync.code]
     assert of_sync.code is Code.PROMETHEUS_SELECTOR_IGNORED
     return of_sync, of_doctor
 
@@ -119,3 +126,11 @@ async def test_repair_keeps_a_fallback_that_the_current_pods_do_not_need(fallbac
     async with open_resolver(gauges) as resolver:
         _, repaired = await repair_query(resolver, WORKLOAD, Shape(f'sum by (pod) (depth{{other="x"}}){fallback}'))
     assert Shape(repaired.query).has_fallback is bool(fallback)
+
+
+@pytest.mark.parametrize("matcher", ["", 'other="x",'], ids=["working", "broken"])
+async def test_fallback_does_not_hide_that_a_query_was_not_checked(matcher: str) -> None:
+    _, review = await review_query(EVERY_POD, f"sum(depth{{{matcher}<<.LabelMatchers>>}}) or vector(0)")
+    [finding] = apply_reviews([], {"shop/web": review})
+    assert (finding.severity, finding.remedy) == ("advice", "")
+    assert "one shared queue" in finding.text

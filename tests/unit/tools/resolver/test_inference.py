@@ -103,6 +103,20 @@ def test_ambiguous_data_is_refused(name: str, declared: str, found: list[Series]
         resolve(name, declared, found)
 
 
+@pytest.mark.parametrize("interval_s", [1, 15, 60])
+def test_deleted_pod_is_refused_only_for_the_printed_time(interval_s: int) -> None:
+    def resolve_after(elapsed_s: int) -> Definition:
+        found = [
+            Series({"job": "app", "instance": instance}, [(at_s, 5) for at_s in range(-300, end_s + 1, interval_s)])
+            for instance, end_s in (("10.0.0.1:80", elapsed_s), ("10.0.0.2:80", 0))
+        ]
+        return resolve("work", "gauge", found)
+
+    with pytest.raises(UnresolvedError, match=f"has just scaled, try again in {4 * interval_s}s"):
+        resolve_after(0)
+    assert resolve_after(4 * interval_s).query == 'sum(work{job="app"})'
+
+
 def test_zero_needs_an_up_series_of_the_exporter_alone() -> None:
     exporter = {"namespace": "shop", "job": "pods", "instance": "e0"}
     found, up = [Series(exporter | {"queue": "a"}, [(0.0, 5), (15.0, 4)])], series(1, **exporter)
