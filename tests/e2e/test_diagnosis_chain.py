@@ -194,14 +194,14 @@ async def test_changing_load_and_rollout_cause_no_problem(cluster: BrokenCluster
         assert not get_headlines(await cluster.doctor(f"--namespace={HEALTHY}", is_local=queue == 50))
         await cluster.wait_for_ready(HEALTHY, "deployments", queue // 10)
 
-    async def is_checked() -> dict[str, Any] | None:
+    async def get_complete_report() -> dict[str, Any]:
         report = await cluster.doctor(f"--namespace={HEALTHY}")
         assert not report["findings"]
-        return None if report["unchecked"] else report
+        return {} if report["unchecked"] else report
 
     # The pods can be ready before the sync that finds the metric at its target.
-    report = await wait_until(is_checked, "every link to be checked", timeout_s=TIMEOUT_S, poll_s=1)
-    assert report and report["healthy"] == [f"{HEALTHY}/app"]
+    report = await wait_until(get_complete_report, "every link to be checked", timeout_s=TIMEOUT_S, poll_s=1)
+    assert report["healthy"] == [f"{HEALTHY}/app"]
 
 
 async def wait_for_expected_findings(cluster: BrokenCluster, *, is_local: bool = False) -> dict[str, dict[str, Any]]:
