@@ -132,7 +132,9 @@ def test_commands_report_the_same_mistakes(tmp_path: Path) -> None:
                 [sync] = (await get_json(harness, f"/explain/default/{code}?detail=causes"))["syncs"]
                 assert {cause["code"] for cause in sync["explained"]["causes"]} & MISTAKES.keys() == {code}
             set_introspection_address(harness.lab.kubeconfig, "")
-            assert group_codes((await run_json(harness, "doctor"))["findings"]) == expected
+            # The lab's clock stands still while doctor waits two sync periods for a status update.
+            report = await run_json(harness, "doctor", "--horizontal-pod-autoscaler-sync-period=1s")
+            assert group_codes(report["findings"]) == expected
 
     run_in_virtual_time(main)
 
