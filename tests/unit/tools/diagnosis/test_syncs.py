@@ -161,6 +161,16 @@ def test_surge_is_blamed_only_if_it_raises_the_count(
     assert ("rollout-surge" in diagnose(surging, steady)) == is_raised
 
 
+@given(warm=st.integers(1, 16), new=st.integers(1, 3), usage_milli=st.integers(100, 1500), spike=st.integers(2, 6))
+def test_start_up_is_blamed_only_if_it_raises_the_count(warm: int, new: int, usage_milli: int, spike: int) -> None:
+    pods = (*b.pods(warm), *b.pods(new, first=warm, started_s=-100, ready_since_s=-70))
+    spiking, settled = (
+        sync(CPU, b.usage(*[usage_milli] * warm, *[usage_milli * factor] * new), pods) for factor in (spike, 1)
+    )
+    is_raised = min(spiking.proposed, 20) > max(settled.proposed, len(pods))
+    assert ("startup-usage" in diagnose(spiking)) == is_raised
+
+
 def test_remedy_keeps_enabled_safeguards() -> None:
     unready = TOTAL, b.series(200), b.pods(2, ready="False")
     assert "safeguards: rollout,outage" in diagnose(sync(*unready, safeguards=("rollout",)))
