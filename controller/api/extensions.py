@@ -177,7 +177,7 @@ ANNOTATIONS: Final = {
 """The annotations by name, without `PREFIX`."""
 
 KEYS: Final = tuple(PREFIX + name for name in (*ANNOTATIONS, "queries"))
-"""All valid keys. `controller.api.annotations` parses the queries, which must stay out of the spec."""
+"""All valid annotation keys. `queries` is not a field of `Extensions`; `controller.api.annotations` parses it."""
 
 
 def parse_extensions(annotations: Mapping[str, str]) -> Extensions:

@@ -38,7 +38,7 @@ _DEFAULT_NAMESPACES: Final = ("hpa-system", "kube-system")
 _BIND: Final = re.compile(r"--introspection-bind-address[= ](\S+)")
 _SHARD_FLAGS: Final = re.compile(r"--(shard|total-shards)[= ]([1-9][0-9]{0,3})")
 _RULES_FILE: Final = re.compile(r"--prometheus-rules[= ]\S*/([^/\s]+)/([^/\s]+)")
-"""The chart mounts each volume in a directory with the volume's name."""
+"""Captures the directory and file name of the rules. The chart names that directory after the ConfigMap's volume."""
 _HOST_NAME_MAX: Final = 63
 """The kubelet truncates longer pod names to form the hostname."""
 
